@@ -18,14 +18,14 @@ import { parseFilter, type QoS, type Topic } from '../mqtt/topic.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { unpackGrant } from '../routing/delivery.ts'
-import { storedMessagesNames } from '../queues/stored-messages.ts'
+import { storedSessionText } from '../queues/stored-sessions.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import { type SessionEffects } from '../sessions/sessions.ts'
-import type { Durability, Lsn, Recovered, StateSource } from '../store/port.ts'
+import type { Durability, Lsn, Recovered, RecoveredSession, StateSource } from '../store/port.ts'
 import { ClientAuthentication, type LogInCounts } from './authentication.ts'
 import type { Rulebook } from './authorization.ts'
 import type { Client } from './client.ts'
@@ -166,8 +166,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   #stateSource(): StateSource {
-    const { sessions, delayed, deadLetters, retained, cluster } = this.parts
-    const own = (number: number) => [delayed, deadLetters].find((queue) => queue.number === number && number !== 0)
+    const { sessions, stored, retained, cluster } = this.parts
+    const own = (number: number) => stored.byNumber.get(number)
     return {
       session: (number) =>
         sessions.session(number) ?? cluster.state(number) ?? own(number) ?? this.#orphanedQueues.state(number),
@@ -187,14 +187,14 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
-    const { cluster, delayed, deadLetters, host } = this.parts
+    const { cluster, host } = this.parts
+    const own: RecoveredSession[] = []
     // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
     const all = cluster.alone ? recovered.sessions : [...recovered.sessions]
     if (!cluster.alone) cluster.restore([...all].filter(isInternal))
     for (const stored of all) {
-      const own = [delayed, deadLetters].find(({ clientId }) => clientId === stored.clientId)
-      if (own !== undefined) {
-        own.restore(stored)
+      if (storedSessionText(stored.clientId) !== undefined) {
+        own.push(stored)
         continue
       }
       if (isInternal(stored)) {
@@ -206,6 +206,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       cluster.sessionBegan(session)
     }
     for (const message of recovered.retained) this.retained.restore(message)
+    this.parts.stored.restore(own)
     const { messages } = this.#orphanedQueues
     if (messages > 0)
       host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
@@ -516,7 +517,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
 /** Sessions in which the cluster keeps its queues: no client can have such a client id. */
 function isInternal({ clientId }: { readonly clientId: string }): boolean {
-  return clientId.startsWith('\0') && !storedMessagesNames.has(clientId)
+  return clientId.startsWith('\0') && storedSessionText(clientId) === undefined
 }
 
 function pubrel(client: Client, packetId: number, reason: number): void {

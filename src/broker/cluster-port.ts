@@ -1,6 +1,7 @@
 import type { Message } from '../mqtt/message.ts'
 import type { Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
+import type { OpenChannel } from '../queues/channel.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
@@ -100,6 +101,8 @@ export interface Cluster {
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
   readonly ready: boolean
   setBroker(broker: BrokerSide): void
+  /** Call it before `restore`. */
+  readonly channel: OpenChannel
   /** Restores the cluster's internal sessions, whose client ids no client can have. */
   restore(sessions: readonly RecoveredSession[]): void
   /** For the store: an internal session of the cluster. */

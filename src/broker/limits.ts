@@ -38,6 +38,10 @@ export interface Limits {
   readonly retainedBytes: number
   /** Messages for `$delayed/SECONDS/TOPIC` that are not published yet. */
   readonly delayedMessages: number
+  /** Queues and streams on this node that clients have created by subscribing; 0: they may not. */
+  readonly clientQueues: number
+  /** `maxBytes` of each of them. */
+  readonly clientQueueBytes: number
   /** Period of the `$SYS` topics; 0 turns them off. */
   readonly sysSeconds: number
 }
@@ -65,5 +69,7 @@ export const defaultLimits: Limits = {
   retainedMessages: 1_000_000,
   retainedBytes: 256 * mebibyte,
   delayedMessages: 1_000_000,
+  clientQueues: 100,
+  clientQueueBytes: 64 * mebibyte,
   sysSeconds: 10,
 }

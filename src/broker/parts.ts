@@ -6,6 +6,8 @@ import { Slab } from '../mqtt/message.ts'
 import { TopicTable } from '../mqtt/topic.ts'
 import { DeadLetters } from '../queues/dead-letters.ts'
 import { DelayedMessages } from '../queues/delayed.ts'
+import { FullQueues } from '../queues/full-queues.ts'
+import { StoredSessions } from '../queues/stored-sessions.ts'
 import { RetainedStore } from '../retain/retained.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
 import { Ledger } from '../sessions/ledger.ts'
@@ -53,8 +55,10 @@ export interface BrokerParts {
   readonly durabilityPolicy: Mutable<DurabilityPolicy>
   // The state of the broker.
   readonly sessions: Sessions
+  readonly stored: StoredSessions
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
+  readonly fullQueues: FullQueues
   readonly tree: SubscriptionTree<Session>
   readonly retained: RetainedStore
   readonly topics: TopicTable
@@ -129,8 +133,9 @@ export function createParts(options: BrokerOptions, effects: SessionEffects): Br
   })
   const { places } = options
   const sessions = new Sessions({ slab: new Slab(), places, effects, ledger, store, limits, clock, wheel })
-  const delayed = new DelayedMessages({ queues: sessions, topics, wheel, clock, limits })
-  const deadLetters = new DeadLetters({ queues: sessions, topics, clock })
+  const stored = new StoredSessions()
+  const delayed = new DelayedMessages({ queues: sessions, stored, topics, wheel, clock, limits })
+  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
@@ -146,8 +151,10 @@ export function createParts(options: BrokerOptions, effects: SessionEffects): Br
     limits,
     durabilityPolicy,
     sessions,
+    stored,
     delayed,
     deadLetters,
+    fullQueues: new FullQueues(),
     tree,
     retained,
     topics,

@@ -206,12 +206,12 @@ export class Publishing {
   }
 
   #accept(from: Client, message: Message, packetId: number): void {
-    const { observer, ledger, store, limits, memory } = this.#parts
+    const { observer, ledger, store, limits, memory, fullQueues } = this.#parts
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
     const durability = isStored ? this.#durability(message.topic, from.durability) : 'memory'
-    if (this.#full || limits.overflow === 'reject' || this.#clustered) {
+    if (this.#full || limits.overflow === 'reject' || this.#clustered || fullQueues.any) {
       const why = this.refusal(message, session, durability)
       if (why !== undefined) return this.#reject(from, message, packetId, why)
     }
@@ -398,7 +398,9 @@ export class Publishing {
    * @param isPublished false: only to explain, without a log line and without asking the cluster, which counts refusals
    */
   refusal(message: Message, publisher: Session, durability: Durability, isPublished = true): string | undefined {
-    const { tree, store, cluster, limits, warnings } = this.#parts
+    const { tree, store, cluster, limits, warnings, fullQueues } = this.#parts
+    const queue = fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name) : undefined
+    if (queue !== undefined) return `${queue} is full`
     const match = tree.match(message.topic)
     const why = this.#clustered && isPublished ? cluster.refusal(message, durability, match) : undefined
     if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why

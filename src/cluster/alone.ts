@@ -1,4 +1,5 @@
 import type { Cluster, Forwarded } from '../broker/cluster-port.ts'
+import { noChannel } from '../queues/channel.ts'
 
 const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 
@@ -7,6 +8,7 @@ export const alone: Cluster = {
   alone: true,
   ready: true,
   setBroker() {},
+  channel: () => noChannel,
   restore() {},
   state: () => undefined,
   moved() {},

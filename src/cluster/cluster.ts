@@ -10,9 +10,11 @@ import type { Stream, StreamEvents } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter } from '../mqtt/topic.ts'
+import type { OpenChannel } from '../queues/channel.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'
+import { Channels } from './channels.ts'
 import { Drain, type DrainProgress } from './drain.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
@@ -87,6 +89,7 @@ export class ClusterNode implements Cluster {
   readonly #self: NodeSession
   readonly #subscriptions: LocalSubscriptions
   readonly #readiness: Readiness
+  readonly #channels: Channels
   #drain: Drain | undefined = undefined
   #stopTicking = () => {}
 
@@ -106,6 +109,7 @@ export class ClusterNode implements Cluster {
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
     this.handover = this.#createHandover()
     this.requests = new NodeRequests(this.links, host.clock)
+    this.#channels = new Channels(this.links, this.gossip.own, () => this.reachable())
     this.#self = new NodeSession(stored?.number ?? store.newSessionNumber(), this.incarnation)
     this.forwarding.archive.add(this.#self)
     if (this.#self.number !== 0) store.session(this.#self)
@@ -226,7 +230,10 @@ export class ClusterNode implements Cluster {
       tombstoneSeconds: this.#settings.tombstoneSeconds,
     })
     this.#modules.push(this.membership, this.gossip, this.forwarding, this.retained, this.handover, this.requests)
+    this.#modules.push(this.#channels)
   }
+
+  readonly channel: OpenChannel = (kind, listener) => this.#channels.open(kind, listener)
 
   restore(sessions: readonly RecoveredSession[]): void {
     this.forwarding.restore(sessions)
@@ -406,6 +413,7 @@ export class ClusterNode implements Cluster {
   }
 
   #subscriptionChanged(node: NodeId, key: string, value: number, before = 0): void {
+    if (key.startsWith(KeyKind.channel)) return this.#channels.tableChanged(node, key, value)
     if (!isSubscriptionKey(key)) return
     try {
       this.forwarding.changeSubscriptions(node, key, value, before)

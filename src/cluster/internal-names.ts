@@ -1,4 +1,4 @@
-import { storedMessagesNames } from '../queues/stored-messages.ts'
+import { storedSessionText } from '../queues/stored-sessions.ts'
 
 // The cluster keeps its data in the store as internal sessions. Their client ids begin with U+0000, which MQTT strings must not contain
 // [MQTT-1.5.4-2]. Stored data and other releases depend on these names.
@@ -22,7 +22,7 @@ export const givenPrefix = '\0given/'
 export function internalSessionText(clientId: string): string | undefined {
   if (!clientId.startsWith('\0')) return undefined
   if (clientId === selfName) return '(cluster: this node)'
-  const stored = storedMessagesNames.get(clientId)
+  const stored = storedSessionText(clientId)
   if (stored !== undefined) return `(${stored})`
   const describe = ([prefix, text]: readonly [string, string]): string | undefined => {
     if (!clientId.startsWith(prefix)) return undefined

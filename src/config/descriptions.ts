@@ -33,6 +33,8 @@ export const limitTexts: Record<keyof Limits, string> = {
   retainedBytes:
     'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` where that is less.',
   delayedMessages: 'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
+  clientQueues: 'Most queues and streams on a node that clients create by subscribing. 0 forbids that.',
+  clientQueueBytes: '`maxBytes` of a queue or stream that a client creates by subscribing.',
   sysSeconds: 'Interval at which the `$SYS` topics are published. 0 turns them off.',
 }
 

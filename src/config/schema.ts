@@ -50,6 +50,8 @@ const limitBounds: Record<keyof Limits, readonly [least: number, most: number]> 
   retainedMessages: [0, 1000 * million],
   retainedBytes: [0, tebibyte],
   delayedMessages: [0, 1000 * million],
+  clientQueues: [0, million],
+  clientQueueBytes: [1, tebibyte],
   sysSeconds: [0, 86_400],
 }
 

@@ -6,9 +6,8 @@ import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageLoss } from '../sessions/losses.ts'
-import type { OutboxContext } from '../sessions/outlet.ts'
 import { dropSeconds } from '../store/store-time.ts'
-import { StoredMessages } from './stored-messages.ts'
+import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
@@ -34,8 +33,7 @@ export interface DeadLetter {
   readonly message: Message
 }
 
-export interface DeadLetterContext {
-  readonly queues: OutboxContext
+export interface DeadLetterContext extends StoredContext {
   readonly topics: TopicTable
   readonly clock: Clock
 }
@@ -72,7 +70,8 @@ export class DeadLetters extends StoredMessages {
   #pending: Message[] = []
 
   constructor(context: DeadLetterContext) {
-    super('\0dead-letters', context.queues)
+    super('\0dead-letters', context)
+    context.stored.onRestore('\0dead-letters', ([session]) => session && this.restore(session))
     this.#context = context
   }
 

@@ -1,20 +1,18 @@
 import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
 import type { Topic, TopicTable } from '../mqtt/topic.ts'
-import type { OutboxContext } from '../sessions/outlet.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import type { Lsn } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { dueTime, parseDelayed, storedTopic } from './delayed-topic.ts'
-import { StoredMessages } from './stored-messages.ts'
+import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100
 /** Fewer places are not worth moving messages for. */
 const minimumPlaces = 4096
 
-export interface DelayedContext {
-  readonly queues: OutboxContext
+export interface DelayedContext extends StoredContext {
   readonly topics: TopicTable
   readonly wheel: TimingWheel
   readonly clock: Clock
@@ -55,7 +53,8 @@ export class DelayedMessages extends StoredMessages {
   #isRunning = false
 
   constructor(context: DelayedContext) {
-    super('\0delayed', context.queues)
+    super('\0delayed', context)
+    context.stored.onRestore('\0delayed', ([session]) => session && this.restore(session))
     this.#context = context
   }
 

@@ -2,13 +2,13 @@ import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import type { DeliveryOptions, OutboxContext } from '../sessions/outlet.ts'
 import { Ring } from '../sessions/ring.ts'
-import { Entry, isAlive, type RecoveredSession, type SessionState } from '../store/port.ts'
+import { Entry, isAlive, type Lsn, type RecoveredSession, type SessionState } from '../store/port.ts'
+import type { StoredSessions } from './stored-sessions.ts'
 
-/** Internal sessions of this module by their client ids, with a description for people. */
-export const storedMessagesNames: ReadonlyMap<string, string> = new Map([
-  ['\0delayed', 'delayed messages'],
-  ['\0dead-letters', 'dead letters'],
-])
+export interface StoredContext {
+  readonly queues: OutboxContext
+  readonly stored: StoredSessions
+}
 
 const noOptions: DeliveryOptions = { subscriptionIds: undefined }
 
@@ -16,10 +16,11 @@ const noOptions: DeliveryOptions = { subscriptionIds: undefined }
  * Messages of the broker itself, which the store keeps as the queue of an internal session. Each has a number, and any
  * of them can be removed.
  */
-export abstract class StoredMessages extends Ring implements SessionState {
+export class StoredMessages extends Ring implements SessionState {
   readonly epoch = 0
   readonly expirySeconds = Infinity
-  readonly username: string | undefined = undefined
+  /** Has the text of `save`. */
+  username: string | undefined = undefined
   readonly will: WillPacket | undefined = undefined
   readonly endDueMs = Infinity
   readonly willDueMs = Infinity
@@ -29,13 +30,15 @@ export abstract class StoredMessages extends Ring implements SessionState {
   number = 0
   /** Messages that are not removed. */
   size = 0
+  readonly #stored: StoredSessions
 
-  /** @param clientId in `storedMessagesNames` */
+  /** @param clientId begins with a prefix of `StoredSessions` */
   constructor(
     readonly clientId: string,
-    queues: OutboxContext,
+    { queues, stored }: StoredContext,
   ) {
     super(queues)
+    this.#stored = stored
   }
 
   get queue(): this {
@@ -47,8 +50,10 @@ export abstract class StoredMessages extends Ring implements SessionState {
   }
 
   /** Takes over what the store has read. */
-  restore({ number, queue }: RecoveredSession): void {
+  restore({ number, queue, username }: RecoveredSession): void {
     this.number = number
+    this.username = username
+    this.#stored.byNumber.set(number, this)
     const { head, next } = queue
     this.startAt(head, next - head)
     for (let seq = head; seq < next; seq++) {
@@ -66,6 +71,28 @@ export abstract class StoredMessages extends Ring implements SessionState {
     this.removeCompleted()
   }
 
+  /**
+   * Records the session, with a text that a start restores. Not while the record of a message is being written.
+   * @returns the lsn of the record
+   */
+  save(text = this.username): Lsn {
+    const { store } = this.context
+    this.username = text
+    if (this.number === 0) {
+      this.number = store.newSessionNumber()
+      if (this.number !== 0) this.#stored.byNumber.set(this.number, this)
+    }
+    return store.session(this)
+  }
+
+  /** Removes the session and its messages from the store. @returns the lsn of the record */
+  delete(): Lsn {
+    while (this.size > 0) this.remove(this.head)
+    this.clear()
+    this.#stored.byNumber.delete(this.number)
+    return this.context.store.ended(this.number)
+  }
+
   /** A message was added or restored. */
   protected added(_seq: number): void {}
 
@@ -75,10 +102,7 @@ export abstract class StoredMessages extends Ring implements SessionState {
    */
   protected addMessage(message: Message, dueSeconds: number): boolean {
     const { store } = this.context
-    if (message.persistent && this.number === 0) {
-      this.number = store.newSessionNumber()
-      store.session(this)
-    }
+    if (message.persistent && this.number === 0) this.save()
     const seq = this.next
     const slot = this.append(Entry.waiting)
     if (message.persistent) this.setStored(slot, message)

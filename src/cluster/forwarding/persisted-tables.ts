@@ -186,6 +186,7 @@ function persistentPart(key: string, value: number): number {
     case KeyKind.filter:
       return value & SubscriberKind.persistent ? value : 0
     case KeyKind.persistentGroup:
+    case KeyKind.channel:
     // Every node has this key, so nodes without sessions are stored as well.
     case KeyKind.nodeState:
       return value

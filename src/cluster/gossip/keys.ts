@@ -8,6 +8,7 @@
 //   p<group>/<filter>   the same, of members with a persistent session
 //   c<hash>             the node has the session of the client id with this hash: 2 × epoch, plus 1 if it is persistent
 //   m<hash>             the node relays late messages of a session that has moved: 1 + its epoch there, or 1 if that is not known
+//   q<kind><key>        a value of a feature of the broker, see `Channels`
 //
 // Nodes of all releases read these keys, and `PersistedTables` stores them: do not change them.
 export const KeyKind = {
@@ -18,6 +19,7 @@ export const KeyKind = {
   persistentGroup: 'p',
   claim: 'c',
   relay: 'm',
+  channel: 'q',
 } as const
 
 export const nodeStateKey = KeyKind.nodeState

@@ -54,6 +54,8 @@ export const FrameType = {
   // requests of the admin API
   request: 0x60,
   answer: 0x61,
+  // queues and other features of the broker
+  channel: 0x70,
 } as const
 
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]

@@ -1,3 +1,4 @@
+import { noChannel } from '../../../src/queues/channel.ts'
 import { expect } from 'vitest'
 import { Broker } from '../../../src/broker/broker.ts'
 import { type Cluster, RemoteAckCounter } from '../../../src/broker/cluster-port.ts'
@@ -227,6 +228,7 @@ export class Node implements Peers {
     const cluster: Cluster = {
       alone: false,
       ready: true,
+      channel: () => noChannel,
       setBroker: (broker) => void (forwarding.broker = broker),
       restore: (sessions) => forwarding.restore(sessions),
       state: (number) => forwarding.archive.get(number),

@@ -1,0 +1,66 @@
+import type { Channel, ChannelKind, ChannelListener } from '../queues/channel.ts'
+import type { RecordReader } from '../store/records/codec.ts'
+import type { SubscriptionTable } from './forwarding/subscriptions.ts'
+import { KeyKind } from './gossip/keys.ts'
+import type { ClusterModule, NodeId, Peers } from './transport/peers.ts'
+import { FrameType } from './transport/wire.ts'
+
+/**
+ * Frames and table keys of features whose content is opaque to the cluster.
+ *
+ *   frame   kind (u8) · content
+ *   key     q · kind (one digit) · key of the feature; without the last part: the node has the feature
+ */
+export class Channels implements ClusterModule {
+  readonly family = 0x70
+  readonly #peers: Peers
+  readonly #table: SubscriptionTable
+  readonly #reachable: () => Iterable<NodeId>
+  readonly #open = new Map<number, { readonly listener: ChannelListener; readonly capable: Set<NodeId> }>()
+
+  constructor(peers: Peers, table: SubscriptionTable, reachable: () => Iterable<NodeId>) {
+    this.#peers = peers
+    this.#table = table
+    this.#reachable = reachable
+  }
+
+  /** Call it before the cluster is restored. */
+  open(kind: ChannelKind, listener: ChannelListener): Channel {
+    const prefix = KeyKind.channel + kind
+    const capable = new Set<NodeId>()
+    this.#open.set(kind, { listener, capable })
+    this.#table.set(prefix, 1)
+    return {
+      self: this.#peers.self,
+      nodes: () => [...this.#reachable()].filter((node) => capable.has(node)),
+      announce: (key, value) => this.#table.set(prefix + key, value),
+      send: (node, write) => {
+        const writer = this.#peers.begin(node, FrameType.channel)
+        if (writer === undefined) return false
+        writer.u8(kind)
+        write(writer)
+        this.#peers.end()
+        return true
+      },
+    }
+  }
+
+  tableChanged(node: NodeId, key: string, value: number): void {
+    const channel = this.#open.get(Number(key[1]))
+    if (key.length > 2) channel?.listener.announced?.(node, key.slice(2), value)
+    else if (value === 0) channel?.capable.delete(node)
+    else channel?.capable.add(node)
+  }
+
+  frame(from: NodeId, type: number, reader: RecordReader): void {
+    if (type === FrameType.channel) this.#open.get(reader.u8())?.listener.frame(from, reader)
+  }
+
+  linked(node: NodeId): void {
+    for (const { listener } of this.#open.values()) listener.linked?.(node)
+  }
+
+  unlinked(node: NodeId): void {
+    for (const { listener } of this.#open.values()) listener.unlinked?.(node)
+  }
+}

@@ -1,0 +1,35 @@
+import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
+
+/** Features that exchange data between nodes. The numbers are on the wire and on disk, and are never reused. */
+export const ChannelKind = { queues: 0, deduplication: 1, transactions: 2 } as const
+export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
+
+/** Connects a feature with the same feature on the other nodes of the cluster. */
+export interface Channel {
+  /** The name of this node. */
+  readonly self: string
+  /** The other nodes that are reachable and have this feature. */
+  nodes(): readonly string[]
+  /** Sends a frame. Frames arrive in order until `unlinked`. False: there is no link to the node. */
+  send(node: string, write: (writer: RecordWriter) => void): boolean
+  /**
+   * Publishes a value to all nodes. They store it, so they also know it while this node is down.
+   * @param key not empty
+   * @param value an integer of 32 bits; 0 removes the key
+   */
+  announce(key: string, value: number): void
+}
+
+export interface ChannelListener {
+  /** The reader is valid during the call. @throws CorruptRecordError: the link is closed */
+  frame(from: string, reader: RecordReader): void
+  linked?(node: string): void
+  unlinked?(node: string): void
+  /** Another node has announced a value. May be repeated. */
+  announced?(node: string, key: string, value: number): void
+}
+
+export type OpenChannel = (kind: ChannelKind, listener: ChannelListener) => Channel
+
+/** For a node without a cluster. */
+export const noChannel: Channel = { self: '', nodes: () => [], send: () => false, announce() {} }

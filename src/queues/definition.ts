@@ -1,0 +1,73 @@
+// A source is a queue or a stream: a named store of messages that consumers read. Definitions are stored as JSON.
+
+export const strategies = ['least-in-flight', 'round-robin', 'key', 'single-active'] as const
+export type Strategy = (typeof strategies)[number]
+
+export const overflows = ['reject', 'drop-oldest', 'dead-letter'] as const
+
+/** What happens when a consumer does not acknowledge a message. */
+export interface Redelivery {
+  readonly ackSeconds: number
+  /** Then the message becomes a dead letter. */
+  readonly maxDeliveries: number
+  /** Delay before the second delivery. It doubles with each further one, up to `maxRetrySeconds`. */
+  readonly retrySeconds: number
+  readonly maxRetrySeconds: number
+}
+
+interface CommonDefinition extends Redelivery {
+  /** Messages that match it are added, besides those that are published to the address. */
+  readonly filter?: string | undefined
+  /** The node that stores the messages. Default: the cluster selects one. */
+  readonly node?: string | undefined
+  /** The key of a message: `topic`, `level:N` (from 1) or `property:NAME`. Without such a part it is the topic. */
+  readonly key: string
+  readonly maxMessages?: number | undefined
+  /** Of topics, properties and payloads, before compression. */
+  readonly maxBytes?: number | undefined
+  /** Compresses closed segments. */
+  readonly compress: boolean
+}
+
+export interface QueueDefinition extends CommonDefinition {
+  readonly kind: 'queue'
+  readonly strategy: Strategy
+  readonly overflow: (typeof overflows)[number]
+  /** Delivers by the user property `priority`, from 9 down to 0. Not together with `lastValue`. */
+  readonly priorities: boolean
+  /** A message replaces the waiting one with the same key. */
+  readonly lastValue: boolean
+}
+
+export interface StreamDefinition extends CommonDefinition {
+  readonly kind: 'stream'
+  readonly maxAgeSeconds?: number | undefined
+  /** A message removes earlier ones with the same key, once it is `compactAfterSeconds` old. */
+  readonly compact: boolean
+  readonly compactAfterSeconds: number
+}
+
+export type Definition = QueueDefinition | StreamDefinition
+
+/** By address: `$queue/NAME` or `$stream/NAME`. */
+export type Definitions = ReadonlyMap<string, Definition>
+
+const common = { key: 'topic', ackSeconds: 30, maxDeliveries: 5, retrySeconds: 1, maxRetrySeconds: 60 } as const
+
+export const queueDefaults: QueueDefinition = {
+  ...common,
+  kind: 'queue',
+  strategy: 'least-in-flight',
+  overflow: 'reject',
+  priorities: false,
+  lastValue: false,
+  compress: false,
+}
+
+export const streamDefaults: StreamDefinition = {
+  ...common,
+  kind: 'stream',
+  compact: false,
+  compactAfterSeconds: 60,
+  compress: true,
+}

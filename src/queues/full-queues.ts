@@ -1,0 +1,22 @@
+import { topicMatches } from '../mqtt/topic.ts'
+
+/** The queues of all nodes that are full and reject new messages. */
+export class FullQueues {
+  /** A field, because each PUBLISH reads it. */
+  any = false
+  readonly #queues = new Map<string, { readonly address: string; readonly filter: string }>()
+
+  set(node: string, address: string, filter: string, isFull: boolean): void {
+    const key = `${node}\0${address}\0${filter}`
+    if (isFull) this.#queues.set(key, { address, filter })
+    else this.#queues.delete(key)
+    this.any = this.#queues.size > 0
+  }
+
+  /** The address of a full queue that would get a message on this topic. */
+  matching(topic: string): string | undefined {
+    for (const { address, filter } of this.#queues.values())
+      if (topic === address || topicMatches(filter, topic)) return address
+    return undefined
+  }
+}
