@@ -42,6 +42,20 @@ export interface Limits {
   readonly clientQueues: number
   /** `maxBytes` of each of them. */
   readonly clientQueueBytes: number
+  /** How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off. */
+  readonly deduplicationSeconds: number
+  /** Most message ids that a node remembers. With more, the oldest are forgotten early. */
+  readonly deduplicationIds: number
+  /** Most open transactions on a node. 0 forbids transactions. */
+  readonly transactions: number
+  /** Most messages in one transaction. */
+  readonly transactionMessages: number
+  /** Most bytes of topics, properties and payloads in one transaction. */
+  readonly transactionBytes: number
+  /** Time after which the producer of an open transaction is asked for a decision, and between such checks. */
+  readonly transactionSeconds: number
+  /** Unanswered checks after which a transaction is aborted. */
+  readonly transactionChecks: number
   /** Period of the `$SYS` topics; 0 turns them off. */
   readonly sysSeconds: number
 }
@@ -71,5 +85,12 @@ export const defaultLimits: Limits = {
   delayedMessages: 1_000_000,
   clientQueues: 100,
   clientQueueBytes: 64 * mebibyte,
+  deduplicationSeconds: 0,
+  deduplicationIds: 1_000_000,
+  transactions: 10_000,
+  transactionMessages: 1000,
+  transactionBytes: 16 * mebibyte,
+  transactionSeconds: 60,
+  transactionChecks: 5,
   sysSeconds: 10,
 }

@@ -35,6 +35,15 @@ export const limitTexts: Record<keyof Limits, string> = {
   delayedMessages: 'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
   clientQueues: 'Most queues and streams on a node that clients create by subscribing. 0 forbids that.',
   clientQueueBytes: '`maxBytes` of a queue or stream that a client creates by subscribing.',
+  deduplicationSeconds:
+    'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
+  deduplicationIds: 'Most message ids that a node remembers. With more, the oldest are forgotten early.',
+  transactions: 'Most open transactions on a node. 0 forbids transactions.',
+  transactionMessages: 'Most messages in one transaction.',
+  transactionBytes: 'Most bytes of topics, properties and payloads in one transaction.',
+  transactionSeconds:
+    'Time after which the producer of an open transaction is asked for a decision, and between such checks.',
+  transactionChecks: 'Unanswered checks after which a transaction is aborted.',
   sysSeconds: 'Interval at which the `$SYS` topics are published. 0 turns them off.',
 }
 

@@ -52,6 +52,13 @@ const limitBounds: Record<keyof Limits, readonly [least: number, most: number]> 
   delayedMessages: [0, 1000 * million],
   clientQueues: [0, million],
   clientQueueBytes: [1, tebibyte],
+  deduplicationSeconds: [0, 365 * 24 * 3600],
+  deduplicationIds: [1, 10 * million],
+  transactions: [0, million],
+  transactionMessages: [1, 100_000],
+  transactionBytes: [1, 2 ** 28],
+  transactionSeconds: [1, 24 * 3600],
+  transactionChecks: [0, 1000],
   sysSeconds: [0, 86_400],
 }
 

@@ -32,6 +32,15 @@ test('defaults', () => {
     retainedMessages: 1_000_000,
     retainedBytes: 256 * mebibyte,
     delayedMessages: 1_000_000,
+    clientQueues: 100,
+    clientQueueBytes: 64 * 1024 * 1024,
+    deduplicationSeconds: 0,
+    deduplicationIds: 1_000_000,
+    transactions: 10_000,
+    transactionMessages: 1000,
+    transactionBytes: 16 * 1024 * 1024,
+    transactionSeconds: 60,
+    transactionChecks: 5,
     sysSeconds: 10,
   })
   expect(maxLevels).toBe(100)
