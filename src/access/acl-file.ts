@@ -1,7 +1,8 @@
 import { parseFilter } from '../mqtt/topic.ts'
-import { levelsOf, patternOf } from './placeholders.ts'
-import { Act, type Policy, Stage, type Statement } from './rules.ts'
+import { patternOf } from './placeholders.ts'
+import { Act, type Policy, RuleStage, type Statement } from './rules.ts'
 import { finish, itemsPerStep, linesOf, type Steps } from './steps.ts'
+import { TopicLines } from './topic-lines.ts'
 
 // Reads Mosquitto's acl_file, with the same meaning as in Mosquitto 2.0 (mosquitto.conf(5)):
 //
@@ -42,9 +43,9 @@ export function readAclFile(source: string, text: string, problems: AclProblem[]
 
 /** As `readAclFile`, in steps. */
 export function* readAcl(source: string, pieces: readonly string[], problems: AclProblem[]): Steps<Policy | undefined> {
-  const topics: Statement[] = []
+  const topics = new TopicLines(source)
   const patterns: Statement[] = []
-  let who: string | undefined
+  let user = ''
   let sound = true
   let at = 0
   for (const whole of linesOf(pieces)) {
@@ -53,8 +54,8 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
     if (line === '' || line.startsWith('#')) continue
     try {
       const [keyword, rest] = firstWord(line)
-      if (keyword === 'user') who = userOf(rest)
-      else if (keyword === 'topic') topics.push(topicLine(rest, who, { source, line: at }, line))
+      if (keyword === 'user') user = userOf(rest)
+      else if (keyword === 'topic') topics.add({ user, text: line, number: at, ...accessOf(rest) })
       else if (keyword === 'pattern') patterns.push(patternLine(rest, { source, line: at }, line))
       else throw new Error(`a line begins with topic, pattern or user, not with ${JSON.stringify(keyword)}`)
     } catch (fault) {
@@ -63,20 +64,7 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
     }
   }
   if (!sound) return undefined
-  return { stages: [yield* Stage.of(topics), yield* Stage.of(patterns)], always: Act.subscribe | Act.shared }
-}
-
-function topicLine(rest: string, who: string | undefined, place: Statement['place'], text: string): Statement {
-  const { allows, actions, topic } = accessOf(rest)
-  return {
-    allows,
-    actions,
-    // Topic lines have no placeholders.
-    patterns: [{ text: topic, levels: levelsOf(topic), placeholders: [], denies: !allows }],
-    who: who === undefined ? { anonymous: true } : { users: [who] },
-    text: `${text}, for ${who === undefined ? 'anonymous clients' : `user ${who}`}`,
-    place,
-  }
+  return { stages: [topics, yield* RuleStage.of(patterns)], always: Act.subscribe | Act.shared }
 }
 
 function patternLine(rest: string, place: Statement['place'], text: string): Statement {

@@ -37,8 +37,7 @@ export function explain(policies: readonly Policy[], subject: Subject, action: A
 function deciding(policy: Policy, subject: Subject, action: number, requested: RequestedTopic): Statement | undefined {
   if ((policy.always & action) !== 0) return undefined
   for (const stage of policy.stages) {
-    const found = new Set(stage.covering(requested, subject))
-    const said = stage.statements.filter((statement) => (statement.actions & action) !== 0 && found.has(statement))
+    const said = stage.inOrder(stage.covering(requested, subject)).filter(({ actions }) => (actions & action) !== 0)
     if (said.length > 0) return said.find(({ allows }) => !allows) ?? said[0]
   }
   return undefined
@@ -51,10 +50,8 @@ export function explainReceiving(policies: readonly Policy[], subject: Subject, 
   if (whole.rule && !whole.allowed) return { delivered: 'none', why: whole.why, rules: [whole.rule] }
   const matching = policies
     .flatMap(({ stages }) => stages)
-    .flatMap((stage) => {
-      const found = new Set(stage.overlapping(new RequestedTopic(filter), subject))
-      return stage.statements.filter((statement) => (statement.actions & Act.receive) !== 0 && found.has(statement))
-    })
+    .flatMap((stage) => stage.inOrder(stage.overlapping(new RequestedTopic(filter), subject)))
+    .filter(({ actions }) => (actions & Act.receive) !== 0)
   const denials = matching.filter(({ allows }) => !allows)
   const grants = matching.filter(({ allows }) => allows)
   if (grants.length === 0) return { delivered: 'none', why: 'no rule allows any of them', rules: [] }

@@ -27,11 +27,21 @@ export class RequestedTopic {
   }
 }
 
+/** What a search reads of a node; see `Branch`. */
+export interface RuleBranch<T> {
+  readonly ends: readonly T[] | undefined
+  readonly opens: readonly T[] | undefined
+  readonly any: RuleBranch<T> | undefined
+  readonly placeholders: readonly PlaceholderBranch<T>[] | undefined
+  below(word: string): RuleBranch<T> | undefined
+  eachWord(look: (word: string, below: RuleBranch<T>) => void): void
+}
+
 /**
  * A node for one level. Tokens can bring rules of their own, so there may be many trees, and fields are only created
  * when needed.
  */
-class Branch<T> {
+class Branch<T> implements RuleBranch<T> {
   ends: T[] | undefined = undefined
   /** Items of patterns that end with "#" here. */
   opens: T[] | undefined = undefined
@@ -85,30 +95,20 @@ interface PlaceholderBranch<T> {
  *   root ─┬─ "a" ─── "+" ─── "s" {deny}        a/+/s
  *         └─ "dev" ─ %c ─── "#" {allow}        dev/%c/#
  */
-export class RuleTree<T> {
-  readonly #root = new Branch<T>()
-
-  add({ levels, placeholders, denies }: Pattern, said: T): void {
-    let branch = this.#root
-    for (const [at, level] of levels.entries()) {
-      if (level === '#') return void (branch.opens = joined(branch.opens, said))
-      if (level === '+') branch = branch.any ??= new Branch<T>()
-      else branch = placeholders.includes(at) ? branch.pierced(level, denies) : branch.grown(level)
-    }
-    branch.ends = joined(branch.ends, said)
-  }
+export class RuleSearch<T, Root extends RuleBranch<T> = RuleBranch<T>> {
+  constructor(protected readonly root: Root) {}
 
   /** Adds the items of patterns that match every topic of the filter to `found`. */
   covering(requested: RequestedTopic, subject: Subject, found: T[]): void {
-    this.#cover(this.#root, 0, requested, subject, found)
+    this.#cover(this.root, 0, requested, subject, found)
   }
 
   /** Adds the items of patterns that match at least one topic of the filter to `found`. */
   overlapping(requested: RequestedTopic, subject: Subject, found: T[]): void {
-    this.#overlap(this.#root, 0, requested, subject, found)
+    this.#overlap(this.root, 0, requested, subject, found)
   }
 
-  #cover(branch: Branch<T>, at: number, requested: RequestedTopic, subject: Subject, found: T[]): void {
+  #cover(branch: RuleBranch<T>, at: number, requested: RequestedTopic, subject: Subject, found: T[]): void {
     const { levels, fixed, open, least, reserved } = requested
     const meetsWild = at > 0 || !reserved
     if (meetsWild && at <= least) add(branch.opens, found)
@@ -133,11 +133,18 @@ export class RuleTree<T> {
     }
   }
 
-  #overlap(branch: Branch<T>, at: number, requested: RequestedTopic, subject: Subject, found: T[]): void {
+  /** @param shortest levels of the shortest topic that begins with this branch */
+  #overlap(
+    branch: RuleBranch<T>,
+    at: number,
+    requested: RequestedTopic,
+    subject: Subject,
+    found: T[],
+    shortest = at,
+  ): void {
     const { levels, fixed, open, least, reserved, wild } = requested
     const meetsWild = at > 0 || !reserved
     // A filter without "#" matches topics of one length only, which must be long enough: "/#" does not match "".
-    const shortest = branch === this.#root.below('') ? 2 : at
     if (meetsWild && (open || shortest <= fixed)) add(branch.opens, found)
     if (open ? at >= least : at === fixed) add(branch.ends, found)
     if (!open && at >= fixed) return
@@ -147,13 +154,30 @@ export class RuleTree<T> {
       return level === '+' ? !(at + ahead === 0 && wild && word.startsWith('$')) : word === level
     }
     branch.eachWord((word, below) => {
-      if (meets(word)) this.#overlap(below, at + 1, requested, subject, found)
+      if (meets(word)) this.#overlap(below, at + 1, requested, subject, found, at === 0 && word === '' ? 2 : at + 1)
     })
     for (const { level: placeholder, denies, below } of branch.placeholders ?? []) {
       const filled = filledLevel(placeholder, at, subject, denies)
       const words = filled === undefined ? undefined : levelsOf(filled)
       if (words?.every(meets)) this.#overlap(below, at + words.length, requested, subject, found)
     }
+  }
+}
+
+/** Patterns in a tree of objects. */
+export class RuleTree<T> extends RuleSearch<T, Branch<T>> {
+  constructor() {
+    super(new Branch<T>())
+  }
+
+  add({ levels, placeholders, denies }: Pattern, said: T): void {
+    let branch = this.root
+    for (const [at, level] of levels.entries()) {
+      if (level === '#') return void (branch.opens = joined(branch.opens, said))
+      if (level === '+') branch = branch.any ??= new Branch<T>()
+      else branch = placeholders.includes(at) ? branch.pierced(level, denies) : branch.grown(level)
+    }
+    branch.ends = joined(branch.ends, said)
   }
 }
 

@@ -67,9 +67,21 @@ export interface Policy {
  * Statements of equal priority; a denial wins. They are indexed by client and by topic, so that statements for others
  * cost no time.
  */
-export class Stage {
+export interface Stage {
   readonly statements: readonly Statement[]
   /** Statements with %c or %u, which may have no effect for some clients. */
+  readonly withPlaceholders: readonly Statement[]
+  /** Statements for this client that match all topics of the filter. May contain duplicates. */
+  covering(requested: RequestedTopic, subject: Subject): Statement[]
+  /** Statements for this client that match at least one topic of the filter. */
+  overlapping(requested: RequestedTopic, subject: Subject): Statement[]
+  /** The result of one search in the order of the file, without duplicates. */
+  inOrder(found: readonly Statement[]): Statement[]
+}
+
+/** A stage for statements of any kind. */
+export class RuleStage implements Stage {
+  readonly statements: readonly Statement[]
   readonly withPlaceholders: Statement[] = []
   // Undefined: no such statements. The rules in a token are for everybody, as only its client uses them.
   #everybody: Trees | undefined = undefined
@@ -84,7 +96,7 @@ export class Stage {
   }
 
   static *of(statements: readonly Statement[]): Steps<Stage> {
-    const stage = new Stage(statements)
+    const stage = new RuleStage(statements)
     const trees = new ShardedMap<RuleTree<Statement>>()
     for (const [at, statement] of statements.entries()) {
       if (at % itemsPerStep === 0) yield
@@ -100,18 +112,21 @@ export class Stage {
     return stage
   }
 
-  /** Statements for this client that match all topics of the filter. May contain duplicates. */
   covering(requested: RequestedTopic, subject: Subject): Statement[] {
     const found: Statement[] = []
     this.#each(subject, (tree) => tree.covering(requested, subject, found))
     return found
   }
 
-  /** Statements for this client that match at least one topic of the filter. */
   overlapping(requested: RequestedTopic, subject: Subject): Statement[] {
     const found: Statement[] = []
     this.#each(subject, (tree) => tree.overlapping(requested, subject, found))
     return found
+  }
+
+  inOrder(found: readonly Statement[]): Statement[] {
+    const wanted = new Set(found)
+    return this.statements.filter((statement) => wanted.has(statement))
   }
 
   #plant(tree: RuleTree<Statement>, { everybody, plain, anonymous, users, groups, clientIds }: Who): void {
@@ -142,7 +157,7 @@ function plant(tree: RuleTree<Statement>, names: readonly string[], byName: Tree
 }
 
 export function compileRules(rules: readonly Rule[]): Policy {
-  return { stages: [finish(Stage.of(rules.map(statementOf)))], always: 0 }
+  return { stages: [finish(RuleStage.of(rules.map(statementOf)))], always: 0 }
 }
 
 /** Returns the allowed actions in bits 0 to 7 and the denied ones from bit 8 on. `granted` combines them. */

@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { explain } from '../../src/access/explain.ts'
 import { ShardedMap } from '../../src/access/sharded-map.ts'
 import { Permissions } from '../../src/access/permissions.ts'
 import { inSlices } from '../../src/access/steps.ts'
@@ -72,6 +73,19 @@ test('rules without placeholders are not evaluated for each new client', async (
   permissions.for(undefined, 'a/b').receivesAll('x' as never)
   expect(found).toEqual(['pattern read %c/#'])
   expect(looks).toBeLessThan(10)
+})
+
+test('finds the lines of each user in a long acl_file', async () => {
+  const { auth } = await load(
+    'mosquitto: { acl_file: list }',
+    each((at) => `user ü${at % 5000}\ntopic write t/${at}/+/#\n`),
+  )
+  const why = (user: number, topic: number): string =>
+    explain([auth.acl!], { user: `ü${user % 5000}`, groups: [], clientId: 'c' }, 'publish', `t/${topic}/x`).why
+  expect(each((at) => why(at, at))).toBe(
+    each((at) => `allowed by list:${2 * at + 2}: topic write t/${at}/+/#, for user ü${at % 5000}`),
+  )
+  expect(each((at) => why(at + 1, at))).toBe('no rule allows it'.repeat(count))
 })
 
 test('reports only the first of thousands of invalid lines', async () => {
