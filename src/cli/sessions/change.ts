@@ -4,7 +4,7 @@ import { disconnectReasons, reasonName } from '../../mqtt/reason.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { reading, usage } from '../flags.ts'
-import { type Io, note } from '../io.ts'
+import { CliError, Exit, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
 import { inert } from '../terminal.ts'
 import { type FilterFlags, filterFlags, filterOf } from './filters.ts'
@@ -116,16 +116,25 @@ async function changeMany({ path, verb, done, options }: Change, filter: object,
   const ask = async (dryRun: boolean): Promise<NodesAnswer> =>
     client.post(`/v1/sessions/${path}`, { ...filter, ...options, dryRun }, Infinity)
   if (!flags.yes && !flags.dryRun) {
-    const text = selectedText(await ask(true))
-    if (text === none) return note(io, text)
+    const selected = await ask(true)
+    const text = selectedText(selected)
+    if (text === none) {
+      note(io, text)
+      return requireAllNodes(selected)
+    }
     await confirm(io, `${verb} ${text}?`, false)
   }
   const answer = await ask(flags.dryRun ?? false)
-  for (const node of answer.unreachable ?? [])
-    note(io, `node ${inert(node)} did not answer: its sessions are unchanged`)
-  if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
   const text = selectedText(answer)
-  note(io, text === none ? text : `${text} ${flags.dryRun ? 'would be' : 'were'} ${done}`)
+  if (flags.json) io.stdout.write(`${JSON.stringify(answer)}\n`)
+  else note(io, text === none ? text : `${text} ${flags.dryRun ? 'would be' : 'were'} ${done}`)
+  requireAllNodes(answer)
+}
+
+/** A script must not take the result of some nodes for that of the cluster. @throws CliError */
+function requireAllNodes({ unreachable = [] }: NodesAnswer): void {
+  const faults = unreachable.map((node) => `node ${inert(node)} did not answer: its sessions are unchanged`)
+  if (faults.length > 0) throw new CliError(Exit.failure, faults.join('; '))
 }
 
 const none = 'no session matches'
