@@ -2,7 +2,9 @@ import { Command } from 'commander'
 import { drainCommand } from './cluster/drain.ts'
 import { evictCommand } from './cluster/evict.ts'
 import { initCommand } from './cluster/init.ts'
+import { joinCommand } from './cluster/join.ts'
 import { leaveCommand } from './cluster/leave.ts'
+import { rotateKeyCommand } from './cluster/rotate-key.ts'
 import { routesCommand } from './cluster/routes.ts'
 import { statusCommand } from './cluster/status.ts'
 import { tokenCommand } from './cluster/token.ts'
@@ -15,9 +17,11 @@ export function clusterCommand(io: Io): Command {
     .helpCommand(false)
     .addCommand(initCommand(io))
     .addCommand(tokenCommand(io))
+    .addCommand(joinCommand(io))
     .addCommand(statusCommand(io))
     .addCommand(drainCommand(io))
     .addCommand(leaveCommand(io))
     .addCommand(evictCommand(io))
     .addCommand(routesCommand(io))
+    .addCommand(rotateKeyCommand(io))
 }

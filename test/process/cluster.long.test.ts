@@ -187,7 +187,7 @@ describe('cluster identity', () => {
   test('a node without the identity folder joins with a one-time token, which it does not need to restart', async () => {
     const cluster = await Cluster.start(['a'])
     const a = cluster.node('a')
-    const token = await godwit(['cluster', 'token', '--cluster', a.identity]).ended()
+    const token = await godwit(['cluster', 'token', '--cluster', a.identity!]).ended()
     expect(token).toMatchObject({ code: 0 })
     const args = (name: string, data: string, links: number): string[] => [
       ...['--node', name, '--cluster-listen', `127.0.0.1:${links}`, '--join', a.linkAddress],

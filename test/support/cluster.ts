@@ -21,7 +21,7 @@ const roomy = { GODWIT_LIMITS_QUEUE_MESSAGES: '1000000' }
 
 /** A cluster of real node processes, which end with the test. */
 export class Cluster {
-  readonly nodes: readonly Node[]
+  nodes: readonly Node[]
 
   private constructor(nodes: readonly Node[]) {
     this.nodes = nodes
@@ -48,6 +48,13 @@ export class Cluster {
     await Promise.all(nodes.map((node) => node.start()))
     await cluster.untilConnected()
     return cluster
+  }
+
+  /** Starts one more node. Resolves when all are connected. */
+  async add(node: Node): Promise<void> {
+    this.nodes = [...this.nodes, node]
+    await node.start()
+    await this.untilConnected()
   }
 
   node(name: string): Node {
@@ -104,7 +111,8 @@ export class Node {
     readonly place: NodeLocation,
     readonly ports: { readonly link: number; readonly client: number },
     data: string,
-    readonly identity: string,
+    /** The cluster directory; undefined: the node has its certificate. */
+    readonly identity: string | undefined,
     readonly flags: readonly string[],
     readonly env: Record<string, string>,
   ) {
@@ -126,9 +134,10 @@ export class Node {
 
   async start(): Promise<void> {
     const { host } = this.place
+    const directory = this.identity === undefined ? [] : ['--cluster', this.identity]
     const joins = this.seeds.flatMap((seed) => ['--join', seed])
     this.#program = this.#run([
-      ...['start', '--cluster', this.identity, '--node', this.name, '--cluster-listen', this.linkAddress, ...joins],
+      ...['start', ...directory, '--node', this.name, '--cluster-listen', this.linkAddress, ...joins],
       ...[
         '--listen',
         `tcp://${host}:${this.ports.client}`,

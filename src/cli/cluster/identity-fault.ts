@@ -1,11 +1,19 @@
 import { CliError, Exit } from '../io.ts'
 
-/** Converts errors of an unusable cluster directory to a CliError. */
+const exits = new Map<string, Exit>([
+  ['ClusterIdentityError', Exit.data],
+  ['DataFolderError', Exit.data],
+  ['JoinError', Exit.refused],
+  ['RotationRefusal', Exit.refused],
+])
+
+/** Converts errors of unusable directories and refused requests to a CliError. */
 export async function withIdentityFault<T>(use: () => T | Promise<T>): Promise<T> {
   try {
     return await use()
   } catch (fault) {
     const { name, message } = fault as Error
-    throw name === 'ClusterIdentityError' ? new CliError(Exit.data, message) : fault
+    const exit = exits.get(name)
+    throw exit === undefined ? fault : new CliError(exit, message)
   }
 }

@@ -1,8 +1,9 @@
 import { Command } from 'commander'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
-import { duration, usage } from '../flags.ts'
+import { duration } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { withIdentityFault } from './identity-fault.ts'
+import { directoryOf, directoryOption } from './identity-flags.ts'
 
 const help = `
 The token is printed on stdout. Until it expires, anyone who has it can add one node to the cluster. On the other
@@ -22,13 +23,12 @@ interface TokenFlags {
 export function tokenCommand(io: Io): Command {
   return new Command('token')
     .description('create a token with which one node on another machine can join')
-    .option('--cluster <directory>', 'directory of the cluster (default: GODWIT_CLUSTER_DIRECTORY)')
+    .addOption(directoryOption())
     .option('--expires <time>', 'time for which the token is valid, such as 90s, 10m or 7d (default: 1h)', duration(30))
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async ({ cluster, expires = 3600, json }: TokenFlags) => {
-      const path = cluster ?? io.env['GODWIT_CLUSTER_DIRECTORY']
-      if (!path) throw usage('name the directory of the cluster: --cluster DIR (godwit cluster init creates it)')
+      const path = directoryOf(cluster, io)
       const expiresMs = Date.now() + expires * 1000
       const token = await withIdentityFault(() => new ClusterDirectory(path).token(expiresMs))
       const expiresAt = new Date(expiresMs).toISOString()

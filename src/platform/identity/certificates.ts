@@ -33,14 +33,14 @@ export function newKey(): string {
 }
 
 /** Creates the certificate authority of a cluster, which can only sign certificates of nodes. */
-export async function makeAuthority(clusterId: string, nowMs: number): Promise<CertificatePair> {
+export async function makeAuthority(clusterId: string, nowMs: number, nameSuffix = ''): Promise<CertificatePair> {
   const x509 = await load()
   const key = newKey()
   const privateKey = await imported(key)
   const publicKey = await importedPublic(createPrivateKey(key))
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: serial(),
-    name: `CN=godwit cluster ${clusterId}`,
+    name: `CN=godwit cluster ${clusterId}${nameSuffix}`,
     keys: { privateKey, publicKey },
     signingAlgorithm: signing,
     notBefore: new Date(nowMs - slackMs),

@@ -1,28 +1,60 @@
-import { createHash, createPublicKey, type KeyObject, randomBytes, X509Certificate } from 'node:crypto'
-import { readdirSync, rmSync } from 'node:fs'
+import {
+  createHash,
+  createPrivateKey,
+  createPublicKey,
+  type KeyObject,
+  randomBytes,
+  X509Certificate,
+} from 'node:crypto'
+import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { issue, makeAuthority } from './certificates.ts'
+import { signAuthorities } from './authorities.ts'
+import { type CertificatePair, issue, makeAuthority } from './certificates.ts'
 import { certificateOwner, isNodeName } from './cluster-names.ts'
 import { isSignedBy, makeToken, parseToken } from './join-token.ts'
 import { ClusterIdentityError, claimFile, makeSecretFolder, readSecret, writeSecret } from './secret-files.ts'
 
-const names = { certificate: 'ca.pem', key: 'ca-key.pem', secret: 'join-secret' } as const
+export const fileNames = {
+  certificate: 'ca.pem',
+  key: 'ca-key.pem',
+  secret: 'join-secret',
+  rotation: 'rotation.json',
+  nodes: 'nodes',
+  updated: 'updated',
+} as const
+
+/** A key rotation in progress: the new authority, and the last step that was taken. */
+export interface Rotation extends CertificatePair {
+  readonly step: 'prepare' | 'switch'
+  /** The certificate of the old authority. */
+  readonly previous: string
+}
 
 /** Creates the directory of a new cluster. @returns its id @throws ClusterIdentityError when it is not empty */
 export async function initCluster(path: string): Promise<string> {
   const root = resolve(path)
   makeSecretFolder(root)
   const found = readdirSync(root)
-  if (found.some((name) => name === names.certificate))
+  if (found.some((name) => name === fileNames.certificate))
     throw new ClusterIdentityError(`${root} already contains a cluster, which was not changed`)
   if (found.length > 0) throw new ClusterIdentityError(`${root} is not empty: name a new directory`)
   const clusterId = randomBytes(10).toString('hex')
-  const { certificate, key } = await makeAuthority(clusterId, Date.now())
-  // The certificate last: it marks a complete directory.
-  writeSecret(join(root, names.secret), `${randomBytes(32).toString('base64url')}\n`)
-  writeSecret(join(root, names.key), key)
-  writeSecret(join(root, names.certificate), certificate)
+  const authority = await makeAuthority(clusterId, Date.now())
+  writeJoinSecret(root)
+  writeAuthority(root, authority)
   return clusterId
+}
+
+/** Creates or replaces the secret that signs tokens. @throws ClusterIdentityError */
+export function writeJoinSecret(root: string): void {
+  writeSecret(join(root, fileNames.secret), `${randomBytes(32).toString('base64url')}\n`)
+}
+
+/** @throws ClusterIdentityError */
+export function writeAuthority(root: string, { certificate, key }: CertificatePair): void {
+  writeSecret(join(root, fileNames.key), key)
+  // The certificate last: it marks a complete directory.
+  writeSecret(join(root, fileNames.certificate), certificate)
 }
 
 /** A refused certificate request. The message is sent to the other node. */
@@ -37,11 +69,16 @@ export class JoinRefusal extends Error {
  *   join-secret          signs tokens
  *   nodes/<name>         hash of the node's public key
  *   used/<number>        used tokens: their expiry, and the node and key that used them
+ *   rotation.json        the key rotation in progress
+ *   updated/<name>       hash of the authorities that the node got last; from the first key rotation on
  */
 export class ClusterDirectory {
   readonly clusterId: string
-  /** The authority's certificate, as PEM. */
+  /** The certificate of the authority that issues certificates, as PEM. */
   readonly certificate: string
+  /** The authorities that nodes trust, as PEM: `certificate`, and a second one during a key rotation. */
+  readonly authorities: string
+  readonly rotation: Rotation | undefined
   readonly #root: string
   readonly #key: string
   readonly #secret: string
@@ -57,15 +94,32 @@ export class ClusterDirectory {
       )
     }
     this.#root = root
-    this.certificate = `${part(names.certificate)}\n`
-    this.#key = part(names.key)
-    this.#secret = part(names.secret)
-    this.clusterId = authorityOf(this.certificate, join(root, names.certificate))
+    const stored = { certificate: `${part(fileNames.certificate)}\n`, key: part(fileNames.key) }
+    const rotation = (this.rotation = readRotation(join(root, fileNames.rotation)))
+    const isSwitched = rotation?.step === 'switch'
+    const issuer = isSwitched ? rotation : stored
+    this.certificate = issuer.certificate
+    this.authorities = issuer.certificate + (isSwitched ? rotation.previous : (rotation?.certificate ?? ''))
+    this.#key = issuer.key
+    this.#secret = part(fileNames.secret)
+    this.clusterId = authorityOf(this.certificate, join(root, fileNames.certificate))
+  }
+
+  /** The signature of `authorities`. */
+  signature(): string {
+    return signAuthorities(this.authorities, this.#key)
+  }
+
+  /** The nodes that got a certificate, by name, and whether they have the current `authorities`. */
+  nodes(): { readonly node: string; readonly updated: boolean }[] {
+    const folder = join(this.#root, fileNames.nodes)
+    const found = existsSync(folder) ? readdirSync(folder).filter(isNodeName) : []
+    return found.sort().map((node) => ({ node, updated: this.#isUpdated(node) }))
   }
 
   /** A certificate (PEM) for a node on this machine. Readers of the directory may use any node name. */
   issue(node: string, publicKey: KeyObject): Promise<string> {
-    const file = this.#file('nodes', node)
+    const file = this.#file(fileNames.nodes, node)
     if (readSecret(file)?.trim() !== keyHash(publicKey)) writeSecret(file, `${keyHash(publicKey)}\n`)
     return this.#sign(node, publicKey)
   }
@@ -80,9 +134,12 @@ export class ClusterDirectory {
    * @throws JoinRefusal
    */
   async redeem(text: string, node: string, publicKey: KeyObject): Promise<string> {
+    this.#checkCurrent()
     const token = parseToken(text)
     if (token === undefined || !isSignedBy(token, this.#secret))
-      throw new JoinRefusal('the token is incomplete or from another cluster')
+      throw new JoinRefusal(
+        'the token is incomplete or from another cluster, or the key was rotated since it was created',
+      )
     if (token.expiresMs <= Date.now())
       throw new JoinRefusal(`the token expired at ${new Date(token.expiresMs).toISOString()}`)
     const holder = `${node} ${keyHash(publicKey)}`
@@ -96,16 +153,32 @@ export class ClusterDirectory {
 
   /** A new certificate for a node that has authenticated with its current one. @throws JoinRefusal */
   async renew(node: string, publicKey: KeyObject): Promise<string> {
+    this.#checkCurrent()
+    // Otherwise an excluded node, or anyone with the old key, could get a certificate of the new one.
+    if (this.rotation && readSecret(this.#file(fileNames.nodes, node)) === undefined)
+      throw new JoinRefusal(`${node} is not part of the key rotation, and needs a new token`)
     this.#takeName(node, publicKey)
     return this.#sign(node, publicKey)
   }
 
   #sign(node: string, publicKey: KeyObject): Promise<string> {
+    if (!this.#isUpdated(node)) writeSecret(this.#file(fileNames.updated, node), `${hashOf(this.authorities)}\n`)
     return issue({ certificate: this.certificate, key: this.#key }, this.clusterId, node, publicKey, Date.now())
   }
 
+  #isUpdated(node: string): boolean {
+    const folder = join(this.#root, fileNames.updated)
+    return !existsSync(folder) || readSecret(join(folder, node))?.trim() === hashOf(this.authorities)
+  }
+
+  /** Each step of a key rotation replaces the secret. @throws JoinRefusal when that happened since the directory was read */
+  #checkCurrent(): void {
+    if (readSecret(join(this.#root, fileNames.secret))?.trim() !== this.#secret)
+      throw new JoinRefusal('it has not applied the last step of the key rotation: restart it first')
+  }
+
   #checkName(node: string, publicKey: KeyObject): void {
-    const file = this.#file('nodes', node)
+    const file = this.#file(fileNames.nodes, node)
     const known = readSecret(file)?.trim()
     if (known !== undefined && known !== keyHash(publicKey))
       throw new JoinRefusal(
@@ -115,7 +188,7 @@ export class ClusterDirectory {
 
   #takeName(node: string, publicKey: KeyObject): void {
     this.#checkName(node, publicKey)
-    this.#claim('nodes', node, keyHash(publicKey), ([hash]) => hash === keyHash(publicKey))
+    this.#claim(fileNames.nodes, node, keyHash(publicKey), ([hash]) => hash === keyHash(publicKey))
   }
 
   /** Creates a file. @returns false when it exists with other content, as `same` decides */
@@ -146,6 +219,21 @@ export class ClusterDirectory {
 /** Keeps them for another day, so that a clock that is set back does not make a used token valid. */
 const sweepMs = 86_400_000
 
+/** @throws ClusterIdentityError */
+function readRotation(file: string): Rotation | undefined {
+  const text = readSecret(file)
+  if (text === undefined) return undefined
+  try {
+    const rotation = JSON.parse(text.trim()) as Rotation
+    const { step, certificate, key, previous } = rotation
+    const isPair = new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key))
+    if (isPair && new X509Certificate(previous).ca && ['prepare', 'switch'].includes(step)) return rotation
+  } catch {
+    // Not JSON, a certificate or a key.
+  }
+  throw new ClusterIdentityError(`${file} is damaged: restore it from a backup`)
+}
+
 /** The id of the cluster that a certificate is the authority of. @throws ClusterIdentityError */
 export function authorityOf(pem: string, source: string): string {
   try {
@@ -166,8 +254,11 @@ export function fingerprintOf(pem: string): Buffer {
 }
 
 export function keyHash(publicKey: KeyObject): string {
-  const der = publicKey.export({ type: 'spki', format: 'der' })
-  return createHash('sha256').update(der).digest('hex')
+  return hashOf(publicKey.export({ type: 'spki', format: 'der' }))
+}
+
+function hashOf(data: string | Buffer): string {
+  return createHash('sha256').update(data).digest('hex')
 }
 
 /** A name and a public key as they came over the wire. @throws JoinRefusal */

@@ -1,5 +1,6 @@
 import { createHash, createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, type ConnectionOptions, type DetailedPeerCertificate, type TLSSocket } from 'node:tls'
+import { isIssuedBy, verifyAuthorities } from './authorities.ts'
 import { certificateOwner } from './cluster-names.ts'
 import { parseToken } from './join-token.ts'
 import { alpn, readLine, writeLine } from './join-wire.ts'
@@ -51,12 +52,12 @@ export async function fetchCertificate(
 
 async function fetchFrom(
   address: string,
-  authority: string,
+  trusted: string,
   { node, key, proof }: FetchOptions,
 ): Promise<{ readonly certificate: string; readonly authority: string }> {
   const socket = await connectTls(address, {
     ...(typeof proof !== 'string' && { cert: proof.certificate, key }),
-    ca: authority,
+    ca: trusted,
     checkServerIdentity: (_host, { raw }) =>
       certificateOwner(new X509Certificate(raw))?.node === undefined
         ? new Error('it is not a node of the cluster')
@@ -66,18 +67,25 @@ async function fetchFrom(
     const publicKey = createPublicKey(createPrivateKey(key))
     const token = typeof proof === 'string' ? proof : undefined
     writeLine(socket, { token, node, publicKey: publicKey.export({ type: 'spki', format: 'der' }).toString('base64') })
-    const answer = (await readLine(socket, patienceMs)) as {
-      readonly refused?: unknown
-      readonly certificate?: unknown
-    }
+    const answer = (await readLine(socket, patienceMs)) as UncheckedAnswer
     if (typeof answer.refused === 'string') throw new Error(printable(answer.refused))
     const { certificate } = answer
+    const authority = authoritiesIn(answer, trusted)
     if (typeof certificate !== 'string' || !isFor(certificate, node, key, authority))
       throw new Error('its answer contains no certificate for this node')
     return { certificate, authority }
   } finally {
     socket.destroy()
   }
+}
+
+type UncheckedAnswer = Partial<Record<'refused' | 'certificate' | 'authority' | 'signature', unknown>>
+
+/** The authorities to trust from now on. Versions without key rotation send no signature. */
+function authoritiesIn({ authority, signature }: UncheckedAnswer, trusted: string): string {
+  if (typeof authority !== 'string' || typeof signature !== 'string') return trusted
+  if (verifyAuthorities(authority, signature, trusted)) return authority
+  throw new Error('its answer is not signed with the key of the cluster')
 }
 
 /** Gets the authority's certificate from a node and checks its fingerprint. Sends no data to the node. */
@@ -90,7 +98,7 @@ async function fetchAuthority(address: string, fingerprint: Buffer): Promise<str
       if (createHash('sha256').update(at.raw).digest().equals(fingerprint))
         return new X509Certificate(at.raw).toString()
     }
-    throw new Error('it belongs to another cluster than the token')
+    throw new Error('it belongs to another cluster than the token, or the key was rotated since the token was created')
   } finally {
     socket.destroy()
   }
@@ -121,6 +129,8 @@ function reasonOf({ message, code }: Error & { readonly code?: string }): string
   if (code === 'ECONNREFUSED') return 'connection refused'
   if (code === 'ENOTFOUND') return 'no such host'
   if (code === 'ECONNRESET') return 'it closed the connection'
+  if (code === 'SELF_SIGNED_CERT_IN_CHAIN')
+    return 'it belongs to another cluster, or this node has missed a key rotation and needs a new token'
   if (code?.startsWith('ERR_SSL') || code === 'EPROTO') return 'the server there is not a node of a cluster'
   return message
 }
@@ -131,7 +141,7 @@ function isFor(certificate: string, node: string, key: string, authority: string
     return (
       certificateOwner(parsed)?.node === node &&
       parsed.checkPrivateKey(createPrivateKey(key)) &&
-      parsed.verify(new X509Certificate(authority).publicKey)
+      isIssuedBy(parsed, authority)
     )
   } catch {
     return false

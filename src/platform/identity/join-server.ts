@@ -38,7 +38,7 @@ async function answerTo(
       typeof token === 'string'
         ? await directory.redeem(token, node, publicKey)
         : await directory.renew(node, publicKey)
-    return { certificate, authority: directory.certificate }
+    return { certificate, authority: directory.authorities, signature: directory.signature() }
   } catch (fault) {
     if (fault instanceof JoinRefusal) return { refused: fault.message }
     throw fault

@@ -4,7 +4,7 @@ import type { Socket } from 'node:net'
 //
 //   TLS, ALPN "godwit-join"     the server has a certificate; for a renewal, the client does, too
 //   ▶ {"token":"…","node":"d","publicKey":"<SPKI, base64>"} ⏎      without a token: to renew the one that it shows
-//   ◀ {"certificate":"<PEM>","authority":"<PEM>"} ⏎                or {"refused":"why"}
+//   ◀ {"certificate":"<PEM>","authority":"<PEM>","signature":"<of authority, base64>"} ⏎   or {"refused":"why"}
 
 export const alpn = { link: 'godwit/1', join: 'godwit-join' } as const
 
@@ -14,7 +14,9 @@ export interface JoinRequest {
   readonly publicKey: string
 }
 
-export type JoinAnswer = { readonly certificate: string; readonly authority: string } | { readonly refused: string }
+export type JoinAnswer =
+  | { readonly certificate: string; readonly authority: string; readonly signature: string }
+  | { readonly refused: string }
 
 /** Most bytes of a line. */
 const lineBytes = 16 * 1024

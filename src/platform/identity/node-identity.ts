@@ -1,6 +1,7 @@
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { join, resolve } from 'node:path'
 import type { Log } from '../../host.ts'
+import { isIssuedBy, parseAuthorities } from './authorities.ts'
 import { needsRenewal, hasExpired, newKey } from './certificates.ts'
 import { authorityOf, type ClusterDirectory } from './cluster-directory.ts'
 import { certificateOwner } from './cluster-names.ts'
@@ -13,7 +14,7 @@ export interface NodeIdentity {
   readonly node: string
   readonly certificate: string
   readonly key: string
-  /** The authority's certificate. */
+  /** The authority's certificate, followed by a second trusted one during a key rotation. */
   readonly authority: string
 }
 
@@ -30,7 +31,8 @@ export interface IdentityOptions {
 }
 
 /**
- * Opens the identity of a node. Gets a new certificate when there is none, or when it expires soon. Files in the data folder:
+ * Opens the identity of a node. Gets a new certificate when there is none, when it expires soon, or when the directory has
+ * other authorities. Files in the data folder:
  *
  *   cluster/node-key.pem    private key, created here and never sent
  *   cluster/node.pem        certificate of the node
@@ -42,13 +44,10 @@ export interface IdentityOptions {
 export async function openNodeIdentity(options: IdentityOptions, held?: NodeIdentity): Promise<NodeIdentity> {
   const { directory, node, data } = options
   const kept = held ?? (data === undefined ? undefined : readIdentity(data))
-  if (kept && kept.node !== node)
-    throw new ClusterIdentityError(`${data} belongs to node ${kept.node}: use this name, or another data directory`)
-  if (kept && directory && kept.clusterId !== directory.clusterId)
-    throw new ClusterIdentityError(`${data} belongs to another cluster (${kept.clusterId}): use another data directory`)
+  if (kept) checkOwner(kept, data, node, directory?.clusterId)
   const certificate = kept && new X509Certificate(kept.certificate)
   const nowMs = Date.now()
-  if (kept && !needsRenewal(certificate!, nowMs)) return kept
+  if (kept && !needsRenewal(certificate!, nowMs) && (!directory || isCurrent(kept, directory))) return kept
   const good = kept && !hasExpired(certificate!, nowMs) ? kept : undefined
   try {
     const fresh = directory
@@ -64,20 +63,55 @@ export async function openNodeIdentity(options: IdentityOptions, held?: NodeIden
   }
 }
 
+interface JoinOptions {
+  readonly address: string
+  /** Undefined: the node authenticates with its stored certificate. */
+  readonly joinToken: string | undefined
+  /** Undefined: the name in the stored certificate. */
+  readonly node: string | undefined
+  readonly data: string
+}
+
+/** Gets and stores a new certificate and the current authorities, even if the node has valid ones. @throws ClusterIdentityError, JoinError */
+export async function joinCluster({ address, joinToken, node: name, data }: JoinOptions): Promise<NodeIdentity> {
+  const kept = readIdentity(data)
+  const node = name ?? kept?.node
+  if (node === undefined)
+    throw new ClusterIdentityError(`${data} has not joined a cluster yet: use --join-token TOKEN and --node NAME`)
+  if (kept) checkOwner(kept, data, node)
+  const proof = joinToken === undefined ? kept : undefined
+  const fresh = await fetchIdentity({ joinToken, join: [address], node, data }, kept?.key, proof)
+  if (kept) checkOwner(kept, data, node, fresh.clusterId)
+  writeIdentity(data, fresh)
+  return fresh
+}
+
 /** When the certificate of the node expires, in Unix milliseconds. */
 export function expiryOf({ certificate }: NodeIdentity): number {
   return Date.parse(new X509Certificate(certificate).validTo)
 }
 
+/** @throws ClusterIdentityError when the stored identity is that of another node or cluster */
+function checkOwner(kept: NodeIdentity, data: string | undefined, node: string, clusterId = kept.clusterId): void {
+  if (kept.node !== node)
+    throw new ClusterIdentityError(`${data} belongs to node ${kept.node}: use this name, or another data directory`)
+  if (kept.clusterId !== clusterId)
+    throw new ClusterIdentityError(`${data} belongs to another cluster (${kept.clusterId}): use another data directory`)
+}
+
+function isCurrent({ certificate, authority }: NodeIdentity, { authorities }: ClusterDirectory): boolean {
+  return authority === authorities && isIssuedBy(new X509Certificate(certificate), authorities)
+}
+
 async function issueIdentity(directory: ClusterDirectory, node: string, key = newKey()): Promise<NodeIdentity> {
-  const { clusterId, certificate: authority } = directory
+  const { clusterId, authorities: authority } = directory
   const certificate = await directory.issue(node, createPublicKey(createPrivateKey(key)))
   return { clusterId, node, certificate, key, authority }
 }
 
 /** @param good the current identity, if its certificate is still valid */
 async function fetchIdentity(
-  { joinToken, join, node, data }: IdentityOptions,
+  { joinToken, join, node, data }: Omit<IdentityOptions, 'directory' | 'log'>,
   known: string | undefined,
   good: NodeIdentity | undefined,
 ): Promise<NodeIdentity> {
@@ -109,8 +143,10 @@ function readIdentity(data: string): NodeIdentity | undefined {
   try {
     const parsed = new X509Certificate(certificate)
     const whose = certificateOwner(parsed)
+    // Any of them, because a crash during a key rotation may leave the new authorities with the previous certificate.
     const fits =
-      parsed.checkPrivateKey(createPrivateKey(key)) && parsed.verify(new X509Certificate(authority).publicKey)
+      parsed.checkPrivateKey(createPrivateKey(key)) &&
+      parseAuthorities(authority).some(({ publicKey }) => parsed.verify(publicKey))
     if (fits && whose?.node !== undefined && whose.clusterId === clusterId)
       return { clusterId, node: whose.node, certificate, key, authority }
   } catch {

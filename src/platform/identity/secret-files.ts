@@ -58,6 +58,16 @@ export function claimFile(file: string, text: string): boolean {
   }
 }
 
+/** Removes a file durably. @throws ClusterIdentityError */
+export function removeSecret(file: string): void {
+  try {
+    rmSync(file, { force: true })
+    syncFolder(dirname(file))
+  } catch (fault) {
+    throw isSystem(fault) ? cannot('remove', file, fault) : fault
+  }
+}
+
 /** @throws ClusterIdentityError */
 export function makeSecretFolder(path: string): void {
   try {

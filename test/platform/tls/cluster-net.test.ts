@@ -277,7 +277,7 @@ describe('joining with a token', () => {
     [
       'of another cluster',
       async () => (await cluster()).directory.token(inAnHour()),
-      /: it belongs to another cluster than the token$/,
+      /: it belongs to another cluster than the token, or the key was rotated/,
     ],
     [
       'that has been used',
@@ -295,7 +295,7 @@ describe('joining with a token', () => {
         const end = token.slice(-20)
         return Promise.resolve(token.slice(0, -20) + [...end].reverse().join('').replace(/.$/, 'A'))
       },
-      /: the token is incomplete or from another cluster$|invalid or incomplete/,
+      /: the token is incomplete or from another cluster, or the key was rotated|invalid or incomplete/,
     ],
   ]
   for (const [what, token, message] of refusals)
