@@ -44,6 +44,16 @@ const examples: Readonly<Record<string, readonly string[]>> = {
   'bench sub': ["godwit bench sub -t 'lamps/#' --seconds 60"],
   'bench conn': ['godwit bench conn -n 5000 --hold 30'],
   'bench latency': ['godwit bench latency --rate 5000 --seconds 30 --json'],
+  'backup create': [
+    'godwit backup create ./backups',
+    'godwit backup create /mnt/backups --data /var/lib/godwit --json',
+  ],
+  'backup verify': ['godwit backup verify ./backups/20260131T020000.000Z'],
+  'backup ls': ['godwit backup ls ./backups'],
+  restore: [
+    'godwit restore ./backups/20260131T020000.000Z --data ./restored',
+    'godwit restore ./backups/20260131T020000.000Z --replace',
+  ],
   'context ls': ['godwit context ls', 'godwit context ls --json'],
   'context use': ['godwit context use plant'],
   'context rm': ['godwit context rm plant'],

@@ -42,6 +42,8 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     check: async (io) => (await import('./check.ts')).checkCommand(io),
     doctor: async (io) => (await import('./doctor.ts')).doctorCommand(io),
     store: async (io) => (await import('./store.ts')).storeCommand(io),
+    backup: async (io) => (await import('./backup.ts')).backupCommand(io),
+    restore: async (io) => (await import('./backup.ts')).restoreCommand(io),
   },
   'This program:': {
     context: async (io) => (await import('./context.ts')).contextCommand(io),

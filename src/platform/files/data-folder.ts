@@ -131,7 +131,7 @@ export function identityOf(root: string): FolderIdentity | undefined {
   )
 }
 
-function namesIn(root: string): string[] {
+export function namesIn(root: string): string[] {
   try {
     return readdirSync(root)
   } catch (error) {
@@ -203,14 +203,14 @@ function damaged(root: string, cause: DamagedIndexError): DataFolderError {
 }
 
 /** Creates a folder and its missing parents, durably. */
-function createFolder(root: string): void {
+export function createFolder(root: string): void {
   const first = mkdirSync(root, { recursive: true, mode: 0o700 })
   if (first === undefined) return
   for (let at = root; at.length >= first.length; at = dirname(at)) sync(dirname(at))
 }
 
 /** Syncs a file, or the entries of a folder. */
-function sync(path: string): void {
+export function sync(path: string): void {
   const descriptor = openSync(path, 'r')
   try {
     fsyncSync(descriptor)

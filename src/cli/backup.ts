@@ -1,0 +1,76 @@
+import { Command } from 'commander'
+import { showFlags, type ShowFlags } from './admin/table.ts'
+import type { Io } from './io.ts'
+
+export interface BackupFlags {
+  readonly data?: string
+  readonly json?: true
+}
+
+export interface RestoreFlags {
+  readonly data?: string
+  readonly replace?: true
+  readonly dryRun?: true
+  readonly yes?: true
+}
+
+const dataHelp = 'data directory of the node (default: GODWIT_DATA, or else ./godwit-data)'
+
+/** `godwit backup`: copies of a data directory. */
+export function backupCommand(io: Io): Command {
+  return new Command('backup')
+    .description('create, verify and list backups of a data directory')
+    .helpCommand(false)
+    .addCommand(createCommand(io))
+    .addCommand(verifyCommand(io))
+    .addCommand(listCommand(io))
+}
+
+const createHelp = `
+The backup contains all stored data that the node had acknowledged when the command began. The command prints its
+path. If the store is damaged, the backup is kept and the exit code is 1.`
+
+function createCommand(io: Io): Command {
+  return new Command('create')
+    .description('back up the data directory of a running or stopped node on this machine')
+    .argument('<directory>', 'directory for backups; each one gets a new subdirectory')
+    .option('--data <directory>', dataHelp)
+    .option('--json', 'print JSON')
+    .addHelpText('after', createHelp)
+    .action(async (directory: string, flags: BackupFlags) =>
+      (await import('./backup/create.ts')).create(directory, flags, io),
+    )
+}
+
+function verifyCommand(io: Io): Command {
+  return new Command('verify')
+    .description('check all files and records of a backup; the exit code is 1 if it is damaged')
+    .argument('<backup>', 'path of the backup')
+    .option('--json', 'print JSON')
+    .action(async (backup: string, flags: BackupFlags) =>
+      (await import('./backup/verify.ts')).verify(backup, flags, io),
+    )
+}
+
+function listCommand(io: Io): Command {
+  return showFlags(new Command('ls'))
+    .description('list backups, the oldest first')
+    .argument('<directory>', 'directory for backups')
+    .action(async (directory: string, flags: ShowFlags) =>
+      (await import('./backup/list.ts')).list(directory, flags, io),
+    )
+}
+
+/** `godwit restore`. */
+export function restoreCommand(io: Io): Command {
+  return new Command('restore')
+    .description('restore a backup to a data directory that no broker is using')
+    .argument('<backup>', 'path of the backup')
+    .option('--data <directory>', dataHelp)
+    .option('--replace', 'replace an existing store; it is moved to replaced-TIME in the data directory')
+    .option('--dry-run', 'check the backup and the data directory, and change nothing')
+    .option('--yes', 'do not ask for confirmation')
+    .action(async (backup: string, flags: RestoreFlags) =>
+      (await import('./backup/restore.ts')).restore(backup, flags, io),
+    )
+}

@@ -1,0 +1,109 @@
+import { randomBytes } from 'node:crypto'
+import { existsSync, lchownSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs'
+import { join, resolve, sep } from 'node:path'
+import { createFolder, identityOf, namesIn, sync } from '../../platform/files/data-folder.ts'
+import { stateEntries } from '../../platform/files/data-snapshot.ts'
+import { FolderLock, LockedError } from '../../platform/files/folder-lock.ts'
+import type { RestoreFlags } from '../backup.ts'
+import { confirm } from '../confirm.ts'
+import { withFileFaults } from '../file-fault.ts'
+import { usage } from '../flags.ts'
+import { CliError, Exit, type Io, note } from '../io.ts'
+import { inert } from '../terminal.ts'
+import { dataDirectory, timeName, withCopier } from './files.ts'
+import { contentText, type Manifest, readManifest } from './manifest.ts'
+
+/** Inside the data directory, which may be a mount point and so cannot be renamed. */
+const draftName = 'restore.partial'
+
+/** `godwit restore`. */
+export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<void> {
+  const data = dataDirectory(flags.data, io)
+  const inUse = (fault: unknown): never => {
+    throw fault instanceof LockedError
+      ? new CliError(Exit.data, `${data} is ${fault.message}: stop the broker first`)
+      : fault
+  }
+  return withFileFaults(`restore to ${data}`, async () => {
+    const manifest = readManifest(backup)
+    if ((data + sep).startsWith(resolve(backup) + sep)) throw usage(`--data: ${data} is inside the backup`)
+    await FolderLock.assertFree(join(data, 'lock')).catch(inUse)
+    const replaces = checkTarget(data, flags.replace ?? false)
+    if (!manifest.sound) note(io, 'warning: this is a backup of a damaged store; see godwit backup verify')
+    const content = `${contentText(manifest)} of ${manifest.created} to ${data}`
+    if (flags.dryRun) {
+      await readBackup(backup, manifest, undefined, io)
+      return note(io, `would restore ${content}`)
+    }
+    if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes ?? false)
+    createFolder(data)
+    const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)
+    // Checked again, because a broker may have run before the lock was taken.
+    try {
+      await install(backup, manifest, data, checkTarget(data, replaces), io)
+    } finally {
+      lock.release()
+    }
+    note(io, `restored ${content}`)
+  })
+}
+
+/** @returns whether `data` has a store, or remains of one. @throws CliError when it must not be written to */
+function checkTarget(data: string, mayReplace: boolean): boolean {
+  const names = namesIn(data)
+  const other = names.find((name) => !['lock', 'lost+found', draftName].includes(name))
+  if (other === undefined) return false
+  const isStore = names.includes('store.json') || names.includes(draftName)
+  if (!isStore)
+    throw new CliError(Exit.data, `${data} contains "${inert(other)}" and no store: name an empty or new directory`)
+  if (!mayReplace)
+    throw new CliError(Exit.refused, `${data} contains a store: name another directory, or add --replace`)
+  return true
+}
+
+async function readBackup(backup: string, manifest: Manifest, target: string | undefined, io: Io): Promise<void> {
+  const problems = await withCopier(io, (copier) => copier.check(backup, manifest, target))
+  for (const problem of problems) note(io, inert(problem))
+  if (problems.length > 0) throw new CliError(Exit.failure, `${backup} is damaged; nothing was restored`)
+  // Refuses a format that this version cannot start with.
+  identityOf(join(backup, 'data'))
+}
+
+async function install(backup: string, manifest: Manifest, data: string, replaces: boolean, io: Io): Promise<void> {
+  const draft = join(data, draftName)
+  const removeDraft = (): void => rmSync(draft, { recursive: true, force: true })
+  removeDraft()
+  try {
+    adoptOwner(data, join(data, 'lock'))
+    await readBackup(backup, manifest, draft, io)
+    adoptOwner(data, draft)
+  } catch (fault) {
+    removeDraft()
+    throw fault
+  }
+  // store.json leaves first and arrives last, so no broker starts with a mix of two stores after a crash.
+  if (replaces) {
+    const replaced = join(data, `replaced-${timeName(new Date())}`)
+    createFolder(replaced)
+    move(stateEntries.toReversed(), data, replaced)
+    note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
+  }
+  move(stateEntries, draft, data)
+  removeDraft()
+}
+
+function move(names: readonly string[], from: string, to: string): void {
+  for (const name of names.filter((one) => existsSync(join(from, one)))) {
+    renameSync(join(from, name), join(to, name))
+    sync(to)
+    sync(from)
+  }
+}
+
+/** After a restore by root, the user of the broker must be able to use the files. */
+function adoptOwner(data: string, folder: string): void {
+  const { uid, gid } = statSync(data)
+  if (process.getuid?.() !== 0 || uid === 0) return
+  for (const name of [...readdirSync(folder, { recursive: true, encoding: 'utf8' }), ''])
+    lchownSync(join(folder, name), uid, gid)
+}

@@ -1,0 +1,36 @@
+import { join } from 'node:path'
+import { audit } from '../../store/inspect/verify.ts'
+import type { BackupFlags } from '../backup.ts'
+import { withFileFaults } from '../file-fault.ts'
+import { CliError, Exit, type Io } from '../io.ts'
+import { figuresOf } from '../store/figures.ts'
+import { withStore } from '../store/open.ts'
+import { inert } from '../terminal.ts'
+import { withCopier } from './files.ts'
+import { contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
+
+export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'retained'> & { readonly damage: readonly string[] }
+
+/** `godwit backup verify`. */
+export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<void> {
+  return withFileFaults(`read ${backup}`, async () => {
+    const manifest = readManifest(backup)
+    const changed = await withCopier(io, (copier) => copier.check(backup, manifest))
+    const damage = changed.length > 0 ? changed : (await inspectStore(backup)).damage
+    const sound = damage.length === 0
+    if (json)
+      io.stdout.write(`${JSON.stringify({ schemaVersion: 1, ...summaryOf(backup, manifest), sound, damage })}\n`)
+    else if (sound) io.stdout.write(`nothing is damaged: ${contentText(manifest)}\n`)
+    else io.stdout.write(damage.map((line) => `${inert(line)}\n`).join(''))
+    if (!sound) throw new CliError(Exit.failure, `${backup} is damaged`)
+  })
+}
+
+/** Reads the store of a backup as a start would, and verifies all of its records. */
+export function inspectStore(backup: string): Promise<StoreContent> {
+  return withStore(join(backup, 'data'), ({ store }) => {
+    const { sessions, queued, retained } = figuresOf(store)
+    const damage = audit(store).damage.map(({ place, what }) => `${place}: ${what}`)
+    return { sessions, queued: queued.messages, retained: retained.messages, damage }
+  })
+}
