@@ -10,6 +10,7 @@ type CommandMaker = (io: Io) => Promise<Command>
 const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> = {
   'Broker and clients:': {
     start: async (io) => (await import('./start.ts')).startCommand(io),
+    init: async (io) => (await import('./init.ts')).initCommand(io),
     pub: async (io) => (await import('./pub.ts')).pubCommand(io),
     sub: async (io) => (await import('./sub.ts')).subCommand(io),
     rr: async (io) => (await import('./rr.ts')).rrCommand(io),
@@ -18,6 +19,8 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   'Look into a running broker:': {
     status: async (io) => (await import('./status.ts')).statusCommand(io),
     top: async (io) => (await import('./top.ts')).topCommand(io),
+    watch: async (io) => (await import('./watch.ts')).watchCommand(io),
+    metrics: async (io) => (await import('./metrics.ts')).metricsCommand(io),
     events: async (io) => (await import('./events.ts')).eventsCommand(io),
     why: async (io) => (await import('./why.ts')).whyCommand(io),
     trace: async (io) => (await import('./trace.ts')).traceCommand(io),
@@ -38,6 +41,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   'Administration:': {
     cluster: async (io) => (await import('./cluster.ts')).clusterCommand(io),
     config: async (io) => (await import('./config.ts')).configCommand(io),
+    defs: async (io) => (await import('./defs.ts')).defsCommand(io),
     log: async (io) => (await import('./log-level.ts')).logCommand(io),
     check: async (io) => (await import('./check.ts')).checkCommand(io),
     doctor: async (io) => (await import('./doctor.ts')).doctorCommand(io),

@@ -3,8 +3,8 @@ import { temporaryFolder } from '../support/broker.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
 import { godwit } from './godwit.ts'
 
-async function run(command: string): Promise<string> {
-  const { code, out, err } = await godwit(command.split(' '))
+async function run(command: string, ...paths: string[]): Promise<string> {
+  const { code, out, err } = await godwit([...command.split(' '), ...paths])
   expect(code, `${command}: ${out}${err}`).toBe(0)
   return out.trim()
 }
@@ -21,10 +21,10 @@ test('a restored node has its queues, and exchanges new messages with the others
   }
   for (const node of [a, b]) await run(`${subscriber(node)} -E`)
   await exchange('before')
-  const backup = await run(`backup create ${temporaryFolder()} --data ${a.data}`)
+  const backup = await run('backup create --data', a.data, temporaryFolder())
   await exchange('between')
   await a.kill()
-  await run(`restore ${backup} --data ${a.data} --replace --yes`)
+  await run('restore --replace --yes --data', a.data, backup)
   await a.start()
   await cluster.untilConnected()
   await exchange('after')

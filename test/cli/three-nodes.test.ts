@@ -107,6 +107,8 @@ const questions: Readonly<Record<string, Answer>> = {
   },
   'log level --component store --node b': { rows: [['NODE'], ['b']] },
   'config reload --dry-run --node c': { err: 'no setting would change' },
+  'watch --interval 0.1 --count 1': { rows: [['NODES', 'CLIENTS'], ['3 3']] },
+  'metrics cluster_link_up': { rows: [['VALUE'], ['1', '1']] },
   'check cluster': { out: /^GODWIT CLUSTER OK - 0 of 3 nodes/ },
   'check queue --client sleeper': { out: /^GODWIT QUEUE OK - 2 messages queued for sleeper/ },
 }

@@ -60,7 +60,7 @@ export async function remove(name: string, flags: FileFlags & { readonly yes?: t
   note(io, `${inert(name)} was removed${atReload}`)
 }
 
-async function secretsOf(password: string, scram: boolean): Promise<{ password: string; scram?: string }> {
+export async function secretsOf(password: string, scram: boolean): Promise<{ password: string; scram?: string }> {
   const hash = await hashPassword(blockingHasher, random, Buffer.from(password))
   if (!scram) return { password: hash }
   const verifier = await makeVerifier(blockingHasher, digests, random, password)

@@ -40,11 +40,13 @@ const staleDraftMs = 10_000
  * lock, so that concurrent changes are not lost. A file that is a mount point, or whose folder is read-only, is written in
  * place. Editors ignore the lock: if the file changes meanwhile, `change` is called again with the new text.
  * @param change gets the text (undefined without a file) and returns the new one, or undefined to leave the file as it is
+ * @param options `isSecret: false` keeps the access that others have to the file
  * @throws OwnedFileError, and what `change` throws; the file is unchanged then
  */
 export async function changeOwned(
   file: string,
   change: (text: string | undefined) => string | undefined | Promise<string | undefined>,
+  { isSecret } = { isSecret: true },
 ): Promise<void> {
   // Symbolic links are kept.
   const real = await realpath(file).catch(orMissing(file))
@@ -59,7 +61,7 @@ export async function changeOwned(
       after = await change(before)
       if (after === undefined || after === before) return await removeDraft(handle, draft)
       if (!handle) continue
-      if (before !== undefined) await keepOwner(handle, real)
+      if (before !== undefined) await keepOwner(handle, real, isSecret)
       await handle.truncate()
       await writeWhole(handle, Buffer.from(after))
       await handle.sync()
@@ -151,10 +153,10 @@ async function createDraft(draft: string, file: string): Promise<FileHandle | un
 }
 
 /** Keeps owner, group and mode, so that the broker can still read the file after a change by another user. */
-async function keepOwner(handle: FileHandle, file: string): Promise<void> {
+async function keepOwner(handle: FileHandle, file: string, isSecret: boolean): Promise<void> {
   const [now, then] = await Promise.all([handle.stat(), stat(file)])
   if (now.uid !== then.uid || now.gid !== then.gid) await handle.chown(then.uid, then.gid)
-  await handle.chmod(then.mode & 0o770)
+  await handle.chmod(then.mode & (isSecret ? 0o770 : 0o777))
 }
 
 async function removeDraft(handle: FileHandle | undefined, draft: string): Promise<void> {

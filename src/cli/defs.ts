@@ -1,0 +1,59 @@
+import { Command } from 'commander'
+import { showFlags, type ShowFlags } from './admin/table.ts'
+import type { Io } from './io.ts'
+
+export interface DefsFlags extends ShowFlags {
+  readonly config?: string
+  readonly prune?: true
+  readonly dryRun?: true
+  readonly yes?: true
+}
+
+/** `godwit defs`: copies definitions between the configurations of brokers. */
+export function defsCommand(io: Io): Command {
+  return new Command('defs')
+    .description('export, import and compare definitions: users, permissions, tenants, queues and streams')
+    .helpCommand(false)
+    .addCommand(exportCommand(io))
+    .addCommand(importCommand(io))
+    .addCommand(diffCommand(io))
+}
+
+function command(name: string, description: string): Command {
+  return new Command(name)
+    .description(description)
+    .option('-c, --config <file>', 'configuration file of the broker (default: GODWIT_CONFIG)')
+}
+
+function exportCommand(io: Io): Command {
+  return command('export', 'write the definitions as JSON, including password hashes')
+    .argument('[file]', 'file to write, or - for stdout', '-')
+    .option('--yes', 'replace an existing file without asking')
+    .action(async (file: string, flags: DefsFlags) =>
+      (await import('./defs/actions.ts')).exportDefinitions(file, flags, io),
+    )
+}
+
+const importHelp = `
+Named entries, such as users, are added or replaced one by one; the list of permissions is replaced as a whole. Nothing
+is changed if a definition is invalid. A running broker applies the changes at godwit config reload.`
+
+function importCommand(io: Io): Command {
+  return showFlags(command('import', 'write definitions to the configuration file and the users file'))
+    .argument('<file>', 'file of godwit defs export, or - for stdin')
+    .option('--prune', 'also remove definitions that are not in the file')
+    .option('--dry-run', 'show what would change, and change nothing')
+    .option('--yes', 'do not ask before replacing or removing definitions')
+    .addHelpText('after', importHelp)
+    .action(async (file: string, flags: DefsFlags) =>
+      (await import('./defs/actions.ts')).importDefinitions(file, flags, io),
+    )
+}
+
+function diffCommand(io: Io): Command {
+  return showFlags(command('diff', 'list the changes from the configuration to a file; exit code 1 if there are any'))
+    .argument('<file>', 'file of godwit defs export, or - for stdin')
+    .action(async (file: string, flags: DefsFlags) =>
+      (await import('./defs/actions.ts')).diffDefinitions(file, flags, io),
+    )
+}

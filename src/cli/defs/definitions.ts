@@ -1,0 +1,59 @@
+import { isDeepStrictEqual } from 'node:util'
+
+/** Sections of the configuration that are the same for all nodes, and name no files. */
+export const configSections = ['permissions', 'tenants', 'queues', 'streams'] as const
+export const sections = ['users', ...configSections] as const
+
+/** The sections as they are written. Each is a map of named entries, or a list. */
+export type Definitions = Readonly<Partial<Record<(typeof sections)[number], unknown>>>
+
+export interface DefinitionChange {
+  readonly action: 'add' | 'change' | 'remove'
+  readonly section: keyof Definitions
+  /** Undefined: the whole section. */
+  readonly name: string | undefined
+  readonly before: unknown
+  readonly after: unknown
+}
+
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+/** The changes that turn `from` into `to`. */
+export function changesBetween(from: Definitions, to: Definitions): DefinitionChange[] {
+  return sections.flatMap((section) =>
+    differences(from[section], to[section]).map((difference): DefinitionChange => {
+      const { before, after } = difference
+      return {
+        action: before === undefined ? 'add' : after === undefined ? 'remove' : 'change',
+        section,
+        ...difference,
+      }
+    }),
+  )
+}
+
+/** What differs, without values, which may be password hashes. */
+export function detailOf({ action, before, after }: DefinitionChange): string {
+  if (Array.isArray(before) && Array.isArray(after)) {
+    const longer: unknown[] = before.length > after.length ? before : after
+    const first = longer.findIndex((_, at) => !isDeepStrictEqual(before[at], after[at]))
+    return `from entry ${first + 1} on; ${before.length} before, ${after.length} after`
+  }
+  return action === 'change'
+    ? differences(before, after)
+        .map(({ name }) => name)
+        .join(', ')
+    : ''
+}
+
+function differences(before: unknown, after: unknown): Pick<DefinitionChange, 'name' | 'before' | 'after'>[] {
+  if (isDeepStrictEqual(before, after)) return []
+  const [from, to] = [before ?? {}, after ?? {}]
+  if (!isRecord(from) || !isRecord(to)) return [{ name: undefined, before, after }]
+  const [old, next] = [new Map(Object.entries(from)), new Map(Object.entries(to))]
+  return [...new Set([...old.keys(), ...next.keys()])]
+    .map((name) => ({ name, before: old.get(name), after: next.get(name) }))
+    .filter((entry) => !isDeepStrictEqual(entry.before, entry.after))
+}

@@ -1,0 +1,127 @@
+import { z } from 'zod'
+import { isName } from '../../access/identity.ts'
+import { parseHash } from '../../access/password-hash.ts'
+import { parseVerifier, scramMethod, type ScramVerifier } from '../../access/scram.ts'
+import type { FileUser, UserFields } from '../../access/users-file.ts'
+import { usersFileOf } from '../../config/auth.ts'
+import { type ParsedFile, parseFile } from '../../config/file.ts'
+import { faultText } from '../../config/files.ts'
+import { ConfigError, type Problem } from '../../config/problem.ts'
+import { didYouMean } from '../../config/suggest.ts'
+import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
+import { decodeText, readText } from '../../platform/files/read-file.ts'
+import { usage } from '../flags.ts'
+import { wholeInput } from '../input.ts'
+import { CliError, Exit, type Io } from '../io.ts'
+import { inert } from '../terminal.ts'
+import { readUsers } from '../users/file.ts'
+import { configSections, type Definitions, isRecord, sections } from './definitions.ts'
+
+/** The files of a broker, and the definitions in them. */
+export interface Installation {
+  readonly config: ParsedFile
+  readonly text: string
+  readonly usersFile: string | undefined
+  readonly definitions: Definitions
+}
+
+/** @param usersOptional the users file need not exist yet. @throws CliError, ConfigError */
+export async function readInstallation(
+  given: string | undefined,
+  usersOptional: boolean,
+  io: Io,
+): Promise<Installation> {
+  const file = given ?? io.env['GODWIT_CONFIG']
+  if (!file || file === '-') throw usage('name the configuration file: --config FILE')
+  const text = await textOf(file, io)
+  const problems: Problem[] = []
+  const config = parseFile(file, text, problems)
+  if (!config) throw new ConfigError(problems)
+  const usersFile = usersFileOf(config)
+  const users = usersFile === undefined ? [] : [...readUsers(usersFile, usersOptional)]
+  const entries = Object.fromEntries(users.map(([name, user]) => [name, fieldsOf(user)]))
+  return { config, text, usersFile, definitions: { users: entries, ...sectionsOf(config.written as Definitions) } }
+}
+
+/** Reads and checks an exported file. @throws CliError, ConfigError */
+export async function readDefinitions(file: string, io: Io): Promise<Definitions> {
+  const source = file === '-' ? 'stdin' : file
+  const { schemaVersion, ...definitions } = jsonOf(source, await textOf(file, io))
+  if (schemaVersion !== 1)
+    throw new CliError(Exit.config, `${source}: schemaVersion must be 1, as godwit defs export writes it`)
+  const problems = userProblems(source, definitions['users'] ?? {})
+  for (const key of Object.keys(definitions))
+    if (!sections.some((section) => section === key))
+      problems.push({ source, key, message: `unknown key${didYouMean(key, sections)}` })
+  parseFile(source, JSON.stringify(sectionsOf(definitions)), problems)
+  if (problems.length > 0) throw errorWithoutLines(problems)
+  return definitions
+}
+
+/** For problems in a generated text, whose lines the user cannot see. */
+export function errorWithoutLines(problems: readonly Problem[]): ConfigError {
+  return new ConfigError(
+    problems.map(({ source, key, message }) => ({ source, ...(key && { key: inert(key) }), message: inert(message) })),
+  )
+}
+
+function sectionsOf(all: Definitions): Definitions {
+  return Object.fromEntries(configSections.map((section) => [section, all[section]]))
+}
+
+async function textOf(file: string, io: Io): Promise<string> {
+  try {
+    return file === '-' ? decodeText(await wholeInput(io.stdin)) : readText(file)
+  } catch (fault) {
+    throw new CliError(Exit.config, `cannot read ${file}: ${faultText(fault)}`)
+  }
+}
+
+function jsonOf(source: string, text: string): Record<string, unknown> {
+  try {
+    return Object(JSON.parse(text)) as Record<string, unknown>
+  } catch (fault) {
+    // The message may quote a password hash.
+    const position = /at position (\d+)/.exec((fault as Error).message)?.[1]
+    const line = position === undefined ? '' : `:${text.slice(0, Number(position)).split('\n').length}`
+    throw new CliError(Exit.config, `${source}${line}: not valid JSON`)
+  }
+}
+
+function secret(parse: (text: string) => object | string): z.ZodType<string | undefined> {
+  return z
+    .string('must be text')
+    .superRefine((text, context) => {
+      const result = parse(text)
+      if (typeof result === 'string') context.addIssue(result)
+    })
+    .optional()
+}
+
+const userSchema = z
+  .strictObject({
+    password: secret(parseHash),
+    scram: secret(parseVerifier),
+    tenant: z.custom(isTenantName, `must be ${tenantNameRule}`).optional(),
+    groups: z.array(z.custom(isName, 'must be a name'), 'must be a list of names').optional(),
+  })
+  .refine(({ password, scram }) => password ?? scram, 'has neither password nor scram')
+
+function userProblems(source: string, users: unknown): Problem[] {
+  if (!isRecord(users)) return [{ source, key: 'users', message: 'must be a map of users' }]
+  return Object.entries(users).flatMap(([name, user]) => {
+    const issues = isName(name)
+      ? userSchema.safeParse(user).error?.issues
+      : [{ path: [], message: 'is not a valid user name' }]
+    return (issues ?? []).map(({ path, message }) => ({ source, key: ['users', name, ...path].join('.'), message }))
+  })
+}
+
+function fieldsOf({ password, scram, ...rest }: FileUser): UserFields {
+  return { ...(password && { password: password.text }), ...(scram && { scram: verifierText(scram) }), ...rest }
+}
+
+function verifierText({ iterations, salt, storedKey, serverKey }: ScramVerifier): string {
+  const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
+  return `${scramMethod}$${iterations}:${base64(salt)}$${base64(storedKey)}:${base64(serverKey)}`
+}

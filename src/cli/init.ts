@@ -1,0 +1,94 @@
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { Command } from 'commander'
+import { withFileFaults } from './file-fault.ts'
+import { usage } from './flags.ts'
+import { CliError, Exit, type Io, note } from './io.ts'
+import { shellWord } from './terminal.ts'
+import type { PasswordFlags } from './users.ts'
+
+interface InitFlags extends PasswordFlags {
+  readonly user?: string
+}
+
+const configuration = `# Relative paths are relative to this file. "godwit config show FILE" lists all settings.
+
+listeners:
+  # Only programs on this machine can connect here.
+  - url: tcp://127.0.0.1:1883
+  # For other machines:
+  # - url: tls://0.0.0.0:8883
+  #   tls: { cert: broker.pem, key: broker.key }
+
+data: godwit-data
+
+# Stored messages are acknowledged when they are synced to disk.
+durability: fsync
+
+# Every client must log in. Add users with "godwit users add".
+auth:
+  users: users.yaml
+
+# What no rule allows is denied.
+permissions:
+  - effect: allow
+    who: { groups: [admins] }
+    actions: [publish, retain, will, subscribe, receive, shared]
+    topics: ['#']
+  - effect: allow
+    who: { groups: [admins] }
+    actions: [subscribe, receive]
+    topics: ['$SYS/#']
+  # %u is the user name.
+  - effect: allow
+    who: everybody
+    actions: [publish, retain, will, subscribe, receive]
+    topics: ['devices/%u/#']
+`
+
+const help = `
+With this configuration only this machine can connect, and every client must log in. Users of the group admins may
+use all topics, others those below devices/NAME. Existing files are never overwritten.`
+
+/** `godwit init`: a starting configuration. */
+export function initCommand(io: Io): Command {
+  return new Command('init')
+    .description('write a starting configuration: godwit.yaml and users.yaml')
+    .argument('[directory]', 'directory for the files', '.')
+    .option('--user <name>', 'add a first user to the group admins; the password is asked for, or read from stdin')
+    .option('--password-file <file>', 'file that contains the password in one line')
+    .addHelpText('after', help)
+    .action((directory: string, flags: InitFlags) =>
+      withFileFaults(`write to ${directory}`, () => init(directory, flags, io)),
+    )
+}
+
+async function init(directory: string, flags: InitFlags, io: Io): Promise<void> {
+  const { user, passwordFile } = flags
+  if (user === undefined && passwordFile !== undefined) throw usage('--password-file needs --user')
+  const [config, users] = [join(directory, 'godwit.yaml'), join(directory, 'users.yaml')]
+  const existing = [config, users].find((file) => existsSync(file))
+  if (existing !== undefined) throw new CliError(Exit.refused, `${existing} exists already: name another directory`)
+  const entry = user === undefined ? '' : await firstUser(user, flags, io)
+  mkdirSync(directory, { recursive: true })
+  writeFileSync(users, `users:\n${entry}`, { flag: 'wx', mode: 0o600 })
+  try {
+    writeFileSync(config, configuration, { flag: 'wx', mode: 0o644 })
+  } catch (fault) {
+    rmSync(users)
+    throw fault
+  }
+  note(io, `wrote ${config} and ${users}. Next:`)
+  if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins --config ${shellWord(config)}`)
+  note(io, `  ${io.invocation} start --config ${shellWord(config)}`)
+}
+
+/** @returns the entry for the users file */
+async function firstUser(name: string, flags: PasswordFlags, io: Io): Promise<string> {
+  const { checkName } = await import('./users/file.ts')
+  const { newPassword } = await import('./users/password.ts')
+  const { secretsOf } = await import('./users/change.ts')
+  const { writeEntry } = await import('../access/users-entries.ts')
+  checkName(name)
+  return writeEntry(name, { ...(await secretsOf(await newPassword(flags, io), false)), groups: ['admins'] }, 2)
+}

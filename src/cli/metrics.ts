@@ -1,0 +1,62 @@
+import { type Command, Option } from 'commander'
+import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { jsonLines } from './admin/list.ts'
+import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
+import { CliError, Exit, type Io } from './io.ts'
+import { inert, inertLines } from './terminal.ts'
+
+interface MetricsFlags extends AdminFlags, ShowFlags {
+  readonly prometheus?: true
+}
+
+interface MetricRow {
+  readonly name: string
+  readonly labels: Readonly<Record<string, string>>
+  readonly value: number
+}
+
+/** `godwit metrics`: the metrics of one node. */
+export function metricsCommand(io: Io): Command {
+  return showFlags(adminCommand('metrics', 'print the metrics of one node'))
+    .argument('[text...]', 'only metrics whose name contains one of these texts')
+    .addOption(new Option('--prometheus', 'print the text format of Prometheus, with descriptions').conflicts('json'))
+    .action(async (texts: readonly string[], flags: MetricsFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const lines = (await client.text('/metrics')).split('\n').filter((line) => matches(line, texts))
+      if (lines.length === 0)
+        throw new CliError(Exit.notFound, `no metric has ${inert(texts.join(' or '))} in its name`)
+      if (flags.prometheus) return void io.stdout.write(inertLines(`${lines.join('\n')}\n`))
+      const rows = lines.flatMap(rowOf)
+      io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+    })
+}
+
+function matches(line: string, texts: readonly string[]): boolean {
+  const name = /^(?:# \w+ )?(\w+)/.exec(line)?.[1]
+  return name !== undefined && (texts.length === 0 || texts.some((text) => name.includes(text.toLowerCase())))
+}
+
+function rowOf(line: string): MetricRow[] {
+  const [, name, labels = '', value] = /^(\w+)(?:\{(.*)\})? (\S+)$/.exec(line) ?? []
+  if (name === undefined) return []
+  const pairs = [...labels.matchAll(/(\w+)="((?:[^"\\]|\\.)*)"/g)].map(
+    ([, key, text]) => [key!, text!.replace(/\\(.)/g, (_, next: string) => (next === 'n' ? '\n' : next))] as const,
+  )
+  return [{ name, labels: Object.fromEntries(pairs), value: Number(value!.replace('Inf', 'Infinity')) }]
+}
+
+const columns: readonly Column<MetricRow>[] = [
+  { head: 'METRIC', plain: ({ name }) => name },
+  {
+    head: 'LABELS',
+    plain: ({ labels }) =>
+      Object.entries(labels)
+        .map((pair) => pair.join('='))
+        .join(','),
+  },
+  numbers(
+    'VALUE',
+    ({ value }) => value,
+    (value) => value.toLocaleString('en-US', { maximumFractionDigits: 6 }),
+  ),
+]

@@ -1,0 +1,91 @@
+import type { Command } from 'commander'
+import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { jsonLines } from './admin/list.ts'
+import { showFlags, type ShowFlags } from './admin/table.ts'
+import { decimal, whole } from './flags.ts'
+import { follow } from './follow.ts'
+import { type Io, note } from './io.ts'
+import type { StatusAnswer } from './status.ts'
+import { sum } from './store/figures.ts'
+import { inert } from './terminal.ts'
+
+interface WatchFlags extends AdminFlags, ShowFlags {
+  readonly interval: number
+  readonly count?: number
+}
+
+const heads = {
+  nodes: 'NODES',
+  clients: 'CLIENTS',
+  queued: 'QUEUED',
+  publishedPerSecond: 'PUBLISHED/S',
+  deliveredPerSecond: 'DELIVERED/S',
+  refusedPerSecond: 'REFUSED/S',
+  droppedPerSecond: 'DROPPED/S',
+} as const
+type WatchFigures = Record<keyof typeof heads, number>
+type NodeSample = StatusAnswer['nodes'][number]
+
+const linesPerHeader = 20
+
+/** `godwit watch`: a line of rates for each interval. */
+export function watchCommand(io: Io): Command {
+  return showFlags(adminCommand('watch', 'print a line of message rates for each interval, summed over all nodes'))
+    .option('--interval <seconds>', 'time between two lines', decimal(0.1, 3600), 1)
+    .option('-C, --count <n>', 'end after this number of lines (default: at Ctrl-C)', whole(1, 1_000_000_000))
+    .action((flags: WatchFlags) => watch(flags, io))
+}
+
+async function watch(flags: WatchFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  let before: (StatusAnswer & { readonly atMs: number }) | undefined
+  let lines = 0
+  await follow(io, flags.interval * 1000, async () => {
+    const now = { ...(await client.get<StatusAnswer>('/v1/status')), atMs: performance.now() }
+    for (const node of now.unreachable ?? [])
+      if (!before?.unreachable?.includes(node)) note(io, `node ${inert(node)} does not answer`)
+    if (before) print(figuresBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)
+    before = now
+    return lines === flags.count
+  })
+}
+
+/** A node that is new or has restarted adds nothing to the rates of this interval. */
+export function figuresBetween(
+  before: readonly NodeSample[],
+  now: readonly NodeSample[],
+  seconds: number,
+): WatchFigures {
+  const earlier = new Map(before.map((sample) => [sample.node, sample]))
+  const rate = (counter: (messages: NodeSample['messages']) => number): number => {
+    const increase = sum(now, ({ node, messages, uptimeSeconds }) => {
+      const last = earlier.get(node)
+      return last && last.uptimeSeconds <= uptimeSeconds ? Math.max(0, counter(messages) - counter(last.messages)) : 0
+    })
+    // A single drop in a long interval must not be rounded to 0.
+    const perSecond = increase / seconds
+    return perSecond < 10 ? Number(perSecond.toPrecision(2)) : Math.round(perSecond)
+  }
+  return {
+    nodes: now.length,
+    clients: sum(now, ({ clients }) => clients),
+    queued: sum(now, ({ messages }) => messages.queued),
+    publishedPerSecond: rate(({ published }) => published),
+    deliveredPerSecond: rate(({ delivered }) => delivered),
+    refusedPerSecond: rate(({ refused }) => refused),
+    droppedPerSecond: rate(({ dropped }) => sum(Object.values(dropped), (count) => count)),
+  }
+}
+
+function print(figures: WatchFigures, index: number, { json, headers }: ShowFlags, { stdout }: Io): void {
+  const now = new Date()
+  if (json) return void stdout.write(jsonLines([{ time: now.toISOString(), ...figures }]))
+  const names = ['TIME', ...Object.values(heads)]
+  // Fixed widths, because later lines are not known yet.
+  const padded = (text: string, at: number): string => text.padStart(Math.max(8, names[at]!.length))
+  const line = (cells: readonly string[]): string =>
+    `${stdout.isTTY ? cells.map(padded).join(' ') : cells.join('\t')}\n`
+  if (headers && (stdout.isTTY ? index % linesPerHeader : index) === 0) stdout.write(line(names))
+  const values = Object.keys(heads).map((key) => String(figures[key as keyof WatchFigures]))
+  stdout.write(line([stdout.isTTY ? now.toTimeString().slice(0, 8) : now.toISOString(), ...values]))
+}

@@ -1,0 +1,45 @@
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { load } from '../../src/cli/config/load.ts'
+import { startBroker, temporaryFolder } from '../support/broker.ts'
+import { godwit } from './godwit.ts'
+
+test('the configuration admits only users, and limits those who are not admins', async () => {
+  const folder = join(temporaryFolder(), 'new')
+  const config = join(folder, 'godwit.yaml')
+  expect((await godwit(['init', folder, '--user', 'ann'], { input: 'secret\n' })).code).toBe(0)
+  await godwit(['users', 'add', 'lamp', '--config', config], { input: 'secret\n' })
+  const { auth, permissions, listeners } = load({ config }, {})
+  expect(listeners.map(({ host }) => host)).toEqual(['127.0.0.1'])
+  const { port } = await startBroker({ config: { auth, permissions } })
+  for (const [flags, code] of [
+    ['-u ann -P secret -t plant', 0],
+    ['-u lamp -P secret -t devices/lamp/state', 0],
+    ['-u lamp -P secret -t devices/ann/state', 5],
+    ['-t plant', 5],
+  ] as const)
+    expect((await godwit(`pub -p ${port} -V 5 -q 1 -m x ${flags}`.split(' '))).code, flags).toBe(code)
+})
+
+test('without a user the configuration is valid, and the printed command adds one', async () => {
+  const folder = temporaryFolder()
+  const users = (): number | undefined => load({ config: join(folder, 'godwit.yaml') }, {}).auth?.users?.users.size
+  const { err } = await godwit(['init', folder])
+  expect(users()).toBe(0)
+  await godwit(/users add .*/.exec(err)![0].split(' '), { input: 'secret' })
+  expect(users()).toBe(1)
+})
+
+test.each(['godwit.yaml', 'users.yaml'])('an existing %s is not overwritten', async (name) => {
+  const folder = temporaryFolder()
+  writeFileSync(join(folder, name), 'mine')
+  expect((await godwit(['init', folder])).code).toBe(5)
+  expect([readdirSync(folder), readFileSync(join(folder, name), 'utf8')]).toEqual([[name], 'mine'])
+})
+
+test('an empty password leaves no files', async () => {
+  const folder = temporaryFolder()
+  const { code } = await godwit(['init', folder, '--user', 'ann'], { input: '' })
+  expect([code, readdirSync(folder)]).toEqual([2, []])
+})
