@@ -63,6 +63,11 @@ const examples: Readonly<Record<string, readonly string[]>> = {
     'godwit defs import definitions.json -c godwit.yaml --prune --yes',
   ],
   'defs diff': ['godwit defs diff definitions.json -c godwit.yaml'],
+  simulate: ['godwit simulate', 'godwit simulate mqtt://127.0.0.1:1884 -n 500 --interval 5 --seconds 600 --seed 7'],
+  conformance: [
+    'godwit conformance mqtt://127.0.0.1:1883',
+    'godwit conformance mqtts://broker.example -u ann --pw-file ann.password -V mqttv5 --only retain',
+  ],
   'context ls': ['godwit context ls', 'godwit context ls --json'],
   'context use': ['godwit context use plant'],
   'context rm': ['godwit context rm plant'],

@@ -15,6 +15,8 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     sub: async (io) => (await import('./sub.ts')).subCommand(io),
     rr: async (io) => (await import('./rr.ts')).rrCommand(io),
     bench: async (io) => (await import('./bench/command.ts')).benchCommand(io),
+    simulate: async (io) => (await import('./simulate.ts')).simulateCommand(io),
+    conformance: async (io) => (await import('./conformance.ts')).conformanceCommand(io),
   },
   'Look into a running broker:': {
     status: async (io) => (await import('./status.ts')).statusCommand(io),

@@ -1,4 +1,4 @@
-import { Command, InvalidArgumentError, Option } from 'commander'
+import { Command, Option } from 'commander'
 import { decimal, qos, usage, whole } from '../flags.ts'
 import { CliError, Exit, note, type Io, silenced } from '../io.ts'
 import type { BenchHost, Outcome } from './bench.ts'
@@ -7,6 +7,7 @@ import { type CommonOptions, type ConnectOptions, faultOf, modes, type BenchPubl
 import type { SubscribeOptions } from './options.ts'
 import { exitOf, render, showProgress } from './report.ts'
 import { tcpDial } from './socket.ts'
+import { protocolVersion } from './version.ts'
 
 const mostClients = 1_000_000
 const mostMessages = 1e12
@@ -155,10 +156,4 @@ async function conclude(
   for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)
   const exit = exitOf(outcome)
   if (exit !== Exit.ok) throw new CliError(exit, '')
-}
-
-function protocolVersion(text: string): BenchVersion {
-  if (text === '5' || text === 'mqttv5') return 5
-  if (text === '4' || text === '311' || text === 'mqttv311') return 4
-  throw new InvalidArgumentError('It is mqttv311 or mqttv5.')
 }

@@ -1,0 +1,39 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import type { Io } from '../io.ts'
+import { topicName, usage } from '../flags.ts'
+import { type Endpoint, parseEndpoint } from './endpoint.ts'
+import type { ClientFlags } from './flags.ts'
+import { clientSettings, type ClientSettings } from './settings.ts'
+import { tlsFlags, type TlsFlags } from './tls.ts'
+
+export type LoginFlags = TlsFlags & Pick<ClientFlags, 'username' | 'pwFile' | 'protocolVersion'>
+
+/** Adds the connection flags of commands that take a URL, and choose their own client ids and sessions. */
+export function loginFlags(command: Command): Command {
+  return tlsFlags(
+    command
+      .option('-u, --username <name>', 'user name')
+      .option('--pw-file <file>', 'file whose first line is the password'),
+  )
+}
+
+/** @throws CliError */
+export function loginSettings(url: string, flags: LoginFlags, { env }: Io): ClientSettings {
+  const given = { ...flags, url: endpointOf(url), keepalive: 60, qos: 0, nodelay: true } as const
+  if (given.url.topic !== undefined) throw usage('the URL must not contain a topic: use --prefix')
+  return clientSettings(given, env, { name: 'check', properties: [] })
+}
+
+function endpointOf(url: string): Endpoint {
+  try {
+    return parseEndpoint(url)
+  } catch (fault) {
+    throw usage(`the URL is not valid. ${(fault as Error).message}`)
+  }
+}
+
+/** Parses the value of --prefix. */
+export function topicPrefix(text: string): string {
+  if (text.length > 200) throw new InvalidArgumentError('It has at most 200 characters.')
+  return topicName(text.replace(/\/$/, ''))
+}
