@@ -29,16 +29,43 @@ export function finish<T>(steps: Steps<T>): T {
   }
 }
 
+export type SliceClock = Pick<Clock, 'now' | 'endOfTurn'>
+
+/** Time that long work takes in each turn of the event loop. */
 const sliceMs = 2
 
-/** Runs the steps in short slices, so that the event loop can serve clients in between. */
-export async function inSlices<T>(steps: Steps<T>, clock: Pick<Clock, 'now' | 'endOfTurn'>): Promise<T> {
+/** Divides long work into slices, so that clients are served in between. */
+export class Slices {
+  readonly #clock: SliceClock
+  readonly #stepsPerLook: number
+  #untilMs: number
+  #steps = 0
+
+  /** @param stepsPerLook steps between two looks at the clock */
+  constructor(clock: SliceClock, stepsPerLook = 32) {
+    this.#clock = clock
+    this.#stepsPerLook = stepsPerLook
+    this.#untilMs = clock.now() + sliceMs
+  }
+
+  /** Counts a step of the work. True: the slice is over, and `next` must be awaited. */
+  isOver(): boolean {
+    return ++this.#steps % this.#stepsPerLook === 0 && this.#clock.now() >= this.#untilMs
+  }
+
+  /** Resolves in the next turn. */
+  async next(): Promise<void> {
+    await new Promise<void>((resolve) => this.#clock.endOfTurn(resolve))
+    this.#untilMs = this.#clock.now() + sliceMs
+  }
+}
+
+/** Runs the steps in `Slices`. */
+export async function inSlices<T>(steps: Steps<T>, clock: SliceClock): Promise<T> {
+  const slices = new Slices(clock, 1)
   for (;;) {
-    const until = clock.now() + sliceMs
-    do {
-      const { done, value } = steps.next()
-      if (done) return value
-    } while (clock.now() < until)
-    await new Promise<void>((resolve) => clock.endOfTurn(resolve))
+    const { done, value } = steps.next()
+    if (done) return value
+    if (slices.isOver()) await slices.next()
   }
 }

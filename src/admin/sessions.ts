@@ -12,6 +12,7 @@ import type { Lsn } from '../store/port.ts'
 import { type Page, type PageRequest, selectPageInSlices } from './pages.ts'
 import { AdminProblem } from './problem.ts'
 import { anySession, type SessionFilter, sessionTest } from './session-filter.ts'
+import { Slices } from './slices.ts'
 
 /** Names one session. `tenant` is needed for clients of a tenant, and `user` when each user has client ids of its own. */
 export interface SessionName {
@@ -86,11 +87,6 @@ export interface SelectedSessions {
 export const sessionOrders = ['client', 'since', 'queued', 'inflight', 'subscriptions', 'bytes'] as const
 export type SessionOrder = (typeof sessionOrders)[number]
 
-/** Time that a change of many sessions may take before other clients are served. */
-const sliceMs = 5
-/** Sessions between two looks at the clock. */
-const sessionsPerLook = 32
-
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
   readonly #broker: Broker
@@ -159,7 +155,7 @@ export class SessionAdmin {
     const { sessions, clock } = this.#broker.parts
     const test = sessionTest(filter, clock.now())
     const counts = { sessions: 0, online: 0, messages: 0 }
-    let untilMs = clock.now() + sliceMs
+    const slices = new Slices(clock)
     // Clients that connect meanwhile are at the end. Without a limit, one that always returns would be found again.
     let left = sessions.size
     for (const session of sessions.values()) {
@@ -170,9 +166,7 @@ export class SessionAdmin {
         if (session.online) counts.online++
         act(session)
       }
-      if (left % sessionsPerLook > 0 || clock.now() < untilMs) continue
-      await new Promise<void>((resolve) => clock.endOfTurn(resolve))
-      untilMs = clock.now() + sliceMs
+      if (slices.isOver()) await slices.next()
     }
     return counts
   }
