@@ -75,6 +75,12 @@ export interface PageOrder<Source> {
   readonly where?: ((item: Source) => boolean) | undefined
   /** Items of the list, if that is known. Then `where` is only called for items that may be on the page. */
   readonly total?: number | undefined
+  /**
+   * Reads what the other functions will read of these items. A list of all sessions mostly waits for memory, and in a
+   * short loop without calls the CPU loads several items at once.
+   * @returns any number that depends on what was read, so that the compiler keeps the loop
+   */
+  readonly preload?: (items: readonly Source[], start: number, end: number) => number
 }
 
 /** Selects one page of a list that is not sorted. For lists of all sessions see `selectPageInSlices`. */
@@ -145,7 +151,7 @@ class PageSelection<Source> {
     const end = Math.min(start + blockLength, this.#items.length)
     const { value, id, descending = false, where, total } = this.#order
     const { cursor } = this.#request
-    // A short loop that only reads lets the CPU load several items from memory at once.
+    this.#order.preload?.(this.#items, start, end)
     let count = 0
     for (let at = start; at < end; at++) {
       const item = this.#items[at]!

@@ -9,7 +9,7 @@ import { type Grant, unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf, sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
-import { type Page, type PageRequest, selectPageInSlices } from './pages.ts'
+import { type Page, type PageOrder, type PageRequest, selectPageInSlices } from './pages.ts'
 import { AdminProblem } from './problem.ts'
 import { anySession, type SessionFilter, sessionTest } from './session-filter.ts'
 import { Slices } from './slices.ts'
@@ -106,7 +106,13 @@ export class SessionAdmin {
     const value = sort === 'since' ? ({ sinceSeconds }: Session) => sinceSeconds + offset : valueOf[sort]
     const id = (session: Session): string => shortKey(session.clientId)
     const where = sessionTest(request, clock.now())
-    const order = { value, id, descending, where, total: where === anySession ? sessions.size : undefined }
+    const preload = preloadSessions({
+      // Most sessions have the same counts, so their ids decide the order.
+      id: request.client !== undefined || (where === anySession && sort !== 'since'),
+      subscriptions: sort === 'subscriptions' || request.subscriptionsAbove !== undefined,
+      address: request.address !== undefined,
+    })
+    const order = { value, id, descending, where, preload, total: where === anySession ? sessions.size : undefined }
     return selectPageInSlices(sessions.values(), request, order, (session) => this.#summary(session), clock)
   }
 
@@ -283,6 +289,24 @@ const valueOf: Record<Exclude<SessionOrder, 'since'>, (session: Session) => stri
   inflight: ({ outbox }) => outbox?.unacked ?? 0,
   subscriptions: ({ subscriptions }) => subscriptions.size,
   bytes: ({ outbox }) => outbox?.bytes ?? 0,
+}
+
+/** `PageOrder.preload` for the named parts of sessions. */
+export function preloadSessions(parts: {
+  readonly id: boolean
+  readonly subscriptions?: boolean
+  readonly address?: boolean
+}): NonNullable<PageOrder<Session>['preload']> {
+  return (sessions, start, end) => {
+    let sum = 0
+    if (parts.id) for (let at = start; at < end; at++) sum += sessions[at]!.clientId.length
+    if (parts.subscriptions) for (let at = start; at < end; at++) sum += sessions[at]!.subscriptions.size
+    if (parts.address) {
+      for (let at = start; at < end; at++) sum += sessions[at]!.connection?.remote.length ?? 0
+      for (let at = start; at < end; at++) sum += sessions[at]!.connection?.remote.charCodeAt(0) ?? 0
+    }
+    return sum
+  }
 }
 
 function disconnect({ connection }: Session, { reasonCode = Reason.administrativeAction, reason }: Dismissal): void {

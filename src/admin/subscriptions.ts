@@ -10,7 +10,7 @@ import type { Session } from '../sessions/session.ts'
 import { type Page, type PageRequest, selectPageInSlices, type SortKey } from './pages.ts'
 import { AdminProblem } from './problem.ts'
 import { anySession, type SessionFilter, sessionTest } from './session-filter.ts'
-import { shortKey, subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
+import { preloadSessions, shortKey, subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
 
 /** The client of a subscription. */
 interface SubscriberSummary {
@@ -73,7 +73,13 @@ export class SubscriptionAdmin {
     }
     // The first session may have no subscription behind the cursor, so there is one session more.
     const page = { limit: limit + 1, cursor: cursor && ([cursor[0], ''] as const) }
-    const order = { value: clientOf, id: keyOf, where, total: all }
+    const order = {
+      value: clientOf,
+      id: keyOf,
+      where,
+      total: all,
+      preload: preloadSessions({ id: test === undefined, subscriptions: all === undefined }),
+    }
     const found = await selectPageInSlices(sessions.values(), page, order, (session) => session, clock)
     const items: SubscriptionSummary[] = []
     const keys: SortKey[] = []
