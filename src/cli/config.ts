@@ -3,17 +3,19 @@ import type { Flags } from '../config/overrides.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { showFlags, type ShowFlags } from './admin/table.ts'
 import { configFlags } from './config-flags.ts'
+import type { ConvertFlags } from './config/convert.ts'
 import type { ReloadFlags } from './config/reload.ts'
 import type { Io } from './io.ts'
 
-/** `godwit config`: checks, shows and compares configurations, and makes a node read its own again. */
+/** `godwit config`: checks, shows, compares and converts configurations, and makes a node read its own again. */
 export function configCommand(io: Io): Command {
   return new Command('config')
-    .description('check, show and compare configurations')
+    .description('check, show, compare and convert configurations')
     .helpCommand(false)
     .addCommand(checkCommand(io))
     .addCommand(showCommand(io))
     .addCommand(diffCommand(io))
+    .addCommand(convertCommand(io))
     .addCommand(schemaCommand(io))
     .addCommand(reloadCommand(io))
 }
@@ -54,6 +56,25 @@ function diffCommand(io: Io): Command {
     .action(async (before: string, after: string | undefined, flags: AdminFlags & ShowFlags) =>
       (await import('./config/diff.ts')).diff(before, after, flags, io),
     )
+}
+
+const convertHelp = `
+Reports on stderr whether each option is converted, ignored or unsupported. A listener is left out if it would give
+clients more access than in Mosquitto. The exit code is 1 when the result can be used but options are unsupported, and 3
+when there is no result or it does not pass godwit config check.
+
+Examples:
+  godwit config convert /etc/mosquitto/mosquitto.conf -o godwit.yaml
+  godwit config convert mosquitto.conf --json`
+
+function convertCommand(io: Io): Command {
+  return new Command('convert')
+    .description('convert a mosquitto.conf to a configuration of godwit')
+    .argument('<file>', 'configuration of Mosquitto 2.0; the files in its include_dir are read too')
+    .option('-o, --output <file>', 'new file for the configuration (default: stdout)')
+    .option('--json', 'print the configuration and the report as JSON')
+    .addHelpText('after', convertHelp)
+    .action(async (file: string, flags: ConvertFlags) => (await import('./config/convert.ts')).convert(file, flags, io))
 }
 
 function schemaCommand(io: Io): Command {
