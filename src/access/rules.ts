@@ -214,7 +214,7 @@ function statementOf(rule: Rule): Statement {
     actions: rule.actions.reduce((bits, action) => bits | Act[action], 0),
     patterns: rule.topics.map((topic) => patternOf(topic, rule.effect === 'deny')),
     who: rule.who,
-    text: `${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')} for ${whoText(rule.who)}`,
+    text: ruleText(rule),
     place: rule.place,
   }
 }
@@ -233,7 +233,11 @@ function hasNoWildcard({ clientId, user = '' }: Subject): boolean {
   return !/[+#]/.test(clientId) && !/[+#]/.test(user)
 }
 
-function whoText(who: Who): string {
+export function ruleText(rule: Rule): string {
+  return `${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')} for ${whoText(rule.who)}`
+}
+
+export function whoText(who: Who): string {
   if (who.everybody) return 'everybody'
   const named = (name: string, list: readonly string[] | undefined): string[] =>
     list === undefined || list.length === 0 ? [] : [`${name}${list.length > 1 ? 's' : ''} ${list.join(', ')}`]

@@ -1,20 +1,113 @@
 import { Argument, Command } from 'commander'
-import { gathered } from './flags.ts'
+import { showFlags, type ShowFlags } from './admin/table.ts'
+import { gathered, whole } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 
-export interface AclTestFlags {
+export interface AclSourceFlags {
+  readonly config?: string
+  readonly aclFile?: string
+}
+
+export interface AclChangeFlags {
+  readonly config?: string
+  readonly dryRun?: true
+  readonly yes?: true
+}
+
+export interface AclSetFlags extends AclChangeFlags {
+  readonly user?: readonly string[]
+  readonly group?: readonly string[]
+  readonly client?: readonly string[]
+  readonly anonymous?: true
+  readonly everybody?: true
+  readonly rule?: number
+}
+
+export interface AclTestFlags extends AclSourceFlags {
   readonly client?: string
   readonly group?: readonly string[]
   readonly retain?: true
   readonly will?: true
-  readonly config?: string
-  readonly aclFile?: string
   readonly json?: true
 }
 
-/** `godwit acl`: checks permissions. */
+/** `godwit acl`: lists, changes and checks permissions. */
 export function aclCommand(io: Io): Command {
-  return new Command('acl').description('check what clients may do').helpCommand(false).addCommand(testCommand(io))
+  return new Command('acl')
+    .description('list, change and check what clients may do')
+    .helpCommand(false)
+    .addCommand(listCommand(io))
+    .addCommand(setCommand(io))
+    .addCommand(removeCommand(io))
+    .addCommand(testCommand(io))
+}
+
+const configHelp = 'configuration file with the rules (default: GODWIT_CONFIG)'
+const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
+const dryRunHelp = 'print the new file instead of saving it'
+const ruleNumber = whole(1, 1_000_000_000)
+
+const listHelp = `
+Lines of an acl_file have no rule number, because godwit does not change that file.
+
+Examples:
+  godwit acl ls --config godwit.yaml
+  godwit acl ls --acl-file mosquitto.acl --json`
+
+function listCommand(io: Io): Command {
+  return showFlags(new Command('ls').description('list the rules'))
+    .option('--config <file>', configHelp)
+    .option('--acl-file <file>', aclFileHelp)
+    .addHelpText('after', listHelp)
+    .action(async (flags: AclSourceFlags & ShowFlags) => (await import('./acl/list.ts')).listRules(flags, io))
+}
+
+const setHelp = `
+A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept.
+
+Examples:
+  godwit acl set allow publish,retain,will 'lamps/%u/#' --group lamps --config godwit.yaml
+  godwit acl set allow subscribe,receive 'lamps/#' --user ann --config godwit.yaml
+  godwit acl set deny receive lamps/+/key --everybody --rule 2 --config godwit.yaml`
+
+function setCommand(io: Io): Command {
+  return new Command('set')
+    .description('add a rule to the configuration file, or replace one')
+    .addArgument(new Argument('<effect>', 'allow or deny').choices(['allow', 'deny']))
+    .argument('<actions>', 'separated by commas: publish, retain, will, subscribe, shared, receive')
+    .argument('<topics...>', 'topic filters; a level may be %c (client id) or %u (user name)')
+    .option('--user <name>', 'for this user; may be repeated', gathered)
+    .option('--group <name>', 'for this group of users; may be repeated', gathered)
+    .option('--client <id>', 'for any client with this id, whatever its user; may be repeated', gathered)
+    .option('--anonymous', 'for clients without a user name')
+    .option('--everybody', 'for all clients')
+    .option('--rule <number>', 'replace this rule of godwit acl ls', ruleNumber)
+    .option('--config <file>', configHelp)
+    .option('--dry-run', dryRunHelp)
+    .addHelpText('after', setHelp)
+    .action(async (effect: string, list: string, topics: string[], flags: AclSetFlags) => {
+      const actions = list.split(',').map((action) => action.trim())
+      await (await import('./acl/change.ts')).setRule({ effect, actions, topics }, flags, io)
+    })
+}
+
+const removeHelp = `
+The rules that follow get lower numbers. The last rule is not removed if that would allow everything.
+
+Examples:
+  godwit acl rm 2 --config godwit.yaml --yes`
+
+function removeCommand(io: Io): Command {
+  return new Command('rm')
+    .description('remove a rule from the configuration file')
+    .argument('<number>', 'number of the rule in godwit acl ls', ruleNumber)
+    .option('--config <file>', configHelp)
+    .option('--dry-run', dryRunHelp)
+    .option('-y, --yes', 'do not ask')
+    .addHelpText('after', removeHelp)
+    .action(async (number: number, flags: AclChangeFlags) =>
+      (await import('./acl/change.ts')).removeRule(number, flags, io),
+    )
 }
 
 const help = `
@@ -31,8 +124,8 @@ function testCommand(io: Io): Command {
     .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', gathered)
     .option('--retain', 'pub: check a retained message')
     .option('--will', 'pub: check a will')
-    .option('--config <file>', 'configuration file with the rules (default: GODWIT_CONFIG)')
-    .option('--acl-file <file>', 'acl_file of Mosquitto, instead of a configuration file')
+    .option('--config <file>', configHelp)
+    .option('--acl-file <file>', aclFileHelp)
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (user: string, action: 'pub' | 'sub', topic: string, flags: AclTestFlags) => {

@@ -1,17 +1,12 @@
-import { type AclProblem, readAclFile } from '../../access/acl-file.ts'
 import { explain, explainReceiving, explainUnusable, type Explanation, type Receiving } from '../../access/explain.ts'
 import type { Subject } from '../../access/placeholders.ts'
 import type { Action, Policy, Statement } from '../../access/rules.ts'
-import { loadConfig } from '../../config/config.ts'
-import { faultText } from '../../config/files.ts'
-import { policiesOf } from '../../config/permissions.ts'
-import { ConfigError } from '../../config/problem.ts'
 import { parseFilter, parseTopicName } from '../../mqtt/topic.ts'
 import type { AclTestFlags } from '../acl.ts'
 import { usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { readTextFile } from '../read-file.ts'
 import { inert } from '../terminal.ts'
+import { readRules } from './source.ts'
 
 export interface Question {
   readonly user: string
@@ -27,14 +22,10 @@ interface AclAnswer {
   readonly receiving: Receiving | undefined
 }
 
-interface Rules {
-  readonly policies: readonly Policy[]
-  readonly groups: readonly string[]
-}
-
 /** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
 export function testAccess(question: Question, flags: AclTestFlags, io: Io): boolean {
-  const { policies, groups } = rulesFor(question.user, flags, io)
+  const { policies, config } = readRules(flags, io)
+  const groups = config?.auth?.users?.users.get(question.user)?.groups ?? []
   const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
   const answer =
     question.action === 'pub'
@@ -47,25 +38,6 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
     for (const line of unused) note(io, `note: ${inert(line)}`)
   }
   return answer.allowed
-}
-
-/** The rules, and the user's groups in the users file. @throws ConfigError, or CliError without rules */
-function rulesFor(user: string, { config: name, aclFile }: AclTestFlags, { env }: Io): Rules {
-  if (aclFile === undefined) {
-    if (name === undefined && !env['GODWIT_CONFIG']) throw usage('name the rules: --config FILE or --acl-file FILE')
-    const config = loadConfig({ flags: { config: name }, env, readFile: readTextFile })
-    return { policies: policiesOf(config), groups: config.auth?.users?.users.get(user)?.groups ?? [] }
-  }
-  if (name !== undefined) throw usage('use either --config or --acl-file')
-  const problems: AclProblem[] = []
-  let policy: Policy | undefined
-  try {
-    policy = readAclFile(aclFile, readTextFile(aclFile), problems)
-  } catch (fault) {
-    throw new ConfigError([{ source: '--acl-file', message: `cannot read ${aclFile}: ${faultText(fault)}` }])
-  }
-  if (policy) return { policies: [policy], groups: [] }
-  throw new ConfigError(problems.map((problem) => ({ source: aclFile, column: 1, ...problem })))
 }
 
 function mayPublish(

@@ -1,0 +1,139 @@
+import { chmodSync, readFileSync, statSync } from 'node:fs'
+import { isDeepStrictEqual } from 'node:util'
+import { type Rule, ruleText } from '../../access/rules.ts'
+import { issueText, type ParsedFile, parseFile } from '../../config/file.ts'
+import { faultText } from '../../config/files.ts'
+import { permissionsSchema } from '../../config/permissions.ts'
+import { ConfigError, type Problem } from '../../config/problem.ts'
+import { changeOwned, OwnedFileError } from '../../platform/files/owned-file.ts'
+import type { AclChangeFlags, AclSetFlags } from '../acl.ts'
+import { confirm } from '../confirm.ts'
+import { usage } from '../flags.ts'
+import { CliError, Exit, type Io, note } from '../io.ts'
+import { readTextFile } from '../read-file.ts'
+import { inert } from '../terminal.ts'
+import { withRule } from './rules-text.ts'
+
+interface RulesFile extends ParsedFile {
+  readonly text: string
+  readonly rules: readonly Rule[]
+}
+
+interface RuleArguments {
+  readonly effect: string
+  readonly actions: readonly string[]
+  readonly topics: readonly string[]
+}
+
+/** `godwit acl set`. @throws CliError, ConfigError; the file is unchanged then */
+export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
+  const written = { effect, who: whoOf(flags), ...rest }
+  const rule = checked(written)
+  const file = open(flags, io)
+  const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
+  if (same >= 0 && flags.rule === undefined) return note(io, `rule ${same + 1} is the same, so nothing was changed`)
+  const old = flags.rule === undefined ? undefined : described(file, flags.rule)
+  const at = flags.rule === undefined ? file.rules.length : flags.rule - 1
+  const text = withRule(file.text, at, written)
+  verify(file, text, [...file.rules.slice(0, at), rule, ...file.rules.slice(at + 1)])
+  if (file.rules.length === 0 && !hasAclFile(file))
+    note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
+  if (flags.dryRun) return void io.stdout.write(text)
+  await save(file, text)
+  if (old) note(io, `removed ${old}`)
+  note(io, `added rule ${at + 1} (${inert(ruleText(rule))})\n${reminder}`)
+}
+
+/** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
+export async function removeRule(number: number, flags: AclChangeFlags, io: Io): Promise<void> {
+  const file = open(flags, io)
+  const old = described(file, number)
+  if (file.rules.length === 1 && !hasAclFile(file))
+    throw new CliError(
+      Exit.refused,
+      'this is the last rule, and without rules everything is allowed: add another one first',
+    )
+  const text = withRule(file.text, number - 1, undefined)
+  verify(
+    file,
+    text,
+    file.rules.filter((_, at) => at !== number - 1),
+  )
+  if (flags.dryRun) return void io.stdout.write(text)
+  await confirm(io, `Remove ${old}?`, flags.yes ?? false)
+  await save(file, text)
+  note(io, `removed ${old}\n${reminder}`)
+}
+
+const reminder = 'a running broker applies this after godwit config reload, or SIGHUP'
+
+function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
+  const who = {
+    ...(anonymous && { anonymous }),
+    ...(user && { users: user }),
+    ...(group && { groups: group }),
+    ...(client && { clientIds: client }),
+  }
+  const isNamed = Object.keys(who).length > 0
+  if (isNamed === (everybody ?? false))
+    throw usage('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')
+  return isNamed ? who : 'everybody'
+}
+
+function checked(written: object): Rule {
+  const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
+  if (data) return data as Rule
+  const issue = error.issues[0]!
+  throw usage(inert(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
+}
+
+/** The files that the configuration names are not read: rules can be written before they exist. */
+function open({ config }: AclChangeFlags, { env }: Io): RulesFile {
+  const source = config ?? env['GODWIT_CONFIG']
+  if (!source) throw usage('name the configuration: --config FILE')
+  let text: string
+  try {
+    text = readTextFile(source)
+  } catch (fault) {
+    throw new CliError(Exit.config, `cannot read ${source}: ${faultText(fault)}`)
+  }
+  const problems: Problem[] = []
+  const file = parseFile(source, text, problems)
+  if (!file) throw new ConfigError(problems)
+  return { ...file, text, rules: (file.values.permissions ?? []) as Rule[] }
+}
+
+function hasAclFile({ values }: RulesFile): boolean {
+  return values.auth?.mosquitto?.acl_file !== undefined
+}
+
+function described({ rules, source }: RulesFile, number: number): string {
+  const rule = rules[number - 1]
+  if (!rule) throw new CliError(Exit.notFound, `${source} has no rule ${number}; godwit acl ls shows the numbers`)
+  return `rule ${number} (${inert(ruleText(rule))})`
+}
+
+/** Checks that the new text has these rules, and all other settings as before. */
+function verify({ source, written }: RulesFile, text: string, rules: readonly Rule[]): void {
+  const after = parseFile(source, text, [])
+  const found = after && { ...(after.written as object), permissions: after.values.permissions ?? [] }
+  if (!isDeepStrictEqual(found, { ...(written as object), permissions: rules }))
+    throw new CliError(
+      Exit.config,
+      `this would change other settings, as when they use a YAML anchor of the rule: edit ${source} by hand`,
+    )
+}
+
+async function save({ source, text: before }: RulesFile, text: string): Promise<void> {
+  const { mode } = statSync(source)
+  try {
+    await changeOwned(source, (current) => {
+      if (current !== before) throw new CliError(Exit.failure, `another program has changed ${source}: try again`)
+      return readFileSync(source).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text
+    })
+  } catch (fault) {
+    throw fault instanceof OwnedFileError ? new CliError(Exit.config, fault.message) : fault
+  }
+  // `changeOwned` makes the file unreadable for other users, and the broker may be one of them.
+  if (statSync(source).mode !== mode) chmodSync(source, mode)
+}

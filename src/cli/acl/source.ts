@@ -1,0 +1,35 @@
+import { type AclProblem, readAclFile } from '../../access/acl-file.ts'
+import type { Policy } from '../../access/rules.ts'
+import { type Config, loadConfig } from '../../config/config.ts'
+import { faultText } from '../../config/files.ts'
+import { policiesOf } from '../../config/permissions.ts'
+import { ConfigError } from '../../config/problem.ts'
+import type { AclSourceFlags } from '../acl.ts'
+import { usage } from '../flags.ts'
+import type { Io } from '../io.ts'
+import { readTextFile } from '../read-file.ts'
+
+interface Rules {
+  /** That of `permissions` comes first. */
+  readonly policies: readonly Policy[]
+  readonly config?: Config
+}
+
+/** Reads the rules that the flags name. @throws ConfigError, or CliError when they name none */
+export function readRules({ config: name, aclFile }: AclSourceFlags, { env }: Io): Rules {
+  if (aclFile === undefined) {
+    if (name === undefined && !env['GODWIT_CONFIG']) throw usage('name the rules: --config FILE or --acl-file FILE')
+    const config = loadConfig({ flags: { config: name }, env, readFile: readTextFile })
+    return { policies: policiesOf(config), config }
+  }
+  if (name !== undefined) throw usage('use either --config or --acl-file')
+  const problems: AclProblem[] = []
+  let policy: Policy | undefined
+  try {
+    policy = readAclFile(aclFile, readTextFile(aclFile), problems)
+  } catch (fault) {
+    throw new ConfigError([{ source: '--acl-file', message: `cannot read ${aclFile}: ${faultText(fault)}` }])
+  }
+  if (policy) return { policies: [policy] }
+  throw new ConfigError(problems.map((problem) => ({ source: aclFile, column: 1, ...problem })))
+}
