@@ -1,7 +1,9 @@
 import { Act } from '../access/rules.ts'
 import type { Message } from '../mqtt/message.ts'
 import { isDelayed } from '../queues/delayed-topic.ts'
-import { MqttError, publishReasons, Reason, allowedReason } from '../mqtt/reason.ts'
+import type { AddReceipt } from '../queues/receipts.ts'
+import { isTransactional } from '../queues/transactions/topic.ts'
+import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
@@ -16,6 +18,11 @@ import type { AckSender } from './ack-gate.ts'
 import type { DurabilityRules } from './durability.ts'
 import { notAllowed } from './authorization.ts'
 import type { BrokerParts } from './parts.ts'
+import { PublishDelayed } from './publish-delayed.ts'
+import { PublishOnce } from './publish-once.ts'
+import { diskFull, PublishRefusals } from './publish-refusals.ts'
+import type { PublishSteps } from './publish-steps.ts'
+import { PublishTransactional } from './publish-transactional.ts'
 
 /** A reload changes it in place. */
 export interface DurabilityPolicy {
@@ -49,6 +56,10 @@ export class Publishing {
   #isTracing = false
   /** For the last routed message. */
   #forwarded: Forwarded = notForwarded
+  readonly #refusals: PublishRefusals
+  readonly #once: PublishOnce
+  readonly #delayed: PublishDelayed
+  readonly #transactional: PublishTransactional
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
@@ -61,6 +72,37 @@ export class Publishing {
       if (this.#slowed.length === 0 || parts.store.behind) return
       for (const client of this.#slowed.splice(0)) client.release()
     })
+    this.#refusals = new PublishRefusals(parts)
+    const steps = this.#steps()
+    this.#once = new PublishOnce(parts, steps)
+    this.#delayed = new PublishDelayed(parts, steps, this.#once)
+    this.#transactional = new PublishTransactional(parts, steps, this.#once)
+  }
+
+  #steps(): PublishSteps {
+    const { hooks, store, memory } = this.#parts
+    return {
+      refusals: this.#refusals,
+      authorize: (from, message, then) => {
+        if (isReserved(message.topic, message.retain, from.topicPrefix)) return then(reservedTopic)
+        const forbidden = notPermitted(from, message)
+        if (forbidden === undefined && hooks.authorizePublish) this.#askHost(from, message, then)
+        else then(forbidden)
+      },
+      durability: (topic, otherwise) => this.#durability(topic, otherwise),
+      refusal: (message, publisher) => this.refusal(message, publisher, 'fsync'),
+      route: (message, from, packetId, addReceipt) =>
+        this.#route(message, from?.session, packetId, 'fsync', addReceipt),
+      inject: (message) => this.inject(message),
+      record: (from, message, packetId, durability, hasRecipients) =>
+        this.#record(message, hasRecipients, false, from.session, packetId, durability, undefined),
+      acknowledge: (from, message, packetId, durability, lsn, wait) => {
+        if (lsn > 0 && store.behind) this.#slow(from)
+        if (memory.slowsPublishers) memory.slow(from)
+        this.#forwarded = wait === undefined ? notForwarded : { nodes: 0, recorded: false, wait }
+        if (message.qos > 0) this.#acknowledge(from, message, packetId, durability, lsn, true)
+      },
+    }
   }
 
   /** A client has sent PUBLISH. */
@@ -69,56 +111,33 @@ export class Publishing {
     const before = message.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
     const within = from.allowance === undefined || from.allowance.admits(message)
     if (before !== undefined) return this.#parts.gate.sendWhenDurable(from, before, pubrecAgain, packetId)
-    if (!within) return this.#reject(from, message, packetId, tooFast, Reason.messageRateTooHigh)
+    if (!within) return this.#overRate(from, message, packetId)
     if (message.topic.bytes[0] === dollar) {
-      if (isDelayed(message.topic)) return this.#delay(from, message, packetId)
+      if (isDelayed(message.topic)) return this.#delayed.publish(from, message, packetId)
+      if (isTransactional(message.topic)) return this.#transactional.publish(from, message, packetId)
       if (isReserved(message.topic, message.retain, from.topicPrefix))
-        return this.#deny(from, message, packetId, reservedTopic)
+        return this.#refusals.deny(from, message, packetId, reservedTopic)
     }
     const forbidden = notPermitted(from, message)
-    if (forbidden !== undefined) return this.#deny(from, message, packetId, forbidden)
+    if (forbidden !== undefined) return this.#refusals.deny(from, message, packetId, forbidden)
     if (this.#parts.hooks.authorizePublish) this.#authorize(from, message, packetId)
     else this.#accept(from, message, packetId)
   }
 
-  /** The permissions of the client hold for the topic that the message will be published to. */
-  #delay(from: Client, message: Message, packetId: number): void {
-    const { delayed, hooks } = this.#parts
-    let target: Message
-    let stored: Message
-    try {
-      target = delayed.target(message)
-      stored = delayed.stored(message)
-    } catch (fault) {
-      if (fault instanceof MqttError) return this.#deny(from, message, packetId, fault)
-      throw fault
-    }
-    const isForbidden = isReserved(target.topic, target.retain, from.topicPrefix) ? reservedTopic : undefined
-    const forbidden = isForbidden ?? notPermitted(from, target)
-    if (forbidden !== undefined) return this.#deny(from, target, packetId, forbidden)
-    const keep = (): void => this.#acceptDelayed(from, target, stored, packetId)
-    if (hooks.authorizePublish) this.#askHost(from, target, packetId, keep)
-    else keep()
-  }
-
-  #acceptDelayed(from: Client, target: Message, stored: Message, packetId: number): void {
-    const { delayed, store } = this.#parts
-    const durability = this.#durability(target.topic, from.durability)
-    const kept = (stored.persistent = this.#stores && durability !== 'memory')
-    if (kept && store.full) return this.#reject(from, target, packetId, diskFull)
-    if (delayed.full) return this.#reject(from, target, packetId, 'too many delayed messages')
-    const recorded = delayed.add(stored)
-    const lsn = kept ? this.#record(stored, recorded, false, from.session, packetId, durability) : 0
-    this.#forwarded = notForwarded
-    if (target.qos > 0) this.#acknowledge(from, target, packetId, durability, lsn, true)
+  #overRate(from: Client, message: Message, packetId: number): void {
+    if (isTransactional(message.topic)) this.#transactional.publish(from, message, packetId, tooFast)
+    else this.#refusals.reject(from, message, packetId, tooFast.message, tooFast.reason)
   }
 
   /** Separate from `publish`, which would otherwise allocate a context for this closure each time. */
   #authorize(from: Client, message: Message, packetId: number): void {
-    this.#askHost(from, message, packetId, () => this.#accept(from, message, packetId))
+    this.#askHost(from, message, (denied) => {
+      if (denied !== undefined) this.#refusals.deny(from, message, packetId, denied)
+      else this.#accept(from, message, packetId)
+    })
   }
 
-  #askHost(from: Client, message: Message, packetId: number, accept: () => void): void {
+  #askHost(from: Client, message: Message, then: (denied: MqttError | undefined) => void): void {
     const { hooks, hookRunner } = this.#parts
     const request = {
       topic: message.topic.name,
@@ -132,16 +151,14 @@ export class Publishing {
       () => hooks.authorizePublish!(clientInfo(from), request),
       (verdict) => {
         // A reload may have changed the permissions meanwhile.
-        const denied = 'denied' in verdict ? verdict.denied : notPermitted(from, message)
-        if (denied !== undefined) this.#deny(from, message, packetId, denied)
-        else accept()
+        then('denied' in verdict ? verdict.denied : notPermitted(from, message))
       },
     )
   }
 
   /** Publishes a message of the host program, a will or a `$SYS` topic. @param durability default: that of its topic */
   inject(message: Message, durability?: Durability): void {
-    this.#route(message, undefined, 0, durability ?? this.durabilityOf(message.topic))
+    this.#route(message, undefined, 0, durability ?? this.durabilityOf(message.topic), undefined)
   }
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
@@ -205,7 +222,15 @@ export class Publishing {
     return true
   }
 
+  /** False: the message has no id, or deduplication is off. */
+  #acceptOnce(from: Client, message: Message, packetId: number): boolean {
+    const key = this.#once.keyOf(from, message)
+    if (key !== undefined) this.#once.publish(from, message, packetId, key)
+    return key !== undefined
+  }
+
   #accept(from: Client, message: Message, packetId: number): void {
+    if (message.properties !== undefined && this.#acceptOnce(from, message, packetId)) return
     const { observer, ledger, store, limits, memory, fullQueues } = this.#parts
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
@@ -213,12 +238,12 @@ export class Publishing {
     const durability = isStored ? this.#durability(message.topic, from.durability) : 'memory'
     if (this.#full || limits.overflow === 'reject' || this.#clustered || fullQueues.any) {
       const why = this.refusal(message, session, durability)
-      if (why !== undefined) return this.#reject(from, message, packetId, why)
+      if (why !== undefined) return this.#refusals.reject(from, message, packetId, why)
     }
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
     const copies = ledger.copies
-    const lsn = this.#route(message, session, packetId, durability)
+    const lsn = this.#route(message, session, packetId, durability, undefined)
     if (lsn > 0 && store.behind) this.#slow(from)
     if (memory.slowsPublishers) memory.slow(from)
     if (message.qos === 0) return
@@ -259,9 +284,16 @@ export class Publishing {
    * `#accept`.
    * @returns the lsn that must be durable before the acknowledgement
    */
-  #route(message: Message, publisher: Session | undefined, packetId: number, durability: Durability): Lsn {
+  #route(
+    message: Message,
+    publisher: Session | undefined,
+    packetId: number,
+    durability: Durability,
+    addReceipt: AddReceipt | undefined,
+  ): Lsn {
     const { tree, ledger, cluster, tracing } = this.#parts
-    if (tracing.active && !this.#isTracing) return this.#traceRoute(message, publisher, packetId, durability)
+    if (tracing.active && !this.#isTracing)
+      return this.#traceRoute(message, publisher, packetId, durability, addReceipt)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
@@ -287,7 +319,9 @@ export class Publishing {
     }
     if (groups.length > 0 && this.#share(message, groups)) recorded = true
     if (this.#clustered) {
-      if (this.#forward(message, durability, match, publisher !== undefined)) recorded = true
+      // With a receipt a second attempt would be dropped, so the record must have the copies for other nodes.
+      const isAwaited = publisher !== undefined && addReceipt === undefined
+      if (this.#forward(message, durability, match, isAwaited)) recorded = true
       copies += this.#forwarded.nodes
     }
     if (copies > 0) ledger.matched++
@@ -296,7 +330,7 @@ export class Publishing {
       account.unmatched++
     }
     let lsn = 0
-    if (kept) lsn = this.#record(message, recorded, retains, publisher, packetId, durability)
+    if (kept) lsn = this.#record(message, recorded, retains, publisher, packetId, durability, addReceipt)
     else if (recorded) lsn = this.#parts.store.message(message, false, 0, 0, durability)
     if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
     account.copies += ledger.copies - copiesBefore
@@ -304,8 +338,14 @@ export class Publishing {
   }
 
   // The closures are in separate methods: otherwise each message would allocate a context for them.
-  #traceRoute(message: Message, publisher: Session | undefined, packetId: number, durability: Durability): Lsn {
-    const deliver = (): Lsn => this.#route(message, publisher, packetId, durability)
+  #traceRoute(
+    message: Message,
+    publisher: Session | undefined,
+    packetId: number,
+    durability: Durability,
+    addReceipt: AddReceipt | undefined,
+  ): Lsn {
+    const deliver = (): Lsn => this.#route(message, publisher, packetId, durability, addReceipt)
     return this.#trace(message, message.publisher as Session | undefined, deliver)
   }
 
@@ -330,7 +370,7 @@ export class Publishing {
     return this.#forwarded.recorded
   }
 
-  /** Completes the store's record of the message, if a queue, a retained message or a QoS 2 packet id needs one. */
+  /** Completes the store's record of the message, if a queue, a receipt, a retained message or a QoS 2 packet id needs one. */
   #record(
     message: Message,
     recorded: boolean,
@@ -338,9 +378,11 @@ export class Publishing {
     publisher: Session | undefined,
     packetId: number,
     durability: Durability,
+    addReceipt: AddReceipt | undefined,
   ): Lsn {
     const owner = message.qos === 2 && publisher?.persistent === true ? publisher.number : 0
-    if (!recorded && !retains && owner === 0) return 0
+    if (addReceipt !== undefined) addReceipt(message)
+    else if (!recorded && !retains && owner === 0) return 0
     return this.#parts.store.message(message, retains, owner, owner === 0 ? 0 : packetId, durability)
   }
 
@@ -397,7 +439,12 @@ export class Publishing {
    * for another node.
    * @param isPublished false: only to explain, without a log line and without asking the cluster, which counts refusals
    */
-  refusal(message: Message, publisher: Session, durability: Durability, isPublished = true): string | undefined {
+  refusal(
+    message: Message,
+    publisher: Session | undefined,
+    durability: Durability,
+    isPublished = true,
+  ): string | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues } = this.#parts
     const queue = fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name) : undefined
     if (queue !== undefined) return `${queue} is full`
@@ -405,7 +452,7 @@ export class Publishing {
     const why = this.#clustered && isPublished ? cluster.refusal(message, durability, match) : undefined
     if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
     const needsDisk = store.full && durability !== 'memory'
-    if (needsDisk && (message.retain || (message.qos === 2 && publisher.persistent))) return diskFull
+    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return diskFull
     const { deliveries, groups } = match
     const refusedBy = ({ subscriber, qos }: Match<Session>['deliveries'][number]): string | undefined => {
       const both = Math.min(message.qos, qos)
@@ -428,41 +475,10 @@ export class Publishing {
     return undefined
   }
 
-  /**
-   * Delivers the message to nobody. A v5 publisher gets 0x97; 3.x has no such code, so the connection is closed.
-   * @param reason for the counters
-   */
-  #reject(from: Client, message: Message, packetId: number, why: string, reason: Reason = Reason.quotaExceeded): void {
-    const { ledger } = this.#parts
-    ledger.refuse(reason, from.clientId, message)
-    countRefused(from)
-    if (message.qos === 0) return
-    if (from.version !== 5) return from.fail(new MqttError(reason, 'MQTT-4.3.2', why))
-    this.#refuse(from, message.qos, packetId, Reason.quotaExceeded, why)
-  }
-
   /** Too much waits for the disk: holds the publisher until the store has caught up. */
   #slow(from: Client): void {
     from.hold()
     this.#slowed.push(from)
-  }
-
-  #deny(from: Client, message: Message, packetId: number, denied: MqttError): void {
-    const { ledger, audit } = this.#parts
-    ledger.refuse(denied.reason, from.clientId, message)
-    countRefused(from)
-    audit.refused(from, 'publish', message.topic.shown, denied.message)
-    // 3.x has no code for a refusal, so the message is acknowledged [MQTT-3.3.5-2 of 3.1.1].
-    const reason = allowedReason(publishReasons, denied.reason)
-    if (message.qos > 0) this.#refuse(from, message.qos, packetId, reason, denied.message)
-  }
-
-  #refuse(from: Client, qos: number, packetId: number, reason: number, why: string): void {
-    // After the acknowledgements of earlier messages [MQTT-4.6.0-2, -3].
-    this.#parts.gate.sendWhenDurable(from, 0, (client) => {
-      if (qos === 1) client.puback(packetId, reason, why)
-      else client.pubrec(packetId, reason, why)
-    })
   }
 }
 
@@ -483,8 +499,11 @@ function notPermitted(from: Client, message: Message): MqttError | undefined {
   return session.rights?.may(retaining, message.topic) === false ? notAllowed.retain : undefined
 }
 
-const diskFull = 'the disk is full'
-const tooFast = 'more messages or bytes a second than this client, its user or its tenant may send'
+const tooFast = new MqttError(
+  Reason.messageRateTooHigh,
+  'MQTT-4.3.2',
+  'more messages or bytes a second than this client, its user or its tenant may send',
+)
 const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 
 // By durability and QoS, created once: a PUBLISH creates no closure.
@@ -541,11 +560,4 @@ const bridgeState = /^\$SYS\/broker\/connection\/.+\/state$/
 
 function isBelow(topic: string, level: string): boolean {
   return topic === level || topic.startsWith(`${level}/`)
-}
-
-function countRefused({ session }: Client): void {
-  if (session === undefined) return
-  session.published++
-  session.refused++
-  if (session.tenant) session.tenant.refused++
 }

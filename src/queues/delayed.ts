@@ -184,7 +184,7 @@ export class DelayedMessages extends StoredMessages {
   }
 }
 
-function withTopic(message: Message, topic: Topic, expiresAtMs: number): Message {
+export function withTopic(message: Message, topic: Topic, expiresAtMs: number): Message {
   const { qos, retain, source, payloadStart, payloadEnd, properties, publisher, version } = message
   return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher, version)
 }

@@ -1,0 +1,253 @@
+import { Message } from '../../mqtt/message.ts'
+import { encodeMessageProperties } from '../../mqtt/message-properties.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import type { Deduplication } from '../deduplication.ts'
+import type { AddReceipt } from '../receipts.ts'
+import { RecentKeys, type RecentKeysContext } from '../recent-keys.ts'
+import { Action, Outcome, type TransactionRequest } from './requests.ts'
+import { sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
+
+interface TransactionContext extends RecentKeysContext {
+  readonly limits: {
+    readonly transactions: number
+    readonly transactionMessages: number
+    readonly transactionBytes: number
+    readonly transactionSeconds: number
+    readonly transactionChecks: number
+  }
+  readonly deduplication: Deduplication
+  /** The subscriptions of the other nodes are known. */
+  isReady(): boolean
+  /** Calls `then` when a change of a session is on disk, in the order of the calls. */
+  whenDurable(lsn: Lsn, then: () => void): void
+  hasRoomFor(message: Message): boolean
+  /** Publishes a message of a producer. @param client its session key */
+  publish(message: Message, client: string, addReceipt: AddReceipt): Lsn
+  /** Publishes a message of the broker. */
+  inject(message: Message): void
+}
+
+const outcomeSeconds = 24 * 3600
+const mostOutcomes = 100_000
+const noLimits = { userProperties: Infinity, userPropertyBytes: Infinity }
+
+/**
+ * The transactions that began on this node.
+ *
+ *   open ─┬─ commit ─▶ publishing ─ on disk, then all messages in one turn ─▶ committed ─┬─▶ only the outcome is kept
+ *         └─ abort, refused message, last check ────────────────────────────▶ aborted ───┘
+ */
+export class LocalTransactions {
+  readonly #context: TransactionContext
+  readonly #byKey = new Map<string, Transaction>()
+  /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
+  readonly #outcomes: RecentKeys
+  /** Ended transactions whose session is still the only record of their outcome. */
+  readonly #ended: Transaction[] = []
+  /** Of the last change that an answer may depend on. */
+  #lsn: Lsn = 0
+
+  constructor(context: TransactionContext) {
+    this.#context = context
+    const deleteEnded = (): void => this.#ended.splice(0).forEach((transaction) => transaction.delete())
+    this.#outcomes = new RecentKeys(`${sessionPrefix}outcomes`, context, () => mostOutcomes, deleteEnded)
+    context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
+  }
+
+  /** It may not be on disk yet. */
+  status(request: TransactionRequest): Outcome {
+    return this.#status(keyOf(request))
+  }
+
+  /** Handles a request. `then` is called when the outcome is on disk. */
+  handle(request: TransactionRequest, then: (outcome: Outcome) => void): void {
+    const outcome = this.#handle(request)
+    if (request.action === Action.status && (outcome === Outcome.unknown || outcome === Outcome.open)) then(outcome)
+    else this.whenDurable(() => then(outcome))
+  }
+
+  whenDurable(then: () => void): void {
+    this.#context.whenDurable(this.#lsn, then)
+  }
+
+  /**
+   * Adds a half message; the first one begins the transaction. `Outcome.open`: it was added.
+   * @param record completes the store's record of the message; not called without a disk
+   */
+  add(request: TransactionRequest, isRelayed: boolean, record: (message: Message) => Lsn): Outcome {
+    const key = keyOf(request)
+    const status = this.#status(key)
+    if (status !== Outcome.open && status !== Outcome.unknown) return status
+    const message = request.message!
+    const transaction = this.#byKey.get(key) ?? this.#begin(key, request)
+    const exceeded = this.#exceeded(transaction, message)
+    if (exceeded !== undefined) return this.#abort(transaction, exceeded)
+    const { current } = transaction
+    const checkTopic = request.checkTopic || current.checkTopic
+    if (status === Outcome.unknown || checkTopic !== current.checkTopic || current.checks > 0)
+      transaction.change({ checkTopic, checks: 0 })
+    // The packet id of a relayed message is recorded later and on another node, so a repetition may not be recognised.
+    if (current.isRelayed && message.qos === 2 && transaction.endsWith(message))
+      transaction.change({ needsCount: true })
+    if (isRelayed && !current.isRelayed) transaction.change({ isRelayed })
+    if (transaction.add(message)) this.#lsn = record(message)
+    this.#wait(transaction)
+    return Outcome.open
+  }
+
+  #status(key: string): Outcome {
+    const transaction = this.#byKey.get(key)
+    if (transaction) return transaction.current.phase === 'open' ? Outcome.open : Outcome.committed
+    if (this.#outcomes.includes(`+${key}`)) return Outcome.committed
+    return this.#outcomes.includes(`-${key}`) ? Outcome.aborted : Outcome.unknown
+  }
+
+  #handle(request: TransactionRequest): Outcome {
+    const { store } = this.#context.queues
+    const { action } = request
+    if (action === Action.add) return this.add(request, true, (message) => store.message(message, false, 0, 0, 'fsync'))
+    const key = keyOf(request)
+    const status = this.#status(key)
+    if (status === Outcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))
+    if (status !== Outcome.open) return status
+    const transaction = this.#byKey.get(key)!
+    if (action === Action.commit) return this.#commit(transaction, request.count)
+    return action === Action.abort || action === Action.fail ? this.#abort(transaction) : status
+  }
+
+  #begin(key: string, { scope, id, client }: TransactionRequest): Transaction {
+    const empty = { checkTopic: '', checks: 0, messages: 0, isRelayed: false, needsCount: false }
+    return this.#create(key, { scope, id, client, phase: 'open', ...empty })
+  }
+
+  #create(key: string, state: TransactionState): Transaction {
+    const transaction = new Transaction(key, state, this.#context, this.#timedOut)
+    this.#byKey.set(key, transaction)
+    return transaction
+  }
+
+  #exceeded({ size, bytes }: Transaction, message: Message): Outcome | undefined {
+    const { limits, queues } = this.#context
+    if (size === 0 && this.#byKey.size > limits.transactions) return Outcome.tooMany
+    if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes) return Outcome.tooLarge
+    return queues.store.full || queues.queued.bytes >= queues.limits.queueBytesTotal ? Outcome.storeFull : undefined
+  }
+
+  #commit(transaction: Transaction, count: number): Outcome {
+    const context = this.#context
+    if (count === 0 && transaction.current.needsCount) return Outcome.needsCount
+    const distinct = new Set<string | number>()
+    for (let seq = 0; seq < transaction.next; seq++) {
+      const message = transaction.message(seq)
+      if (!message || message.expiresAtMs <= context.clock.now()) return this.#abort(transaction, Outcome.incomplete)
+      if (!context.hasRoomFor(message)) return Outcome.noRoom
+      distinct.add(context.deduplication.keyOf(message, transaction, scopeOf) ?? seq)
+    }
+    if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
+      return this.#abort(transaction, Outcome.incomplete)
+    context.wheel.cancel(transaction)
+    this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
+    // Subscribers get messages before their records are on disk, so the decision must be there first.
+    this.whenDurable(() => this.#publishAll(transaction))
+    return Outcome.committed
+  }
+
+  #publishAll(transaction: Transaction): void {
+    if (!this.#context.isReady()) return this.#wait(transaction, 0)
+    const { messages } = transaction.current
+    for (let seq = Math.max(0, transaction.next - messages); seq < messages; seq++) {
+      const message = transaction.message(seq)
+      if (message !== undefined) this.#publish(transaction, message)
+      else {
+        const { ledger } = this.#context.queues
+        ledger.copies++
+        ledger.lose('damaged', transaction, undefined)
+        this.#skip(transaction)
+      }
+    }
+    transaction.change({ phase: 'committed' })
+    this.#end(transaction)
+  }
+
+  #publish(transaction: Transaction, message: Message): void {
+    const { deduplication } = this.#context
+    const publish = (addId?: AddReceipt): Lsn =>
+      this.#context.publish(message, transaction.current.client, (published) => {
+        transaction.addReceipt(published)
+        addId?.(published)
+      })
+    const key = deduplication.keyOf(message, transaction, scopeOf)
+    if (key === undefined) publish()
+    else if (deduplication.original(key) === undefined) deduplication.remember(key, publish)
+    else this.#skip(transaction)
+  }
+
+  /** Records the receipt of a message that is not published. */
+  #skip(transaction: Transaction): void {
+    const { topics, queues } = this.#context
+    const empty = new Message(topics.named('$tx'), 1, false, Buffer.alloc(0), 0, 0, undefined, Infinity, undefined, 5)
+    transaction.addReceipt(empty)
+    queues.store.message(empty, false, 0, 0, 'fsync')
+  }
+
+  #abort(transaction: Transaction, why: Outcome = Outcome.aborted): Outcome {
+    this.#lsn = transaction.change({ phase: 'aborted' })
+    this.#end(transaction)
+    return why
+  }
+
+  #end(transaction: Transaction): void {
+    const { key, current } = transaction
+    this.#context.wheel.cancel(transaction)
+    while (transaction.size > 0) transaction.remove(transaction.head)
+    this.#byKey.delete(key)
+    this.#ended.push(transaction)
+    this.#outcomes.add((current.phase === 'committed' ? '+' : '-') + key, this.#outcomes.nowSeconds + outcomeSeconds)
+  }
+
+  #wait(transaction: Transaction, seconds = this.#context.limits.transactionSeconds): void {
+    this.#context.wheel.schedule(transaction, this.#context.clock.now() + seconds * 1000)
+  }
+
+  readonly #timedOut = (transaction: Transaction): void => {
+    const { phase, checkTopic, checks } = transaction.current
+    if (phase === 'publishing') return this.#publishAll(transaction)
+    if (checkTopic === '' || checks >= this.#context.limits.transactionChecks) return void this.#abort(transaction)
+    transaction.change({ checks: checks + 1 })
+    this.#wait(transaction)
+    this.#context.inject(this.#check(transaction.current))
+  }
+
+  /** The message that asks the producer for a decision. */
+  #check({ id, checkTopic, checks }: TransactionState): Message {
+    const { topics, clock, limits } = this.#context
+    const topic = topics.named(checkTopic)
+    const payload = Buffer.from(id)
+    const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noLimits)
+    const expiresAtMs = clock.now() + limits.transactionSeconds * 1000
+    return new Message(topic, 1, false, payload, 0, payload.length, properties, expiresAtMs, undefined, 5)
+  }
+
+  #restore(sessions: readonly RecoveredSession[]): void {
+    const outcomes = sessions.find(({ clientId }) => clientId === this.#outcomes.clientId)
+    if (outcomes) this.#outcomes.restore(outcomes)
+    for (const session of sessions) {
+      if (session === outcomes) continue
+      const state = JSON.parse(session.username!) as TransactionState
+      const transaction = this.#create(keyOf(state), state)
+      transaction.restore(session)
+      if (state.phase === 'open') this.#wait(transaction)
+      else if (state.phase === 'publishing') this.#wait(transaction, 0)
+      else this.#end(transaction)
+    }
+  }
+}
+
+function keyOf({ scope, id }: { readonly scope: string; readonly id: string }): string {
+  return fingerprint(`${scope}\0${id}`)
+}
+
+function scopeOf({ current }: Transaction): string {
+  return current.scope
+}

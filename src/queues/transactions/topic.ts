@@ -1,0 +1,15 @@
+import type { Topic } from '../../mqtt/topic.ts'
+
+const t = 0x74
+export const mostIdBytes = 256
+
+/** Called for each topic that begins with "$", so it is fast. */
+export function isTransactional({ wire, shown }: Topic): boolean {
+  return wire[1] === t && (shown === '$tx' || shown.startsWith('$tx/'))
+}
+
+/** Splits `$tx/ID/REST`. Missing parts are empty. `prefix` is that of the tenant. */
+export function parseTransactional({ name, shown }: Topic): { prefix: string; id: string; rest: string } {
+  const [, id = '', rest = ''] = /^\$tx\/([^/]*)\/?(.*)$/s.exec(shown) ?? []
+  return { prefix: name.slice(0, name.length - shown.length), id, rest }
+}

@@ -1,0 +1,118 @@
+import { expect, test } from 'vitest'
+import { TestCluster } from '../../cluster/support/test-cluster.ts'
+import { offlineSubscriber, powerCut, Producer, rejoin, runEvents, seeds, smallStore } from '../producer.ts'
+
+function setUp() {
+  const cluster = new TestCluster(['a', 'b'], { limits: { transactionSeconds: 600 } })
+  const received = offlineSubscriber(cluster, 'b')
+  return { cluster, received, a: new Producer(cluster, 'a'), b: new Producer(cluster, 'b') }
+}
+
+test('a transaction belongs to its user, and publishes in its tenant', () => {
+  const cluster = new TestCluster(['a', 'b'], { logIns: true })
+  const subscriber = cluster.client('b', 'subscriber', { username: 'bob@north' })
+  cluster.subscribe(subscriber, '#')
+  const first = cluster.client('a', 'first', { username: 'ann@north' })
+  first.publish('$tx/1/t', 'x', 1, { retain: true })
+  cluster.run(100)
+  first.disconnect()
+  const users = ['ann', 'bob@north', 'ann@south', 'ann@north']
+  expect(users.map((user) => new Producer(cluster, 'b', user).send('$tx/1/$commit'))).toEqual([0x83, 0x83, 0x83, 0])
+  cluster.run(100)
+  expect(subscriber.came).toMatchObject([{ topic: 't', text: 'x', retain: true }])
+})
+
+test('a transaction with parts on both sides of a partition is not committed', () => {
+  const { cluster, received, a, b } = setUp()
+  a.send('$tx/1/t', 'first')
+  cluster.part(['a'], ['b'])
+  b.send('$tx/1/t', 'second')
+  expect([b.send('$tx/1/$commit'), a.send('$tx/1/$commit')]).toEqual([0x80, 0x80])
+  cluster.heal()
+  rejoin(cluster)
+  expect([b.send('$tx/1/$commit'), a.send('$tx/1/$commit')]).toEqual([0x83, 0x83])
+  expect(received()).toEqual([])
+})
+
+test('while a node is down, a commit needs the number of messages, also after a restart', () => {
+  const { cluster, received, a, b } = setUp()
+  a.send('$tx/other/t', 'y')
+  b.send('$tx/1/t', 'x')
+  cluster.crash('a')
+  cluster.crash('b')
+  cluster.restart('b')
+  cluster.until(() => cluster.machine('b').ready)
+  const next = new Producer(cluster, 'b')
+  expect([next.send('$tx/other/$commit', '1'), next.send('$tx/1/$commit'), next.send('$tx/1/$commit', '1')]).toEqual([
+    0x80, 0x80, 0,
+  ])
+  expect(received()).toEqual(['x'])
+})
+
+test('equal QoS 2 messages through another node need the number of messages', () => {
+  const { received, a, b } = setUp()
+  for (const producer of [a, b, b]) producer.send('$tx/1/t', 'x', { qos: 2, properties: { messageExpiryInterval: 60 } })
+  expect([b.send('$tx/1/$commit'), b.send('$tx/1/$commit', '3')]).toEqual([0x99, 0])
+  expect(received()).toEqual(['x', 'x', 'x'])
+})
+
+test('a commit that a power cut interrupts continues behind the last stored message', () => {
+  const cluster = new TestCluster(['a'])
+  const received = offlineSubscriber(cluster, 'a')
+  const sent: string[] = []
+  let wasPartial = false
+  for (let id = 0; id < 40 && !wasPartial; id++) {
+    const producer = new Producer(cluster, 'a')
+    for (const part of 'abcd') {
+      sent.push(`${id}${part}`)
+      // The records fill several frames of the log.
+      producer.send(`$tx/${id}/t`, `${id}${part}`.padEnd(70_000))
+    }
+    const { ledger } = cluster.machine('a').broker
+    const before = ledger.published
+    producer.start(`$tx/${id}/$commit`)
+    cluster.until(() => ledger.published > before)
+    runEvents(cluster, 1 + (id % 4))
+    powerCut(cluster, 'a')
+    wasPartial = cluster.machine('a').broker.ledger.published % 4 !== 0
+  }
+  expect(wasPartial).toBe(true)
+  expect(received().map((text) => text.trim())).toEqual(sent)
+})
+
+test.each(seeds)('seed %i: over crashes and changes of the node, all messages arrive once or none', (seed) => {
+  const nodes = seed % 2 === 0 ? ['a', 'b', 'c'] : ['a']
+  const cluster = new TestCluster(
+    nodes,
+    { limits: { transactionSeconds: 600 }, keeps: smallStore, joinsAll: true },
+    seed,
+  )
+  const random = cluster.random.fork(77)
+  const subscribers = nodes.map((node) => offlineSubscriber(cluster, node))
+  const connect = () => new Producer(cluster, random.pick(nodes))
+  const crash = () => powerCut(cluster, random.pick(nodes), random.pick(['kill', 'power'] as const))
+  const expected: string[] = []
+  const outcomes: number[] = []
+  for (let id = 0; id < 8; id++) {
+    const texts = Array.from({ length: 1 + random.below(4) }, (_, at) => `${id}.${at}`.padEnd(random.below(3000)))
+    for (const text of texts) {
+      expect(connect().send(`$tx/${id}/t`, text, { qos: nodes.length === 1 ? 1 : 2 })).toBe(0)
+      if (random.chance(0.15)) crash()
+    }
+    const end = random.pick(['$commit', '$commit', '$abort', '$SYS/refused'])
+    const producer = connect()
+    const packetId = producer.start(`$tx/${id}/${end}`)
+    runEvents(cluster, random.below(8 * nodes.length))
+    crash()
+    // The opposite decision may win only if the first one was not confirmed.
+    const isCommitted =
+      end === '$commit' ? connect().send(`$tx/${id}/$abort`) === 0x83 : connect().send(`$tx/${id}/$commit`) === 0
+    if ((producer.reasons.get(packetId) ?? 0x80) !== 0x80) expect(isCommitted).toBe(end === '$commit')
+    if (isCommitted) expected.push(...texts)
+    outcomes.push(isCommitted ? 0 : 0x83)
+    cluster.run(random.chance(0.2) ? 11_000 : 100)
+  }
+  expect(outcomes.map((_, id) => connect().send(`$tx/${id}/$commit`))).toEqual(outcomes)
+  for (const received of subscribers) expect(received()).toEqual(expected)
+  cluster.audit()
+})
