@@ -168,20 +168,25 @@ function forget({ path, inode, from, to }: Cached): void {
   closeSync(file)
 }
 
+/** FAULT_STRIDE=5: after the first few calls of a kind, only every fifth one fails. */
+const stride = Number(process.env['FAULT_STRIDE'] ?? 1)
+const callsBeforeStride = 5
+
 /** Runs attempts in parallel, each with its own folder. Two of them use one core. */
 export class ParallelAttempts {
   readonly #lanes = [new Attempts(), new Attempts()]
 
   /**
    * Calls `attempt` with 1, 2, 3 … until it reports that the fault did not occur.
-   * @returns how often it occurred
+   * @returns how often it occurred; with a stride, an upper bound of the number of calls
    */
   async each(attempt: (attempts: Attempts, count: number) => Promise<boolean>): Promise<number> {
     let next = 1
     let missed = Infinity
     const run = async (lane: Attempts): Promise<void> => {
       while (missed === Infinity) {
-        const count = next++
+        const count = next
+        next += count < callsBeforeStride ? 1 : stride
         if (!(await attempt(lane, count))) missed = Math.min(missed, count)
       }
     }

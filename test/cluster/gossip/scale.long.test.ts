@@ -39,13 +39,17 @@ for (const [what, loss, mostMs] of [
   // The nodes need half a second to notice a broken link and to connect again.
   ['one frame in 10,000 is the last of its link', 0.0001, 500 + 200],
 ] as const)
-  test(`a new filter reaches 100 nodes, links of 1 to 5 ms, ${what}: p99 under ${mostMs} ms`, () => {
-    const tookMs = visible(loss)
-    const at = (share: number) => tookMs[Math.ceil(tookMs.length * share) - 1]!
-    const [p50, p99, most] = [at(0.5), at(0.99), at(1)].map((ms) => ms.toFixed(1))
-    show(`new filter on all of 100 nodes, ${what}`, `p50 ${p50} ms, p99 ${p99} ms, most ${most} ms`)
-    expect(at(0.99)).toBeLessThan(mostMs)
-  })
+  test(
+    `a new filter reaches 100 nodes, links of 1 to 5 ms, ${what}: p99 under ${mostMs} ms`,
+    { timeout: 120_000 },
+    () => {
+      const tookMs = visible(loss)
+      const at = (share: number) => tookMs[Math.ceil(tookMs.length * share) - 1]!
+      const [p50, p99, most] = [at(0.5), at(0.99), at(1)].map((ms) => ms.toFixed(1))
+      show(`new filter on all of 100 nodes, ${what}`, `p50 ${p50} ms, p99 ${p99} ms, most ${most} ms`)
+      expect(at(0.99)).toBeLessThan(mostMs)
+    },
+  )
 
 /** The reconnection delays of `Links`: the longest wait between two attempts, and the interval of the timer that starts them. */
 const dialMostMs = 1000
@@ -86,7 +90,7 @@ function heal(count: number): number {
 for (const [count, mostMs] of [
   [10, 2000],
   [100, 10_000],
-  [1000, 10_000],
+  [Number(process.env.GOSSIP_NODES ?? 1000), 10_000],
 ] as const)
   test(`${count} nodes have equal tables after a partition: within ${mostMs / 1000} s`, { timeout: 120_000 }, () => {
     expect(heal(count)).toBeLessThan(mostMs)

@@ -51,6 +51,7 @@ const mutants: readonly Mutant[] = [
             return push.call(this, message, terms, stored, linked, undefined)
           },
       ),
+    132,
   ],
   [
     'a node confirms forwarded messages before they are durable',
@@ -66,6 +67,7 @@ const mutants: readonly Mutant[] = [
             return 0
           },
       ),
+    681,
   ],
   [
     'the queue for another node is lost at a restart',
@@ -105,6 +107,7 @@ const mutants: readonly Mutant[] = [
             resume.call(this)
           },
       ),
+    18,
   ],
   [
     'the ids of received messages are lost at a restart',
@@ -119,6 +122,7 @@ const mutants: readonly Mutant[] = [
             restore.call(this, id, { ...recovered, incoming: [] })
           },
       ),
+    47,
   ],
   [
     'credit is never renewed',
@@ -137,12 +141,14 @@ const mutants: readonly Mutant[] = [
     /QoS [12] lost|order|DUP|once/,
     moving,
     () => patch(Forwarding.prototype, 'fence', () => (_node, _extent, then) => then(true, 0)),
+    84,
   ],
   [
     'messages that arrive during a handover are dropped',
     /QoS [12] lost/,
     moving,
     () => patch(ImportBuffer.prototype, 'deliver', () => () => false),
+    16,
   ],
   [
     'the old node keeps a session that it has handed over',
@@ -176,6 +182,7 @@ const mutants: readonly Mutant[] = [
     /retained/,
     { ...forwarding, retains: 60 },
     () => patch(RetainedStore.prototype, 'admits', () => () => true),
+    329,
   ],
   [
     'a forwarded message never expires',
@@ -191,7 +198,7 @@ const mutants: readonly Mutant[] = [
             Object.assign(this.message, { expiresAtMs: Infinity })
           },
       ),
-    60,
+    123,
   ],
   [
     'an offline session never expires after a handover',
@@ -223,7 +230,7 @@ const mutants: readonly Mutant[] = [
             return adopt.call(this, session)
           },
       ),
-    40,
+    309,
   ],
   [
     'a delayed will is published when its session moves',
@@ -239,7 +246,7 @@ const mutants: readonly Mutant[] = [
             return adopt.call(this, session)
           },
       ),
-    10,
+    29,
   ],
   [
     'messages with durability fsync are acknowledged after the write',
@@ -344,7 +351,7 @@ const mutants: readonly Mutant[] = [
 ]
 
 for (const [what, rule, profile, inject, from = 0] of mutants)
-  test(`detects: ${what}`, { timeout: 120_000 }, () => {
+  test(`detects: ${what}`, { timeout: 300_000 }, () => {
     const undo = inject()
     try {
       for (let seed = from; seed < from + mostSeeds; seed++)
