@@ -6,6 +6,7 @@ const layers = [
   ['routing', 'store'],
   ['sessions', 'retain', 'access'],
   ['queues'],
+  ['streams'],
   ['broker'],
   ['cluster'],
   ['admin'],

@@ -38,6 +38,8 @@ import { OrphanedNodeQueues } from './orphaned-queues.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import { Publishing } from './publishing.ts'
 import { noRates } from './rates.ts'
+import { Consuming } from './sources/consuming.ts'
+import { Sources } from './sources/sources.ts'
 import { Subscribing } from './subscribing.ts'
 import { type SysFigures, SysTopics } from './sys.ts'
 import { tenantFigures, type TenantReport } from './tenant-figures.ts'
@@ -59,7 +61,7 @@ export interface OwnMessage {
 /** What a reload of the configuration changes besides log-ins and permissions. */
 export interface BrokerSettings extends Pick<
   BrokerOptions,
-  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters'
+  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'sources'
 > {
   /** Default: unlimited. */
   readonly memoryLimitBytes?: number | undefined
@@ -81,6 +83,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly ledger: Ledger
   readonly disconnects = new DisconnectHistory()
   readonly rates: TrafficRates
+  /** Queues and streams, and their consumers. */
+  readonly sources: Sources
+  readonly consuming: Consuming
   readonly #context: ConnectionContext<Session>
   readonly #authentication: ClientAuthentication
   readonly #handshake: ConnectHandshake
@@ -122,8 +127,10 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     parts.delayed.publish = parts.deadLetters.publish = (message) => publishing.inject(message)
     parts.deadLetters.policy = options.deadLetters
     const wills = (this.#wills = new Wills({ ...parts, publishing }))
-    this.#subscribing = new Subscribing(parts)
-    this.#handshake = new ConnectHandshake({ ...parts, authentication, wills })
+    this.sources = new Sources(parts, options.sources)
+    const consuming = (this.consuming = new Consuming(parts, this.sources))
+    this.#subscribing = new Subscribing(parts, consuming)
+    this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
@@ -277,11 +284,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   puback(from: Client, packetId: number, reason: number): void {
     if (this.#tracing.active) this.#tracing.acknowledged(from, 'PUBACK', packetId, reason)
+    if (this.consuming.feedsOf(from)?.puback(packetId, reason) === true) return
     from.session!.puback(packetId, reason)
   }
 
   pubrec(from: Client, packetId: number, reason: number): void {
     if (this.#tracing.active) this.#tracing.acknowledged(from, 'PUBREC', packetId, reason)
+    if (this.consuming.feedsOf(from)?.pubrec(packetId, reason) === true) return
     // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
     const lsn = from.session!.pubrec(packetId, reason)
     if (reason >= 0x80) return
@@ -300,6 +309,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   pubcomp(from: Client, packetId: number): void {
     if (this.#tracing.active) this.#tracing.acknowledged(from, 'PUBCOMP', packetId, 0)
     from.session!.pubcomp(packetId)
+    this.consuming.feedsOf(from)?.wake()
   }
 
   disconnect(from: Client, packet: DisconnectPacket): void {
@@ -324,6 +334,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     void from.session?.rights
     this.#authentication.forget(from)
     throttle.end(from)
+    this.consuming.closed(from)
     if (fault instanceof MqttError) this.ledger.refusal(fault.reason)
     const session = from.session
     if (this.#tracing.active) this.#tracing.closed(from, fault?.message ?? 'disconnected')
@@ -417,6 +428,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.rates.tick(nowMs)
     wheel.advance(nowMs)
     this.retained.tick(nowMs)
+    this.sources.tick(nowMs)
+    this.consuming.tick()
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
     this.#sys.publish(this.figures())
@@ -432,6 +445,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     Object.assign(parts.limits, limits, { overflow: durabilityPolicy.overflow })
     this.#context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
+    this.sources.configure(settings.sources)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)
     const clients = [...parts.watchdogs.keys()].filter(({ session }) => session !== undefined)
     parts.throttle.reload(rates, this.tenants.reload(tenants), clients)
@@ -512,6 +526,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   stop(): void {
     this.#draining = true
     this.#stopTicking()
+    this.sources.stop()
   }
 }
 

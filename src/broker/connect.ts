@@ -10,7 +10,14 @@ import { type Client, holdUntilAnswered } from './client.ts'
 import type { SessionDecision } from './cluster-port.ts'
 import type { Limits } from './limits.ts'
 import type { BrokerParts } from './parts.ts'
+import type { Consuming } from './sources/consuming.ts'
 import type { Wills } from './wills.ts'
+
+interface HandshakeParts extends BrokerParts {
+  readonly authentication: ClientAuthentication
+  readonly wills: Wills
+  readonly consuming: Consuming
+}
 
 /**
  * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
@@ -19,10 +26,10 @@ import type { Wills } from './wills.ts'
  *                       authentication.ts     wills.ts         tenant limits, cluster    takeover
  */
 export class ConnectHandshake {
-  readonly #parts: BrokerParts & { readonly authentication: ClientAuthentication; readonly wills: Wills }
+  readonly #parts: HandshakeParts
   readonly #takeoverLoops: TakeoverLoops
 
-  constructor(parts: BrokerParts & { readonly authentication: ClientAuthentication; readonly wills: Wills }) {
+  constructor(parts: HandshakeParts) {
     this.#parts = parts
     this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
   }
@@ -190,6 +197,7 @@ export class ConnectHandshake {
     if (client.state !== 'connected') return
     watchdogs.get(client)?.connectAccepted(host.clock.now())
     client.session!.attach(client, receiveMaximum)
+    if (present) this.#parts.consuming.resume(client)
   }
 }
 

@@ -3,6 +3,7 @@ import type { Host, MemoryGauge } from '../host.ts'
 import type { TopicTable } from '../mqtt/topic.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { DeadLetterPolicy } from '../queues/dead-letters.ts'
+import type { Definitions } from '../queues/definition.ts'
 import type { Store } from '../store/port.ts'
 import type { Access } from './authentication.ts'
 import type { Cluster } from './cluster-port.ts'
@@ -37,6 +38,8 @@ export interface BrokerOptions {
   readonly observer: Observer
   /** Default: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
+  /** The queues and streams of the configuration. */
+  readonly sources?: Definitions | undefined
   /** Default: messages are not traced. */
   readonly tracing?: Tracing | undefined
   readonly version: string

@@ -9,7 +9,7 @@ import { DelayedMessages } from '../queues/delayed.ts'
 import { FullQueues } from '../queues/full-queues.ts'
 import { StoredSessions } from '../queues/stored-sessions.ts'
 import { RetainedStore } from '../retain/retained.ts'
-import { SubscriptionTree } from '../routing/tree.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
 import { Ledger } from '../sessions/ledger.ts'
 import type { Session } from '../sessions/session.ts'
 import { type SessionEffects, Sessions } from '../sessions/sessions.ts'
@@ -33,6 +33,7 @@ import type { Observer } from './observer.ts'
 import type { BrokerOptions } from './options.ts'
 import type { DurabilityPolicy } from './publishing.ts'
 import { noRates, Throttle } from './rates.ts'
+import { SessionTree } from './session-tree.ts'
 import { noTenants, Tenants } from './tenants.ts'
 import { Tracing } from './trace.ts'
 import type { Watchdog } from './watchdog.ts'
@@ -109,7 +110,7 @@ export function createParts(options: BrokerOptions, effects: SessionEffects): Br
   const turn = new OutputTurn((run) => clock.endOfTurn(run))
   const pace = new Pace(clock, () => turn.flush())
   const topics = options.topics ?? new TopicTable(secret())
-  const tree = new SubscriptionTree<Session>({
+  const tree = new SessionTree({
     hashKey: [secret(), secret()],
     pace,
     ...(!cluster.alone && {

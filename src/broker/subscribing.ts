@@ -3,13 +3,19 @@ import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reas
 import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
-import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
+import { parseSourceFilter } from '../queues/address.ts'
+import type { StreamStart } from '../queues/consumer.ts'
+import { MergedDelivery, type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
+import { isPropertyEntry, maxEntryLength, propertyEntry } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
+import { parseStart, startRule } from '../streams/start.ts'
 import { type Client, clientInfo } from './client.ts'
 import { notAllowed } from './authorization.ts'
+import { RemoteAckCounter } from './cluster-port.ts'
 import type { BrokerParts } from './parts.ts'
+import { type Consuming, grantedQos } from './sources/consuming.ts'
 
 /** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
 const searchStride = 1000
@@ -22,25 +28,48 @@ interface RequestedFilter {
   readonly filter: string
   readonly parsed: ParsedFilter | undefined
   denied: MqttError | undefined
+  /** The entry for its conditions on user properties. */
+  readonly conditions?: string | undefined
+  /** It reads a queue or stream. */
+  readonly source?: {
+    readonly start: StreamStart | undefined
+    readonly create: string | undefined
+    /** The client must be allowed to subscribe to these: the address, and the filter that creates the source. */
+    readonly needs: readonly RequestedFilter[]
+  }
+}
+
+/** A SUBACK while it is put together. */
+interface Answer {
+  readonly codes: number[]
+  why: string | undefined
+  lsn: Lsn
+  /** For the answers of queues and streams. */
+  wait: RemoteAckCounter | undefined
+  /** Called after SUBACK. */
+  readonly starts: (() => void)[]
 }
 
 /** Handles SUBSCRIBE and UNSUBSCRIBE, and sends the retained messages that match a new subscription. */
 export class Subscribing {
   readonly #parts: BrokerParts
+  readonly #consuming: Consuming
 
-  constructor(parts: BrokerParts) {
+  constructor(parts: BrokerParts, consuming: Consuming) {
+    this.#consuming = consuming
     this.#parts = parts
   }
 
   subscribe(from: Client, packet: SubscribePacket): void {
     from.allowance?.charge(packet.entries.map(({ filter }) => filter))
-    const requests = packet.entries.map((entry) => requestOf(entry, from))
+    const wanted = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet, from))
+    const requests = wanted.flatMap((request) => request.source?.needs ?? request)
     checkPermissions(from, requests)
-    if (!this.#parts.hooks.authorizeSubscribe) return this.#grant(from, packet, requests)
+    if (!this.#parts.hooks.authorizeSubscribe) return this.#grant(from, packet, wanted)
     this.#authorize(from, requests, () => {
       // A reload may have changed the permissions meanwhile.
       checkPermissions(from, requests)
-      this.#grant(from, packet, requests)
+      this.#grant(from, packet, wanted)
     })
   }
 
@@ -75,7 +104,7 @@ export class Subscribing {
   }
 
   unsubscribe(from: Client, packet: UnsubscribePacket): void {
-    const { tree, store, gate, observer } = this.#parts
+    const { gate } = this.#parts
     const session = from.session!
     from.allowance?.charge(packet.filters)
     let lsn: Lsn = 0
@@ -83,48 +112,69 @@ export class Subscribing {
     session.cancelRetained(new Set(filters.filter((filter) => filter !== undefined)))
     const codes = filters.map((filter) => {
       if (filter === undefined) return Reason.topicFilterInvalid
-      if (!session.subscriptions.has(filter)) return Reason.noSubscriptionExisted
-      session.unsubscribe(filter)
-      tree.unsubscribe(session, parseFilter(filter))
-      if (session.persistent) lsn = store.unsubscribed(session.number, filter)
-      observer.unsubscribed?.(clientIdOf(session.clientId), filter)
+      if (!session.subscriptions.has(filter) || isPropertyEntry(filter)) return Reason.noSubscriptionExisted
+      lsn = this.#remove(from, filter)
       return Reason.success
     })
     gate.sendWhenDurable(from, lsn, (client) => client.unsuback(packet.packetId, codes))
   }
 
   #grant(from: Client, packet: SubscribePacket, requests: readonly RequestedFilter[]): void {
-    const { store, gate, cluster } = this.#parts
+    const { gate, cluster } = this.#parts
     const session = from.session!
-    let lsn: Lsn = 0
-    let why: string | undefined
+    const answer: Answer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
     // Retained messages are sent after SUBACK.
     session.holdRetained()
     // Replaces what earlier subscriptions to these filters have not sent yet.
     session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
-    const codes = requests.map((request) => {
-      const denied = request.denied ?? this.#noRoom(session, request.filter)
-      if (denied || !request.parsed) {
-        why ??= denied?.message
-        return this.#refuse(from, request.entry.filter, denied)
-      }
-      const existed = this.#subscribe(session, request, request.parsed, packet.subscriptionId)
-      if (session.persistent) {
-        const { filter } = request
-        lsn = store.subscribed(session.number, filter, session.subscriptions.get(filter)!)
-      }
-      // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
-      const { retainHandling } = request.entry
-      if (request.parsed.group === undefined && (retainHandling === 0 || (retainHandling === 1 && !existed)))
-        this.#feed(session, request, packet.subscriptionId)
-      return request.entry.qos
-    })
+    for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
     const suback = (client: Client) => {
-      client.suback(packet.packetId, codes, why)
+      client.suback(packet.packetId, answer.codes, answer.why)
       session.releaseRetained()
+      for (const start of answer.starts) start()
     }
+    if (answer.wait !== undefined) gate.sendWhenDurable(from, 0, () => {}, 0, 0, undefined, answer.wait)
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.
-    gate.sendWhenDurable(from, lsn, suback, 0, 0, undefined, cluster.subscribeBarrier())
+    gate.sendWhenDurable(from, answer.lsn, suback, 0, 0, undefined, cluster.subscribeBarrier())
+  }
+
+  #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: Answer): void {
+    const session = from.session!
+    const { entry, filter, parsed, source } = request
+    const denied = request.denied ?? source?.needs.find((need) => need.denied)?.denied ?? this.#noRoom(session, filter)
+    if (denied || !parsed) {
+      answer.why ??= denied?.message
+      return void answer.codes.push(this.#refuse(from, entry.filter, denied))
+    }
+    const existed = session.subscriptions.has(filter)
+    const grant = grantOf(entry, subscriptionId)
+    this.#setConditions(session, filter, request.conditions)
+    answer.lsn = this.#add(session, filter, parsed, grant)
+    this.#parts.observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
+    if (source) return this.#consume(from, request, existed, answer)
+    answer.codes.push(entry.qos)
+    // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
+    if (parsed.group === undefined && (entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)))
+      this.#feed(session, request, subscriptionId)
+  }
+
+  /** SUBACK waits for the node that has the queue or stream, which may refuse. */
+  #consume(from: Client, { entry, filter, source }: RequestedFilter, existed: boolean, answer: Answer): void {
+    const at = answer.codes.push(grantedQos(from.session!, filter, entry.qos)) - 1
+    const wait = (answer.wait ??= new RemoteAckCounter())
+    const { start, create } = source!
+    const opened = (refusal: MqttError | undefined): void => {
+      if (refusal) {
+        answer.why ??= refusal.message
+        answer.codes[at] = this.#refuse(from, filter, refusal)
+        this.#remove(from, filter)
+      }
+      wait.release()
+    }
+    wait.hold()
+    answer.starts.push(
+      this.#consuming.subscribe(from, filter, { start, create, resets: start !== undefined || !existed }, opened),
+    )
   }
 
   /** Counts a refused filter. @returns its reason code */
@@ -138,18 +188,33 @@ export class Subscribing {
     return from.version === 5 && denied ? allowedReason(subscribeReasons, denied.reason) : 0x80
   }
 
-  #subscribe(
-    session: Session,
-    { entry, filter }: RequestedFilter,
-    parsed: ParsedFilter,
-    subscriptionId: number,
-  ): boolean {
-    const grant = grantOf(entry, subscriptionId)
-    const existed = session.subscriptions.has(filter)
+  #add(session: Session, filter: string, parsed: ParsedFilter, grant: Grant): Lsn {
+    const { tree, store } = this.#parts
     session.subscribe(filter, packGrant(grant))
-    this.#parts.tree.subscribe(session, parsed, grant)
-    this.#parts.observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
-    return existed
+    tree.subscribe(session, parsed, grant)
+    return session.persistent ? store.subscribed(session.number, filter, packGrant(grant)) : 0
+  }
+
+  #remove(from: Client, filter: string): Lsn {
+    const { tree, store, observer } = this.#parts
+    const session = from.session!
+    this.#setConditions(session, filter, undefined)
+    session.unsubscribe(filter)
+    tree.unsubscribe(session, parseFilter(filter))
+    this.#consuming.unsubscribe(from, filter)
+    const lsn = session.persistent ? store.unsubscribed(session.number, filter) : 0
+    observer.unsubscribed?.(clientIdOf(session.clientId), filter)
+    return lsn
+  }
+
+  /** Replaces the conditions of a subscription on user properties. */
+  #setConditions(session: Session, filter: string, entry: string | undefined): void {
+    const before = session.propertyFilters?.remove(filter)
+    if (before !== undefined) {
+      session.unsubscribe(before)
+      if (session.persistent) this.#parts.store.unsubscribed(session.number, before)
+    }
+    if (entry !== undefined) this.#add(session, entry, parseFilter(entry), unpackGrant(0))
   }
 
   /** Sends the messages that are retained now. Later ones are delivered when they are published. */
@@ -208,6 +273,38 @@ function requestOf(entry: SubscribeEntry, { topicPrefix: root, version }: Client
   } catch (fault) {
     return { entry, filter, parsed: undefined, denied: refusalOf(fault, version) }
   }
+}
+
+/** Adds what the user properties of SUBSCRIBE and the address of a queue or stream ask for. */
+function withOptions(
+  request: RequestedFilter,
+  { userProperties = [] }: SubscribePacket,
+  from: Client,
+): RequestedFilter {
+  const { entry, filter, parsed } = request
+  if (request.denied || !parsed) return request
+  const invalid = (why: string): RequestedFilter => ({
+    ...request,
+    denied: new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why),
+  })
+  if (isPropertyEntry(parsed.filter)) return { ...request, denied: reserved }
+  const source = parseSourceFilter(parsed.filter)
+  const conditions = propertyEntry(filter, userProperties)
+  if (conditions !== undefined && conditions.length > maxEntryLength)
+    return invalid('the filter and its match: properties are too long')
+  if (conditions !== undefined && (parsed.group !== undefined || source?.kind === 'queue'))
+    return invalid('match: properties are not possible where subscribers share messages')
+  if (source === undefined) return conditions === undefined ? request : { ...request, conditions }
+  const { kind, address, filter: create } = source
+  if (kind === 'queue' && parsed.group !== undefined)
+    return invalid(`consumers of a queue share its messages: subscribe to ${address}`)
+  if (create?.startsWith('$share')) return invalid('the filter of a queue or stream cannot be a shared subscription')
+  const offset = userProperties.find(([name]) => name === 'stream-offset')?.[1]
+  const start = offset === undefined ? undefined : parseStart(offset)
+  if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
+  const needed = create === undefined ? [filter] : [filter.slice(0, -create.length - 1), create]
+  const needs = needed.map((one) => requestOf({ ...entry, filter: one }, from))
+  return { ...request, conditions, source: { start, create, needs } }
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */

@@ -6,6 +6,7 @@ import {
   type SessionRequest,
   RemoteAckCounter,
 } from '../broker/cluster-port.ts'
+import { isRouted } from '../broker/session-tree.ts'
 import type { Stream, StreamEvents } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
@@ -379,8 +380,9 @@ export class ClusterNode implements Cluster {
       live: () => this.reachable(),
       members: () => nodes.all(),
       tables: (key) => nodes.valuesOf(key),
-      changeSubscription: (session, filter, present) =>
-        this.#subscriptions.changed(filter, session.persistent, present),
+      changeSubscription: (session, filter, present) => {
+        if (isRouted(filter.filter)) this.#subscriptions.changed(filter, session.persistent, present)
+      },
       confirm: (others, mostMs, then) => gossip.whenConfirmed(others, mostMs, then),
       fence: (other, extent, then) => forwarding.fence(other, extent, then),
       lastReceived: () => forwarding.lastReceived(),

@@ -6,7 +6,7 @@ import type { QoS, Topic } from './topic.ts'
  * Estimated memory of a message in addition to its bytes. It counts for all byte limits, so that they also limit tiny
  * messages.
  */
-const overheadBytes = 120
+export const overheadBytes = 120
 
 class MessageOrigin {
   stamp: Stamp | undefined = undefined

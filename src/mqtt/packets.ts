@@ -72,6 +72,8 @@ export interface SubscribePacket {
   /** 0: none. */
   readonly subscriptionId: number
   readonly entries: readonly SubscribeEntry[]
+  /** Absent when there are none. */
+  readonly userProperties?: readonly (readonly [name: string, value: string])[]
 }
 
 export interface UnsubscribePacket {
@@ -204,7 +206,11 @@ export class PacketDecoder {
         throw protocolError('MQTT-3.8.3-4', 'no local on a shared subscription')
     }
     const packet = this.#reference.decode(frame, version) as ISubscribePacket
+    const userProperties = Object.entries(packet.properties?.userProperties ?? {}).flatMap(([name, values]) =>
+      [values].flat().map((value) => [name, value] as const),
+    )
     return {
+      ...(userProperties.length > 0 && { userProperties }),
       packetId: packet.messageId!,
       subscriptionId: packet.properties?.subscriptionIdentifier ?? 0,
       entries: packet.subscriptions.map(({ topic, qos, nl, rap, rh }) => ({

@@ -7,6 +7,7 @@ import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageLoss } from '../sessions/losses.ts'
 import { dropSeconds } from '../store/store-time.ts'
+import { isSourceKey } from './address.ts'
 import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 /** Which lost deliveries are kept, and for how long. */
@@ -22,6 +23,8 @@ export interface DeadLetterPolicy {
 export interface DeadLetter {
   readonly reason: string
   readonly client: string
+  /** `client` is the address of a queue, or a consumer group of a stream. */
+  readonly isOfSource: boolean
   /** When it was lost (ISO 8601). */
   readonly at: string
   readonly tenant: string | undefined
@@ -38,6 +41,9 @@ export interface DeadLetterContext extends StoredContext {
   readonly clock: Clock
 }
 
+/** Also holds for the dead letters of queues when none is configured. */
+export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
+
 const deadLetterLevel = '$dlq'
 const names = {
   reason: 'dlq-reason',
@@ -45,6 +51,7 @@ const names = {
   client: 'dlq-client',
   time: 'dlq-time',
   count: 'dlq-count',
+  source: 'dlq-source',
 } as const
 const ownNames: ReadonlySet<string> = new Set(Object.values(names))
 
@@ -67,7 +74,7 @@ export class DeadLetters extends StoredMessages {
   #policy: DeadLetterPolicy | undefined = undefined
   readonly #context: DeadLetterContext
   /** A loss happens in the middle of a delivery, when nothing can be published. */
-  #pending: Message[] = []
+  readonly #pending: Message[] = []
 
   constructor(context: DeadLetterContext) {
     super('\0dead-letters', context)
@@ -87,12 +94,21 @@ export class DeadLetters extends StoredMessages {
 
   /** A delivery is lost. @param key the session key of the client */
   lost(loss: string, key: string, message: Message | undefined): void {
-    const policy = this.#policy
-    if (policy === undefined || message === undefined || message.qos === 0 || !keptLosses.has(loss)) return
-    const { shown } = message.topic
-    if (shown.startsWith(`${deadLetterLevel}/`) || !policy.filters.some((filter) => topicMatches(filter, shown))) return
-    this.#pending.push(this.#letter(loss, clientIdOf(key), message, policy))
-    if (this.#pending.length === 1) this.#context.clock.endOfTurn(() => this.#flush())
+    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isSourceKey(key)) return
+    this.#pending.push(this.#letter(loss, clientIdOf(key), message, undefined))
+    if (this.#pending.length === 1) this.#context.clock.endOfTurn(() => this.#keep(this.#pending.splice(0), true))
+  }
+
+  /** Whether the configuration asks for a dead letter when this message is lost. */
+  wants({ qos, topic }: Message): boolean {
+    if (this.#policy === undefined || qos === 0 || isDeadLetter(topic)) return false
+    return this.#policy.filters.some((filter) => filter === '#' || topicMatches(filter, topic.shown))
+  }
+
+  /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
+  add(loss: MessageLoss, source: string, message: Message, failures: number): void {
+    // A queue for `$dlq/#` would get its own dead letters without end.
+    this.#keep([this.#letter(loss, source, message, failures)], !isDeadLetter(message.topic))
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -118,6 +134,7 @@ export class DeadLetters extends StoredMessages {
     return {
       reason: valueOf(names.reason),
       client: valueOf(names.client),
+      isOfSource: valueOf(names.source) !== '',
       at: valueOf(names.time),
       tenant: hidden === '' ? undefined : hidden.split('/')[1],
       topic,
@@ -126,7 +143,9 @@ export class DeadLetters extends StoredMessages {
     }
   }
 
-  #letter(loss: string, client: string, message: Message, { seconds }: DeadLetterPolicy): Message {
+  /** @param failures undefined for the loss of a session */
+  #letter(loss: string, client: string, message: Message, failures: number | undefined): Message {
+    const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     const { userProperties = [], ...others } = decodeMessageProperties(message.properties) ?? {}
     const { shown, name } = message.topic
     const before = Number(userProperties.find(([known]) => known === names.count)?.[1] ?? 0)
@@ -135,7 +154,8 @@ export class DeadLetters extends StoredMessages {
       [names.topic, shown],
       [names.client, client],
       [names.time, dateOf(this.#context.clock.wall()).toISOString()],
-      [names.count, String(before + 1)],
+      [names.count, String(before + (failures || 1))],
+      ...(failures === undefined ? [] : [[names.source, client] as const]),
     ] as const
     const kept = userProperties.filter(([known]) => !ownNames.has(known))
     const properties = encodeMessageProperties({ ...others, userProperties: [...kept, ...added] }, noLimits)
@@ -154,17 +174,15 @@ export class DeadLetters extends StoredMessages {
     }
   }
 
-  #flush(): void {
+  #keep(letters: readonly Message[], publishes: boolean): void {
     const { store } = this.context
-    const letters = this.#pending
-    this.#pending = []
     this.#removeExpired()
     for (const letter of letters) {
-      while (this.size > 0 && this.size >= (this.#policy?.messages ?? 0)) this.remove(this.head)
+      while (this.size > 0 && this.size >= (this.#policy ?? defaultDeadLetterPolicy).messages) this.remove(this.head)
       letter.persistent = store.next !== 0 && !store.full
       if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs)))
         store.message(letter, false, 0, 0, 'fsync')
-      this.publish(letter)
+      if (publishes) this.publish(letter)
     }
   }
 
@@ -173,6 +191,10 @@ export class DeadLetters extends StoredMessages {
     const nowSeconds = (this.#context.clock.now() + store.offsetMs) / 1000
     while (this.size > 0 && this.expiryOf(this.head) <= nowSeconds) this.remove(this.head)
   }
+}
+
+function isDeadLetter({ shown }: Topic): boolean {
+  return shown.startsWith(`${deadLetterLevel}/`)
 }
 
 /** Not retained, as subscribers get it later than the retained message of its topic. */

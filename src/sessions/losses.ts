@@ -10,6 +10,7 @@ export const losses = [
   'purged',
   'damaged',
   'not-allowed',
+  'too-many-attempts',
 ] as const
 export type MessageLoss = (typeof losses)[number]
 

@@ -1,3 +1,6 @@
+import type { Message } from '../mqtt/message.ts'
+import type { Delivery } from '../routing/delivery.ts'
+import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
 import type { OutboxContext, OutboxLimits } from './outlet.ts'
 import type { Rights } from './rights.ts'
@@ -28,4 +31,18 @@ export interface SessionContext extends OutboxContext {
   atEndOfTurn(run: () => void): void
   /** The session's will or its end may be due. */
   timerDue(session: Session, nowMs: number): void
+}
+
+/** Read-only view: `Session.subscribe` and `unsubscribe` change the subscriptions. */
+export type SessionSubscriptions = Pick<
+  PackedSubscriptions,
+  'size' | 'get' | 'has' | 'keys' | 'count' | typeof Symbol.iterator
+>
+
+/** Retained messages that are still to be sent for a new subscription. */
+export interface RetainedFeed {
+  readonly filter: string
+  readonly delivery: Delivery<Session>
+  /** Yields undefined when the search should continue in another turn. */
+  readonly messages: Iterator<Message | undefined, void>
 }

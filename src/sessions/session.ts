@@ -11,9 +11,10 @@ import type { LossCounts, MessageLoss } from './losses.ts'
 import { Outbox, PushResult } from './outbox.ts'
 import { PacketIds } from './packet-ids.ts'
 import type { DeliveryOptions } from './outlet.ts'
+import type { PropertyFilters } from './property-filters.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
-import type { SessionContext } from './session-context.ts'
+import type { RetainedFeed, SessionContext, SessionSubscriptions } from './session-context.ts'
 import type { Tenant } from './tenant.ts'
 import type { Timed } from './wheel.ts'
 
@@ -27,20 +28,6 @@ const maxCheckedSubscriptions = 16
 const noTopic: PermissionKey = { owner: {} }
 /** The token of sessions without restrictions. It is never set on a topic. */
 const unrestricted = {}
-
-/** Read-only view: `Session.subscribe` and `unsubscribe` change the subscriptions. */
-export type SessionSubscriptions = Pick<
-  PackedSubscriptions,
-  'size' | 'get' | 'has' | 'keys' | 'count' | typeof Symbol.iterator
->
-
-/** Retained messages that are still to be sent for a new subscription. */
-interface RetainedFeed {
-  readonly filter: string
-  readonly delivery: Delivery<Session>
-  /** Yields undefined when the search should continue in another turn. */
-  readonly messages: Iterator<Message | undefined, void>
-}
 
 /** The state of one client's session, whether the client is connected or not (MQTT 5.0, 4.1). */
 export class Session implements Timed, SessionState {
@@ -63,6 +50,7 @@ export class Session implements Timed, SessionState {
   connection: Connection<Session> | undefined = undefined
   /** False drops the message. Set after a handover, while the session may get a message from two nodes. */
   deliveryFilter: ((message: Message, delivery: Delivery<Session>) => boolean) | undefined = undefined
+  propertyFilters: PropertyFilters | undefined = undefined
   #outbox: Outbox | undefined = undefined
   /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
   copies = 0
@@ -224,7 +212,7 @@ export class Session implements Timed, SessionState {
     // The records that were read may not be durable yet, so PUBREC for a repeated message waits for them.
     for (const packetId of recovered.incoming) this.addIncoming(packetId, this.#context.store.written)
     if (recovered.queue.next === 0) return
-    const outbox = this.#openOutbox()
+    const outbox = this.openOutbox()
     outbox.restore(recovered.queue, sent, recovered.sentTo)
     recovered.queue.release()
     if (outbox.nextExpiry !== 0) this.#context.scheduleQueueExpiry(this, outbox.nextExpiry)
@@ -276,6 +264,7 @@ export class Session implements Timed, SessionState {
 
   /** `deliver` for messages that may be repeated, or that `deliveryFilter` has accepted already. */
   deliverUnfiltered(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
+    if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
     const { ledger } = this.#context
     ledger.copies++
     this.copies++
@@ -293,11 +282,16 @@ export class Session implements Timed, SessionState {
     return false
   }
 
+  /** Whether the user properties of a message fail the conditions of the subscriptions. */
+  excludes(message: Message): boolean {
+    return this.propertyFilters?.excludes(message, this.#subscriptions) === true
+  }
+
   /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
   #deliverToOutbox(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
     const connection = this.#connected
-    const outbox = this.#openOutbox()
+    const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.#context.seconds
     let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
@@ -483,7 +477,7 @@ export class Session implements Timed, SessionState {
     message.persistent = stored
     this.#context.ledger.copies++
     this.copies++
-    this.#openOutbox().importMessage(seq, entry, message, options, stored, perhapsSent)
+    this.openOutbox().importMessage(seq, entry, message, options, stored, perhapsSent)
     if (!stored) return 0
     store.recipient(message, this.number, seq, entry & Entry.flagBits, options.subscriptionIds, options.shared)
     const lsn = store.message(message, false, 0, 0, 'fsync')
@@ -577,7 +571,7 @@ export class Session implements Timed, SessionState {
     if (this.#retainedFeeds !== undefined || this.#outbox?.hasUnsent === true) this.pump()
   }
 
-  #openOutbox(): Outbox {
+  openOutbox(): Outbox {
     if (this.#outbox) return this.#outbox
     const outbox = new Outbox(this, this.#context)
     outbox.window = this.#window

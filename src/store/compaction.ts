@@ -1,7 +1,7 @@
 import type { Clock } from '../host.ts'
 import type { WriteAheadLog, SegmentInfo } from './wal/wal.ts'
 import { MessageReader, RecipientWriter } from './records/message.ts'
-import { isAlive, type Lsn, type StateSource } from './port.ts'
+import { Entry, isAlive, type Lsn, type StateSource } from './port.ts'
 import { RecordType } from './records/records.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
 
@@ -28,6 +28,8 @@ const maxSegments = 8
 /** Queue entries that are examined in one turn of the event loop. */
 const turnEntries = 20_000
 const refillMs = 100
+/** Messages from this size on are also counted by their bytes. */
+const largeBytes = 4096
 
 /**
  * Frees the space of old segments of which little is needed: copies the needed messages to the end of the log.
@@ -48,6 +50,11 @@ export class SegmentCompaction {
   #segments: readonly SegmentInfo[] = []
   /** Segments with damage, by their first lsn. They are not compacted. */
   readonly #unreadable = new Set<Lsn>()
+  /**
+   * Bytes of large messages for each needed recipient, as last measured, by the first lsn of the segment. A few large
+   * messages can fill a segment in which most recipients are gone. They would otherwise be copied again and again.
+   */
+  readonly #measured = new Map<Lsn, number>()
   /** Ordered by lsn. Those before `#next` are copied. */
   #needed: NeededMessage[] = []
   #next = 0
@@ -107,10 +114,24 @@ export class SegmentCompaction {
   }
 
   /** Share of the segment's recipients that still need their message, from 0 to 1. */
-  #neededShare({ first, neededRecords, countedRecords }: SegmentInfo): number {
-    return neededRecords === 0
-      ? 0
-      : Math.min(1, neededRecords / (countedRecords + this.#context.recipientsWritten(first)))
+  #neededShare({ first, end, neededRecords, countedRecords }: SegmentInfo): number {
+    if (neededRecords === 0) return 0
+    const byCount = neededRecords / (countedRecords + this.#context.recipientsWritten(first))
+    return Math.min(1, Math.max(byCount, (neededRecords * (this.#measured.get(first) ?? 0)) / (end - first)))
+  }
+
+  /** Leaves out the segments of which more bytes are needed than their recipients suggest. */
+  #skipLarge(): void {
+    const existing = new Set(this.#context.log.segments().map(({ first }) => first))
+    for (const first of this.#measured.keys()) if (!existing.has(first)) this.#measured.delete(first)
+    const large = this.#needed.filter(({ lsn, bytes }, at, all) => bytes >= largeBytes && lsn !== all[at - 1]?.lsn)
+    if (large.length === 0) return
+    for (const { first, end, neededRecords } of this.#segments) {
+      const sum = large.reduce((total, { lsn, bytes }) => total + (lsn >= first && lsn < end ? bytes : 0), 0)
+      this.#measured.set(first, sum / Math.max(1, neededRecords))
+    }
+    this.#segments = this.#segments.filter((segment) => this.isMostlyUnneeded(segment))
+    this.#needed = this.#needed.filter(({ lsn }) => this.#covers(lsn))
   }
 
   #findInTurns(references: Generator<void, void, void>): void {
@@ -118,6 +139,7 @@ export class SegmentCompaction {
       if (!this.#running) return
       if (references.next().done !== true) return this.#findInTurns(references)
       this.#needed.sort((a, b) => a.lsn - b.lsn)
+      this.#skipLarge()
       this.#next = this.#allowedBytes = 0
       this.#stopClock = this.#context.clock.every(refillMs, () => this.#addAllowance())
     })
@@ -136,7 +158,12 @@ export class SegmentCompaction {
         if (queue === undefined || seq >= queue.next) break
         if (seq < queue.head) seq = queue.head - 1
         else if (isAlive(queue.entryOf(seq)) && this.#covers(queue.lsnOf(seq)))
-          this.#needed.push({ lsn: queue.lsnOf(seq), session: number, seq })
+          this.#needed.push({
+            lsn: queue.lsnOf(seq),
+            session: number,
+            seq,
+            bytes: queue.entryOf(seq) >>> Entry.bytesShift,
+          })
       }
     }
   }
@@ -234,4 +261,5 @@ interface NeededMessage {
   readonly lsn: Lsn
   readonly session: number
   readonly seq: number
+  readonly bytes: number
 }

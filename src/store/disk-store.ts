@@ -155,6 +155,11 @@ export class DiskStore implements Store {
     this.#lossListeners.push(listener)
   }
 
+  sync(): Lsn {
+    this.#writeSettled()
+    return this.maintenance.appendMark()
+  }
+
   setStateSource(source: StateSource): void {
     this.maintenance.setStateSource(source)
   }

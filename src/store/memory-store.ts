@@ -18,6 +18,10 @@ export class MemoryStore implements Store {
 
   onCommit(_listener: () => void): void {}
 
+  sync(): Lsn {
+    return 0
+  }
+
   setStateSource(): void {}
 
   newSessionNumber(): number {

@@ -164,6 +164,8 @@ export interface Store {
   whenDurable(lsn: Lsn, then: () => void, durability?: Durability): void
   /** Calls `listener` before records are written. Records that it adds are written together with them. */
   onCommit(listener: () => void): void
+  /** Requests a sync of all changes so far, including settled messages. @returns the lsn for `whenDurable` */
+  sync(): Lsn
   /** Sets the state that checkpoints write. Must be called before any change. */
   setStateSource(source: StateSource): void
 

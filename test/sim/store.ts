@@ -75,6 +75,10 @@ export class RecordingStore implements Store {
     this.#store.onCommit(listener)
   }
 
+  sync(): Lsn {
+    return this.#store.sync()
+  }
+
   setStateSource(source: StateSource): void {
     this.#store.setStateSource(source)
   }

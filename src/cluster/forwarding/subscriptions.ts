@@ -1,3 +1,4 @@
+import { isRouted } from '../../broker/session-tree.ts'
 import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic, topicMatches } from '../../mqtt/topic.ts'
 import type { Match, Subscriber } from '../../routing/delivery.ts'
@@ -43,8 +44,10 @@ export class LocalSubscriptions {
 
   /** `persistent` of a session has changed. */
   persistence({ persistent, subscriptions }: Session): void {
-    for (const filter of subscriptions.keys())
-      this.#count(parseFilter(filter), persistent ? persistentUnit : -persistentUnit)
+    for (const filter of subscriptions.keys()) {
+      const parsed = parseFilter(filter)
+      if (isRouted(parsed.filter)) this.#count(parsed, persistent ? persistentUnit : -persistentUnit)
+    }
   }
 
   #count({ filter, group }: ParsedFilter, change: number): void {

@@ -139,6 +139,7 @@ export class ImportedSession {
     for (const id of this.#snapshot.incoming) session.addIncoming(id, 0)
     let seq = Math.max(session.outbox?.next ?? 0, this.#snapshot.queueNext)
     for (const { message, flags, subscriptionIds } of this.#buffer.messages) {
+      if (session.excludes(message)) continue
       const { serial, origin = this.#self } = message
       if (serial !== 0 && (this.#received.inRanges(origin, serial) || !this.#received.add(origin, serial, false)))
         continue

@@ -1,0 +1,23 @@
+import type { ParsedFilter } from '../mqtt/topic.ts'
+import { isSourceKey, parseSourceFilter } from '../queues/address.ts'
+import type { Grant } from '../routing/delivery.ts'
+import { SubscriptionTree } from '../routing/tree.ts'
+import { isPropertyEntry, PropertyFilters } from '../sessions/property-filters.ts'
+import type { Session } from '../sessions/session.ts'
+
+/**
+ * The subscriptions that messages are routed to. It leaves out the other entries of a session, whether they come from a
+ * client, from the store or from another node: subscriptions to queues and streams, and conditions on user properties.
+ */
+export class SessionTree extends SubscriptionTree<Session> {
+  override subscribe(session: Session, parsed: ParsedFilter, grant: Grant): boolean {
+    if (isRouted(parsed.filter) || isSourceKey(session.clientId)) return super.subscribe(session, parsed, grant)
+    if (isPropertyEntry(parsed.filter)) (session.propertyFilters ??= new PropertyFilters()).add(parsed.filter)
+    return false
+  }
+}
+
+/** @param filter without `$share/GROUP/` */
+export function isRouted(filter: string): boolean {
+  return !isPropertyEntry(filter) && parseSourceFilter(filter) === undefined
+}

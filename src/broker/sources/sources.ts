@@ -1,0 +1,242 @@
+import type { Message } from '../../mqtt/message.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { AddedProperties } from '../../queues/added-properties.ts'
+import { type Channel, ChannelKind } from '../../queues/channel.ts'
+import type { Attachment, AttachRequest, Consumer } from '../../queues/consumer.ts'
+import { type Definition, type Definitions, queueDefaults, streamDefaults } from '../../queues/definition.ts'
+import { rankedNodes } from '../../queues/hash.ts'
+import { SegmentCache } from '../../queues/log/segment.ts'
+import { type SourceContext, sourcePrefix } from '../../queues/source.ts'
+import { StoredMessages } from '../../queues/stored-messages.ts'
+import { Tasks } from '../../queues/tasks.ts'
+import type { RecoveredSession } from '../../store/port.ts'
+import type { BrokerParts } from '../parts.ts'
+import { Directory } from './directory.ts'
+import { type Attach, type Attached, Frame } from './frames.ts'
+import { type HostContext, HostedSource, type SourceOrigin, type SourceState } from './hosted-source.ts'
+import { RemoteConsumers } from './remote-consumers.ts'
+import { RemoteSources } from './remote-sources.ts'
+
+/** Time in which all nodes learn of a new source. */
+const announceMs = 2000
+
+/** The queues and streams of this node, and the way to those of other nodes. Each is stored on one node. */
+export class Sources {
+  /** By address. */
+  readonly hosted = new Map<string, HostedSource>()
+  readonly directory: Directory
+  /** The name of this node; empty without a cluster. */
+  readonly self: string
+  configured: Definitions
+  readonly #parts: BrokerParts
+  readonly #context: HostContext
+  readonly #channel: Channel
+  readonly #remote: RemoteSources
+  /** Since when a configured source is missing, or a hosted one is outranked. */
+  readonly #unsettledMs = new Map<string, number>()
+
+  constructor(parts: BrokerParts, configured: Definitions = new Map()) {
+    this.#parts = parts
+    this.configured = configured
+    const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
+      frame: (from, reader) => {
+        const type = reader.u8()
+        if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader)
+        else this.#remote.frame(type, reader.varint(), reader)
+      },
+      linked: () => void this.directory.version++,
+      unlinked: (node) => {
+        consumers.unlinked(node)
+        this.#remote.unlinked(node)
+      },
+      announced: (node, key, value) => this.directory.announced(node, key, value),
+    }))
+    const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now)
+    this.self = channel.self
+    this.directory = new Directory(channel, parts.fullQueues)
+    this.#context = { parts, sources: sourceContext(parts), directory: this.directory }
+    this.#remote = new RemoteSources(channel, this.#context.sources)
+    parts.stored.onRestore(sourcePrefix, (sessions) => this.#restore(sessions))
+  }
+
+  /** Creates and changes the sources of a configuration. One that is no longer in it stays, with its messages. */
+  configure(configured: Definitions = new Map()): void {
+    this.configured = configured
+    for (const [address, hosted] of this.hosted) {
+      const definition = configured.get(address)
+      if (definition !== undefined) hosted.update({ definition, origin: 'configuration' })
+      else if (hosted.state.origin === 'configuration') {
+        hosted.update({ origin: 'api' })
+        this.#parts.host.log.warn(
+          { address },
+          'a queue or stream is no longer in the configuration, and stays until it is deleted',
+        )
+      }
+    }
+    this.#createConfigured()
+  }
+
+  /** Creates a source on this node, or changes it. */
+  declare(address: string, definition: Definition, origin: SourceOrigin): HostedSource {
+    const known = this.hosted.get(address)
+    known?.update({ definition, origin })
+    const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
+    return known ?? this.#host(address, { definition, origin, createdSeconds, isRetired: false }, [])
+  }
+
+  /** Deletes a source of this node with its messages. False: there is none. */
+  delete(address: string): boolean {
+    this.hosted.get(address)?.delete()
+    this.#unsettledMs.delete(address)
+    return this.hosted.delete(address)
+  }
+
+  /** Adds a message to a source of this node, without publishing it. */
+  add(hosted: HostedSource, message: Message): void {
+    if (hosted.source.append(message)) this.#parts.store.message(message, false, 0, 0, 'fsync')
+  }
+
+  /** Calls `then` when the changes of a source are durable, and the other nodes send it their messages. */
+  whenEffective({ source }: HostedSource, then: () => void): void {
+    source.whenRecorded(() => {
+      const wait = this.#parts.cluster.subscribeBarrier()
+      if (wait === undefined || wait.over) then()
+      else wait.waiter = { over: then }
+    })
+  }
+
+  /** The node that creates a source. All nodes select the same one, so that it is not created twice. */
+  creatorOf(address: string): string {
+    const named = this.#parts.cluster.alone ? undefined : this.configured.get(address)?.node
+    return named ?? this.#candidates(address)[0]!
+  }
+
+  /** Undefined: the node is not reachable. @throws MqttError */
+  attach(node: string, consumer: Consumer, request: AttachRequest, attached: Attached): Attachment | undefined {
+    if (node === this.self) return this.#attachHere(consumer, request, attached)
+    return this.#remote.attach(node, consumer, request, attached)
+  }
+
+  tick(nowMs: number): void {
+    this.#createConfigured()
+    for (const hosted of this.hosted.values()) {
+      hosted.source.tick(nowMs)
+      hosted.checkFull()
+      if (this.#parts.cluster.ready) this.#resolveRank(hosted)
+    }
+  }
+
+  stop(): void {
+    for (const { source } of this.hosted.values()) source.flush()
+    this.#context.sources.tasks.stop()
+  }
+
+  readonly #attachHere: Attach = (consumer, request, attached) => {
+    const hosted = this.hosted.get(request.address) ?? this.#createFor(request)
+    const [attachment, offset] = hosted.source.attach(consumer, request)
+    // Consumers must be able to empty a full disk.
+    if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset))
+    else this.whenEffective(hosted, () => attached(offset))
+    return attachment
+  }
+
+  #createFor({ address, create: filter }: AttachRequest): HostedSource {
+    const { limits, store } = this.#parts
+    const configured = this.configured.get(address)
+    if (configured !== undefined && this.directory.nodesOf(address).length === 0)
+      return this.declare(address, configured, 'configuration')
+    if (filter === undefined) throw noSuchSource(address)
+    if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'the disk is full')
+    if ([...this.hosted.values()].filter(({ state }) => state.origin === 'client').length >= limits.clientQueues)
+      throw new MqttError(
+        Reason.quotaExceeded,
+        'MQTT-3.9.3',
+        `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`,
+      )
+    // With `reject`, a subscriber could stop all publishers of a topic.
+    const defaults: Definition = address.startsWith('$queue/')
+      ? { ...queueDefaults, overflow: 'drop-oldest' }
+      : streamDefaults
+    return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client')
+  }
+
+  #createConfigured(): void {
+    const { alone, ready } = this.#parts.cluster
+    for (const [address, definition] of this.configured) {
+      if (this.hosted.has(address)) continue
+      const isMissing = ready && definition.node === undefined && this.directory.nodesOf(address).length === 0
+      // The nodes before this one may not have the source in their configuration.
+      const waitMs = isMissing ? this.#candidates(address).indexOf(this.self) * announceMs : 0
+      if (this.#lasts(address, isMissing, waitMs) || alone || definition.node === this.self)
+        this.declare(address, definition, 'configuration')
+    }
+  }
+
+  /** Two nodes have a source after it was moved, or after it was created on both sides of a partition. */
+  #resolveRank(hosted: HostedSource): void {
+    const { source, state } = hosted
+    const isOutranked = this.directory.isOutranked(source.address, state)
+    if (this.#lasts(source.address, isOutranked && !state.isRetired, announceMs)) hosted.update({ isRetired: true })
+    else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
+    else if (state.isRetired && source.messages === 0) this.delete(source.address)
+  }
+
+  /** Whether a condition has been true for some time. */
+  #lasts(address: string, condition: boolean, ms: number): boolean {
+    const nowMs = this.#parts.now()
+    const sinceMs = this.#unsettledMs.get(address) ?? nowMs
+    const isOver = condition && nowMs - sinceMs >= ms
+    if (condition && !isOver) this.#unsettledMs.set(address, sinceMs)
+    else this.#unsettledMs.delete(address)
+    return isOver
+  }
+
+  #candidates(address: string): string[] {
+    return rankedNodes([this.self, ...this.#channel.nodes()], address)
+  }
+
+  #host(address: string, state: SourceState, sessions: readonly RecoveredSession[]): HostedSource {
+    const hosted = new HostedSource(address, state, this.#context, sessions)
+    this.hosted.set(address, hosted)
+    return hosted
+  }
+
+  #restore(sessions: readonly RecoveredSession[]): void {
+    const byAddress = new Map<string, RecoveredSession[]>()
+    for (const session of sessions) {
+      const address = session.clientId.slice(sourcePrefix.length).split('/', 2).join('/')
+      if (!byAddress.get(address)?.push(session)) byAddress.set(address, [session])
+    }
+    for (const [address, own] of byAddress) {
+      const state = own.find(({ clientId }) => clientId === sourcePrefix + address)?.username
+      if (state !== undefined) this.#host(address, JSON.parse(state) as SourceState, own)
+      else for (const session of own) this.#deleteStored(session)
+    }
+    this.configure(this.configured)
+  }
+
+  #deleteStored(session: RecoveredSession): void {
+    const stored = new StoredMessages(session.clientId, this.#context.sources)
+    stored.restore(session)
+    stored.delete()
+  }
+}
+
+export function noSuchSource(address: string): MqttError {
+  return new MqttError(
+    Reason.topicFilterInvalid,
+    'MQTT-3.9.3',
+    `${address} does not exist; ${address}/FILTER creates it`,
+  )
+}
+
+function sourceContext({ sessions, stored, topics, clock, deadLetters }: BrokerParts): SourceContext {
+  const { limits, ledger, slab, store, places } = sessions
+  // Messages on disk have the limits of their source, not that of all session queues.
+  const queued = store.next === 0 ? sessions.queued : { bytes: 0 }
+  return {
+    queues: { limits, ledger, slab, store, places, queued, readsLost: false },
+    ...{ stored, topics, clock, deadLetters },
+    ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
+  }
+}

@@ -1,0 +1,12 @@
+import { deflateRawSync, inflateRawSync } from 'node:zlib'
+
+const chunkSize = 128 * 1024
+
+/** The fastest level: 256 KiB take a few milliseconds. */
+export function compress(bytes: Uint8Array): Buffer {
+  return deflateRawSync(bytes, { level: 1, chunkSize })
+}
+
+export function decompress(bytes: Uint8Array): Buffer {
+  return inflateRawSync(bytes, { chunkSize })
+}

@@ -1,0 +1,59 @@
+import type { Message } from '../mqtt/message.ts'
+
+/** Names a delivery in `Attachment.settle`. */
+export interface Ticket {
+  readonly offset: number
+}
+
+/** Gets messages from a queue or stream: a client of this node or of another one. */
+export interface Consumer {
+  /** It can take a message now. When that becomes true again, it calls `Attachment.wake`. */
+  readonly ready: boolean
+  /** The message is valid during the call. The call must not settle it, except by its result. */
+  take(message: Message, ticket: Ticket): Outcome | undefined
+  /** No more messages come: the source was deleted, its node is unreachable, or the requested end is reached. */
+  detached(isComplete: boolean): void
+}
+
+/** The numbers are on the wire. */
+export const Outcome = { acknowledged: 0, failed: 1 } as const
+export type Outcome = (typeof Outcome)[keyof typeof Outcome]
+
+/** The connection of a consumer to its source. */
+export interface Attachment {
+  /**
+   * Call it once for each message.
+   * @param confirmed called when the acknowledgement is durable. False: it came too late, or that is not known
+   */
+  settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void): void
+  wake(): void
+  /** The client has unsubscribed. It may still settle what it has. */
+  cancel(): void
+  /** Messages that are not settled have failed. */
+  close(): void
+}
+
+/** A place in a stream. */
+export type StreamStart = 'earliest' | 'latest' | { readonly offset: number } | { readonly atMs: number }
+
+/** What a consumer wants. Other nodes get it as JSON. */
+export interface AttachRequest {
+  readonly address: string
+  /** The session key of the client. */
+  readonly client: string
+  /** The node of the client. */
+  readonly node: string
+  /** Most messages that are not settled. */
+  readonly prefetch: number
+  /** Creates the source with this filter if it does not exist. */
+  readonly create?: string | undefined
+  // For streams.
+  readonly group?: string | undefined
+  /** Where to begin when no offset is stored, or with `resets`. Default: latest. */
+  readonly start?: StreamStart | undefined
+  readonly resets?: boolean | undefined
+  /** Stores the offset of a reader without a group for this time after it has left. */
+  readonly keepSeconds?: number | undefined
+  /** Ends after the messages that the stream has now. */
+  readonly isFinite?: boolean | undefined
+}

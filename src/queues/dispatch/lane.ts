@@ -1,0 +1,72 @@
+import type { Ticket } from '../consumer.ts'
+import type { MessageLog } from '../log/message-log.ts'
+import type { KeyLine } from './key-lines.ts'
+import type { Member } from './members.ts'
+
+/** A message that was taken from its log, and is not completed. It is in flight, or waits for a consumer. */
+export class OpenMessage implements Ticket {
+  /** Who has it now. */
+  member: Member | undefined = undefined
+  /** Who had it when it last failed. */
+  failedAt: Member | undefined = undefined
+  failures = 0
+  /** In flight: when the delivery fails. Otherwise: when it may be delivered again. Monotonic, in whole milliseconds. */
+  dueMs = 0
+  line: KeyLine | undefined = undefined
+  isOpen = true
+  previous: OpenMessage | undefined = undefined
+  next: OpenMessage | undefined = undefined
+
+  constructor(
+    readonly lane: Lane,
+    readonly offset: number,
+    readonly bytes: number,
+  ) {}
+}
+
+/**
+ * The position of a dispatcher in one log.
+ *
+ *   completed … │ first ⇄ … ⇄ last │ cursor: not read yet …
+ *                 open, by offset
+ */
+export class Lane {
+  first: OpenMessage | undefined = undefined
+  #last: OpenMessage | undefined = undefined
+
+  constructor(
+    readonly log: MessageLog,
+    public cursor: number,
+  ) {}
+
+  /** All messages before it are completed. */
+  get committed(): number {
+    return this.first?.offset ?? this.cursor
+  }
+
+  /** Opens the message at the cursor. */
+  open(bytes: number): OpenMessage {
+    const message = new OpenMessage(this, this.cursor++, bytes)
+    message.previous = this.#last
+    if (this.#last) this.#last.next = message
+    else this.first = message
+    return (this.#last = message)
+  }
+
+  close(message: OpenMessage): void {
+    const { previous, next } = message
+    if (previous) previous.next = next
+    else this.first = next
+    if (next) next.previous = previous
+    else this.#last = previous
+    message.isOpen = false
+    message.previous = message.next = undefined
+  }
+
+  /** The open messages for which `test` is true, by offset. */
+  select(test: (message: OpenMessage) => boolean): OpenMessage[] {
+    const selected: OpenMessage[] = []
+    for (let message = this.first; message; message = message.next) if (test(message)) selected.push(message)
+    return selected
+  }
+}

@@ -1,0 +1,16 @@
+import type { Message } from '../mqtt/message.ts'
+import { userPropertyOf } from '../mqtt/user-properties.ts'
+
+export type KeyOf = (message: Message) => string
+
+/** @param expression `Definition.key` */
+export function keyFunction(expression: string): KeyOf {
+  const argument = expression.slice(expression.indexOf(':') + 1)
+  if (expression.startsWith('level:')) {
+    const level = Number(argument)
+    return ({ topic }) => topic.name.split('/', level)[level - 1] ?? topic.name
+  }
+  if (!expression.startsWith('property:')) return ({ topic }) => topic.name
+  const name = Buffer.from(argument)
+  return ({ topic, properties }) => userPropertyOf(properties, name) ?? topic.name
+}

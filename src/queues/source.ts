@@ -1,0 +1,115 @@
+import type { Message } from '../mqtt/message.ts'
+import type { LossCounts, MessageLoss } from '../sessions/losses.ts'
+import type { RecoveredSession } from '../store/port.ts'
+import type { AddedProperties } from './added-properties.ts'
+import { sourceKey } from './address.ts'
+import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
+import type { DeadLetters } from './dead-letters.ts'
+import type { Definition } from './definition.ts'
+import { type LogContext, type LogOwner, MessageLog } from './log/message-log.ts'
+
+export interface SourceContext extends LogContext {
+  readonly deadLetters: DeadLetters
+  readonly properties: AddedProperties
+}
+
+/**
+ * The internal sessions of a source have these client ids:
+ *
+ *   \0source/ADDRESS                   its definition
+ *   \0source/ADDRESS/log/N/tail        the newest messages of priority N
+ *   \0source/ADDRESS/log/N/OFFSET      a segment
+ *   \0source/ADDRESS/group/NAME        the offset of a consumer group
+ *   \0source/ADDRESS/client/KEY        the offset of a reader with a persistent session
+ */
+export const sourcePrefix = '\0source/'
+
+/** What queues and streams have in common. */
+export abstract class Source<Kind extends Definition = Definition> implements LogOwner {
+  /** By priority. A stream has one. */
+  readonly logs: MessageLog[] = []
+  /** For the ledger, which counts the losses here. */
+  readonly clientId: string
+  losses: LossCounts | undefined = undefined
+  abstract readonly tailLimit: LogOwner['tailLimit']
+  #awaitingRecord: (() => void)[] = []
+  readonly #record: () => void
+
+  constructor(
+    readonly address: string,
+    public definition: Kind,
+    readonly context: SourceContext,
+  ) {
+    this.clientId = sourceKey(address)
+    this.#record = context.tasks.create(() => this.#recordNow())
+  }
+
+  get messages(): number {
+    return this.logs.reduce((sum, log) => sum + log.messages, 0)
+  }
+
+  get bytes(): number {
+    return this.logs.reduce((sum, log) => sum + log.bytes, 0)
+  }
+
+  /** Messages since it was created. */
+  get received(): number {
+    return this.logs.reduce((sum, log) => sum + log.end, 0)
+  }
+
+  /** It is full, and publishers are refused. */
+  abstract get rejects(): boolean
+  /** @returns true when the message was added to the store's record, which the caller must then complete */
+  abstract append(message: Message): boolean
+  /** @returns the attachment, and the offset from which a stream is read @throws MqttError */
+  abstract attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number]
+  abstract configure(definition: Kind): void
+  abstract readable(): void
+  abstract tick(nowMs: number): void
+
+  /** Records all changes. */
+  flush(): void {
+    for (const log of this.logs) log.flush()
+  }
+
+  delete(): void {
+    for (const log of this.logs) log.delete()
+  }
+
+  /** Calls `then` when all changes so far are durable. */
+  whenRecorded(then: () => void): void {
+    this.#awaitingRecord.push(then)
+    this.#record()
+  }
+
+  damaged(messages: number): void {
+    for (let count = 0; count < messages; count++) this.lose('damaged', undefined)
+  }
+
+  /** Counts a message that no consumer gets. */
+  lose(loss: MessageLoss, message: Message | undefined): void {
+    const { ledger } = this.context.queues
+    ledger.copies++
+    if (message !== undefined) ledger.topics.of(message.topic).copies++
+    ledger.lose(loss, this, message)
+  }
+
+  /** Opens the log of the next priority. */
+  protected addLog(sessions: readonly RecoveredSession[]): MessageLog {
+    const name = `${sourcePrefix}${this.address}/log/${this.logs.length}`
+    const own = sessions.filter(({ clientId }) => clientId.startsWith(`${name}/`))
+    const log = new MessageLog(name, this.context, this, own)
+    this.logs.push(log)
+    return log
+  }
+
+  #recordNow(): void {
+    const { store } = this.context.queues
+    const waiting = this.#awaitingRecord
+    this.#awaitingRecord = []
+    this.flush()
+    store.whenDurable(store.sync(), () => {
+      for (const then of waiting) then()
+    })
+  }
+}

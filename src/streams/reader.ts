@@ -1,0 +1,108 @@
+import type { Message } from '../mqtt/message.ts'
+import { propertyName } from '../queues/added-properties.ts'
+import type { Redelivery, Strategy } from '../queues/definition.ts'
+import { Dispatcher, type DispatchPolicy } from '../queues/dispatch/dispatcher.ts'
+import { Lane, type OpenMessage } from '../queues/dispatch/lane.ts'
+import type { MessageLog } from '../queues/log/message-log.ts'
+import type { StoredMessages } from '../queues/stored-messages.ts'
+import type { Stream } from './stream.ts'
+
+const offsetName = propertyName('stream-offset')
+/** In microseconds, as in EMQX. */
+const timeName = propertyName('ts')
+
+/** What is stored of a position, as JSON. */
+export interface StoredOffset {
+  readonly offset: number
+  /** For a client: how long the offset is kept after it has left. */
+  readonly keepSeconds?: number | undefined
+}
+
+/** A position in a stream: that of a consumer group, or of a single client. */
+export class StreamReader implements DispatchPolicy {
+  readonly dispatcher: Dispatcher
+  readonly keyPrefetch = Infinity
+  readonly strategy: Strategy
+  /** Where the offset is stored. Undefined: it ends with its consumer. */
+  record: StoredMessages | undefined = undefined
+  keepSeconds: number | undefined = undefined
+  /** When it last had a consumer, in monotonic milliseconds. */
+  usedMs: number
+  /** Reading ends before this offset. */
+  end = Infinity
+  readonly #stream: Stream
+  readonly #lane: Lane
+  #saved = -1
+
+  /** @param group undefined for a single client */
+  constructor(
+    stream: Stream,
+    readonly group: string | undefined,
+    offset: number,
+  ) {
+    this.#stream = stream
+    this.#lane = new Lane(stream.log, offset)
+    this.strategy = group === undefined ? 'round-robin' : 'key'
+    this.dispatcher = new Dispatcher([this.#lane], this, stream.context)
+    this.usedMs = stream.context.clock.now()
+  }
+
+  /** All messages before it are acknowledged. */
+  get offset(): number {
+    return this.#lane.committed
+  }
+
+  /** Continues at another offset. Messages in flight no longer count. */
+  seek(offset: number): void {
+    this.dispatcher.closeAll()
+    this.#lane.cursor = offset
+    this.dispatcher.wake()
+  }
+
+  /** Records the offset if it has changed. */
+  save(): void {
+    const { offset, keepSeconds } = this
+    if (offset !== this.#saved) this.record?.save(JSON.stringify({ offset, keepSeconds } satisfies StoredOffset))
+    this.#saved = offset
+  }
+
+  // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────
+
+  get redelivery(): Redelivery | undefined {
+    return this.group === undefined ? undefined : this.#stream.definition
+  }
+
+  keyOf(message: Message): string {
+    return this.#stream.keyOf(message)
+  }
+
+  endOf(log: MessageLog): number {
+    return Math.min(log.durable, this.end)
+  }
+
+  present(message: Message, { offset, failures }: OpenMessage): Message {
+    const { context, log } = this.#stream
+    return context.properties
+      .add(offsetName, offset)
+      .add(timeName, log.atMs * 1000)
+      .to(message, failures)
+  }
+
+  /** The message stays in the stream. */
+  acknowledged(): void {}
+
+  discarded({ failures }: OpenMessage, message: Message, why: 'expired' | 'too-many-attempts'): void {
+    if (why === 'expired') return
+    const stream = this.#stream
+    stream.lose(why, message)
+    stream.context.deadLetters.add(why, `$share/${this.group}/${stream.address}`, message, failures)
+  }
+
+  whenRecorded(then: () => void): void {
+    this.#stream.whenRecorded(then)
+  }
+
+  dispatched(): void {
+    if (this.offset >= this.end) this.dispatcher.stop(true)
+  }
+}

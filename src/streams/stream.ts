@@ -1,0 +1,194 @@
+import type { Message } from '../mqtt/message.ts'
+import { MqttError, Reason } from '../mqtt/reason.ts'
+import type { Attachment, AttachRequest, Consumer, StreamStart } from '../queues/consumer.ts'
+import type { StreamDefinition } from '../queues/definition.ts'
+import { KeyCompaction } from '../queues/log/key-compaction.ts'
+import { type MessageLog, sizeOf } from '../queues/log/message-log.ts'
+import { segmentBytes, segmentOffsets } from '../queues/log/segment-content.ts'
+import { keyFunction, type KeyOf } from '../queues/message-key.ts'
+import { Source, type SourceContext, sourcePrefix } from '../queues/source.ts'
+import { StoredMessages } from '../queues/stored-messages.ts'
+import { stepsPerRun } from '../queues/tasks.ts'
+import type { RecoveredSession } from '../store/port.ts'
+import { type StoredOffset, StreamReader } from './reader.ts'
+
+const groupPrefix = 'group/'
+const clientPrefix = 'client/'
+/** Consumer groups and readers with a persistent session, in one stream. */
+const maxStoredOffsets = 10_000
+
+/** `$stream/NAME`: messages stay until they are too old or too many, and each reader has its own position. */
+export class Stream extends Source<StreamDefinition> {
+  readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
+  readonly rejects = false
+  readonly log: MessageLog
+  readonly readers = new Set<StreamReader>()
+  keyOf!: KeyOf
+  /** Readers whose offset is stored, by `group/NAME` or `client/KEY`. */
+  readonly #stored = new Map<string, StreamReader>()
+  readonly #maintain: () => void
+  #compaction: KeyCompaction | undefined = undefined
+  /** When the oldest message is too old, in Unix milliseconds. */
+  #trimDueMs = 0
+
+  constructor(
+    address: string,
+    definition: StreamDefinition,
+    context: SourceContext,
+    sessions: readonly RecoveredSession[],
+  ) {
+    super(address, definition, context)
+    this.log = this.addLog(sessions)
+    this.#maintain = context.tasks.create(() => {
+      const isCompacting = this.#compaction?.step(context.clock.wall()) === true
+      if (this.#applyRetention() || isCompacting) this.#maintain()
+    })
+    for (const session of sessions) this.#restoreReader(session)
+    this.configure(definition)
+  }
+
+  configure(definition: StreamDefinition): void {
+    const { key, compact, compactAfterSeconds } = (this.definition = definition)
+    this.keyOf = keyFunction(key)
+    this.#compaction = compact ? new KeyCompaction(this.log, this.keyOf, compactAfterSeconds * 1000) : undefined
+    this.#trimDueMs = 0
+    this.#maintain()
+  }
+
+  append(message: Message): boolean {
+    return this.log.append(message)
+  }
+
+  attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
+    const { group, start = 'latest' } = request
+    const reader = group === undefined ? this.#readerOf(request) : (this.group(group) ?? this.seekGroup(group, start))
+    const attachment = reader.dispatcher.attach(consumer, request)
+    if (group !== undefined) return [attachment, reader.offset]
+    return [{ ...attachment, cancel: () => this.#cancel(reader, attachment) }, reader.offset]
+  }
+
+  /** The offset of a place in the stream. May wait for the disk. */
+  offsetOf(start: StreamStart): number {
+    const { log } = this
+    if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
+    return 'offset' in start ? log.seek(start.offset) : log.offsetAt(start.atMs)
+  }
+
+  group(name: string): StreamReader | undefined {
+    return this.#stored.get(groupPrefix + name)
+  }
+
+  /** Moves a consumer group, or creates it. @throws MqttError when there are too many */
+  seekGroup(name: string, start: StreamStart): StreamReader {
+    const reader = this.group(name) ?? this.#addReader(groupPrefix + name, 0)
+    reader.seek(this.offsetOf(start))
+    return reader
+  }
+
+  /** Deletes a position. Consumers that it still has attach again. */
+  removeReader(reader: StreamReader): void {
+    if (!this.readers.delete(reader)) return
+    reader.dispatcher.stop()
+    if (reader.record === undefined) return
+    this.#stored.delete(this.#nameOf(reader.record))
+    reader.record.delete()
+  }
+
+  readable(): void {
+    this.#maintain()
+    for (const { dispatcher } of this.readers) if (dispatcher.members.all.length > 0) dispatcher.wake()
+  }
+
+  tick(nowMs: number): void {
+    for (const reader of this.readers) {
+      reader.dispatcher.tick(nowMs)
+      reader.save()
+      if (reader.group !== undefined || reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
+      else if (nowMs >= reader.usedMs + (reader.keepSeconds ?? 0) * 1000) this.removeReader(reader)
+    }
+    const dueMs = Math.min(this.#trimDueMs, this.#compaction?.dueMs ?? Infinity)
+    if (this.log.messages > 0 && this.context.clock.wall() >= dueMs) this.#maintain()
+  }
+
+  override flush(): void {
+    super.flush()
+    for (const reader of this.#stored.values()) reader.save()
+  }
+
+  override delete(): void {
+    for (const reader of this.readers) this.removeReader(reader)
+    super.delete()
+  }
+
+  #readerOf({ client, start = 'latest', resets, keepSeconds, isFinite }: AttachRequest): StreamReader {
+    const name = keepSeconds === undefined ? undefined : clientPrefix + client
+    const known = name === undefined ? undefined : this.#stored.get(name)
+    const offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
+    const reader = known ?? this.#addReader(name, offset)
+    // The node of an earlier connection may not have reported its end yet.
+    for (const member of [...reader.dispatcher.members.all]) reader.dispatcher.members.remove(member)
+    reader.seek(offset)
+    reader.keepSeconds = keepSeconds
+    if (isFinite === true) reader.end = this.log.end
+    return reader
+  }
+
+  #cancel(reader: StreamReader, attachment: Attachment): void {
+    attachment.cancel()
+    reader.keepSeconds = 0
+  }
+
+  /** @param name undefined: the offset is not stored */
+  #addReader(name: string | undefined, offset: number): StreamReader {
+    if (name !== undefined && this.#stored.size >= maxStoredOffsets)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', `a stream stores ${maxStoredOffsets} offsets at most`)
+    const reader = new StreamReader(
+      this,
+      name?.startsWith(groupPrefix) ? name.slice(groupPrefix.length) : undefined,
+      offset,
+    )
+    this.readers.add(reader)
+    if (name === undefined) return reader
+    reader.record = new StoredMessages(`${sourcePrefix}${this.address}/${name}`, this.context)
+    this.#stored.set(name, reader)
+    return reader
+  }
+
+  #restoreReader(session: RecoveredSession): void {
+    const name = this.#nameOf(session)
+    if (!name.startsWith(groupPrefix) && !name.startsWith(clientPrefix)) return
+    const { offset, keepSeconds } = JSON.parse(session.username!) as StoredOffset
+    const reader = this.#addReader(name, Math.min(offset, this.log.end))
+    reader.keepSeconds = keepSeconds
+    reader.record!.restore(session)
+  }
+
+  #nameOf({ clientId }: { readonly clientId: string }): string {
+    return clientId.slice(sourcePrefix.length + this.address.length + 1)
+  }
+
+  /** Removes the oldest messages while a limit is exceeded. True: there is more to do. */
+  #applyRetention(): boolean {
+    const { log } = this
+    const { maxMessages = Infinity, maxBytes = Infinity, maxAgeSeconds = Infinity } = this.definition
+    const wallMs = this.context.clock.wall()
+    const oldMs = wallMs - maxAgeSeconds * 1000
+    const isTooLarge = (): boolean => log.messages > maxMessages || log.bytes > maxBytes
+    for (let steps = 0, offset = 0; log.messages > 0 && (isTooLarge() || wallMs >= this.#trimDueMs); steps++) {
+      if (steps === stepsPerRun) return true
+      const segment = log.segmentAt((offset = log.seek(offset)))
+      if (segment !== undefined) {
+        const { lastMs, messages, bytes } = segment.summary
+        if (lastMs <= oldMs || log.messages - messages >= maxMessages || log.bytes - bytes >= maxBytes) {
+          log.removeSegment(segment)
+          continue
+        }
+      }
+      const message = log.read(offset)
+      if (message === undefined) break
+      if (isTooLarge() || log.atMs <= oldMs) log.remove(offset, sizeOf(message))
+      else this.#trimDueMs = log.atMs + maxAgeSeconds * 1000
+    }
+    return false
+  }
+}
