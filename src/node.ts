@@ -199,6 +199,7 @@ class BrokerNode implements RunningNode {
       rates: config.rates,
       tenants: config.tenants,
       deadLetters: config.deadLetters,
+      sources: config.sources,
       memory: config.memory && { ...config.memory, gauge: nodeMemory() },
       cluster: parts.cluster?.node ?? alone,
       access: parts.access.access,
@@ -321,6 +322,7 @@ class BrokerNode implements RunningNode {
       rates: next.rates,
       tenants: next.tenants,
       deadLetters: next.deadLetters,
+      sources: next.sources,
       memoryLimitBytes: next.memory?.limitBytes,
     })
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))

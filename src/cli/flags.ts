@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from 'commander'
+import { parseDuration, parseSize } from '../admin/units.ts'
 import { parseTopicName, type QoS } from '../mqtt/topic.ts'
 import { CliError, Exit } from './io.ts'
 
@@ -22,29 +23,22 @@ export function decimal(least: number, most: number): (text: string) => number {
   }
 }
 
-const secondsOf = new Map([
-  ['s', 1],
-  ['m', 60],
-  ['h', 3600],
-  ['d', 86_400],
-])
-
 /**
  * A time such as 90s, 10m, 1h or 7d, in seconds. The unit is required: with `--offline-for 30`, days may be meant.
  */
 export function duration(mostDays: number): (text: string) => number {
   return (text) => {
-    const seconds = Number(text.slice(0, -1)) * (secondsOf.get(text.slice(-1)) ?? NaN)
-    if (/^[0-9]{1,8}.$/.test(text) && seconds >= 1 && seconds <= mostDays * 86_400) return seconds
+    const seconds = parseDuration(text)
+    if (seconds >= 1 && seconds <= mostDays * 86_400) return seconds
     throw new InvalidArgumentError(`It is a time like 90s, 10m, 1h or 7d, up to ${mostDays}d.`)
   }
 }
 
 /** A size such as 500M or 2GiB, in bytes. */
 export function byteSize(text: string): number {
-  const [, count, unit = ''] = /^([0-9]{1,9}(?:\.[0-9]{1,3})?)([KMGT]?)(?:i?B)?$/i.exec(text) ?? []
-  if (count === undefined) throw new InvalidArgumentError('It is a size like 500M or 2G.')
-  return Math.round(Number(count) * 1024 ** ' KMGT'.indexOf(unit.toUpperCase() || ' '))
+  const bytes = parseSize(text)
+  if (Number.isNaN(bytes)) throw new InvalidArgumentError('It is a size like 500M or 2G.')
+  return bytes
 }
 
 export function qos(text: string): QoS {

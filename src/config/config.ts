@@ -22,6 +22,7 @@ import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
 import { checkReload, type Running } from './reload.ts'
 import type { DeadLetterPolicy } from '../queues/dead-letters.ts'
+import type { Definitions } from '../queues/definition.ts'
 import { type TracingConfig, tracingOf } from './tracing.ts'
 import { defaultStore, type StoreConfig } from './store.ts'
 
@@ -62,6 +63,8 @@ export interface Config {
   readonly tracing?: TracingConfig | undefined
   /** Undefined: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
+  /** Queues and streams. */
+  readonly sources?: Definitions | undefined
   /** Connection limits for each client address. */
   readonly connectionRates: ConnectionRateLimits
   /** The configuration file as it was read, if there is one. */
@@ -131,6 +134,7 @@ export function* readConfig(sources: Sources): Steps<Config> {
   if (running && problems.length === 0) checkReload(running, { file, auth, permissions }, problems)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits)) }
+  const sourceEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
   if (problems.length > 0) throw new ConfigError(problems)
 
   return {
@@ -153,6 +157,7 @@ export function* readConfig(sources: Sources): Steps<Config> {
     tenants: values?.tenants ?? noTenants,
     tracing,
     deadLetters: file?.values.deadLetters,
+    sources: sourceEntries.length > 0 ? new Map(sourceEntries) : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },
     connectionRates: connectionRatesOf(values?.rates?.connections),
     file: read && file && { ...read, written: file.written },

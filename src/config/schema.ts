@@ -1,8 +1,9 @@
 import { z } from 'zod'
+import { nodeName, plainFilter } from '../admin/fields.ts'
 import { tokenScopes } from '../admin/route.ts'
+import { settingShapes } from '../admin/sources/settings.ts'
 import type { Limits } from '../broker/limits.ts'
 import type { ClusterSettings } from '../cluster/cluster.ts'
-import { parseFilter } from '../mqtt/topic.ts'
 import type { Overflow } from '../sessions/outlet.ts'
 import { authKeysAt, authSchema } from './auth-schema.ts'
 import { deadLetterKeys, deadLettersSchema } from './dead-letters.ts'
@@ -14,6 +15,7 @@ import { object } from './object.ts'
 import { permissionKeysAt, permissionsSchema } from './permissions.ts'
 import { memoryKeys, memorySchema } from './memory.ts'
 import { rateKeysAt, ratesSchema } from './rates.ts'
+import { sourcesSchema } from './sources.ts'
 import type { StoreConfig } from './store.ts'
 import { tenantKeysAt, tenantsSchema } from './tenants.ts'
 import { tracingKeys, tracingSchema } from './tracing.ts'
@@ -106,23 +108,9 @@ const hostPort = (least: number) =>
     return z.NEVER
   })
 
-// Certificates contain it as a host name, which is case-insensitive.
-const nodeName = 'must be a name of up to 63 small letters, digits and "-", with "-" at neither end'
-const node = z.string(nodeName).regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, nodeName)
-
-const filter = z.string('must be a topic filter').transform((text, context) => {
-  try {
-    const parsed = parseFilter(text)
-    if (parsed.group === undefined) return parsed.filter
-    context.addIssue('must not be a shared subscription: leave out $share/<group>/')
-  } catch (fault) {
-    context.addIssue((fault as Error).message)
-  }
-  return z.NEVER
-})
 const durabilityRule = object(
   {
-    filter: filter.describe('Topic filter of the messages that the entry applies to.'),
+    filter: plainFilter.describe('Topic filter of the messages that the entry applies to.'),
     durability: durability.describe('Durability of these messages.'),
   },
   'a map with a filter and a durability',
@@ -155,7 +143,7 @@ export const fields = {
     directory: directory.describe(
       'Directory that `godwit cluster init` has made. A machine without it needs `joinToken` for its first start.',
     ),
-    node: node.describe(
+    node: nodeName.describe(
       'Name of this node. Required in a cluster; each node needs its own, and must keep it. Up to 63 small letters, digits and `-`.',
     ),
     listen: hostPort(0).describe('Address at which this node accepts links of other nodes. Required in a cluster.'),
@@ -255,6 +243,12 @@ export const fileSchema = object(
         'Rules for what clients may do. Without rules everything is allowed; with rules, only what one of them allows.',
       ),
     rates: ratesSchema.optional().describe('How fast clients may connect and send.'),
+    queues: sourcesSchema('queue')
+      .optional()
+      .describe('Queues by name. A queue keeps each message until one of its consumers has acknowledged it.'),
+    streams: sourcesSchema('stream')
+      .optional()
+      .describe('Streams by name. A stream keeps messages, so that they can be read later and more than once.'),
     deadLetters: deadLettersSchema
       .optional()
       .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),
@@ -283,6 +277,8 @@ export function keysAt(path: readonly PropertyKey[]): readonly string[] {
   if (path[0] === 'auth') return authKeysAt(path)
   if (path[0] === 'permissions') return permissionKeysAt(path)
   if (path[0] === 'tenants') return tenantKeysAt(path)
+  if (path[0] === 'queues') return Object.keys(settingShapes.queue)
+  if (path[0] === 'streams') return Object.keys(settingShapes.stream)
   if (path[0] === 'memory') return memoryKeys
   if (path[0] === 'tracing') return tracingKeys
   if (path[0] === 'deadLetters') return deadLetterKeys

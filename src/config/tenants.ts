@@ -1,13 +1,10 @@
 import { z } from 'zod'
+import { wholeNumber } from '../admin/fields.ts'
 import type { TenantBook, TenantSettings } from '../broker/tenants.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { object } from './object.ts'
 import { sendingKeys, sendingSchema } from './rates.ts'
 
-const wholeNumber = (least: number, most: number) => {
-  const message = `must be a whole number from ${least} to ${most}`
-  return z.int(message).min(least, message).max(most, message)
-}
 const count = (least: number) => wholeNumber(least, 1_000_000_000).optional()
 
 const tenantLimitsShape = {

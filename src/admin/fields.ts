@@ -1,0 +1,25 @@
+import { z } from 'zod'
+import { parseFilter } from '../mqtt/topic.ts'
+
+// Schemas that the configuration and the admin API share. Messages are shown after the name of the key.
+
+export function wholeNumber(least: number, most: number): z.ZodInt {
+  const message = `must be a whole number from ${least} to ${most}`
+  return z.int(message).min(least, message).max(most, message)
+}
+
+// Certificates contain it as a host name, which is case-insensitive.
+const nodeRule = 'must be a name of up to 63 small letters, digits and "-", with "-" at neither end'
+export const nodeName = z.string(nodeRule).regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, nodeRule)
+
+/** A topic filter without a group. */
+export const plainFilter = z.string('must be a topic filter').transform((text, context) => {
+  try {
+    const parsed = parseFilter(text)
+    if (parsed.group === undefined) return parsed.filter
+    context.addIssue('must not be a shared subscription: leave out $share/<group>/')
+  } catch (fault) {
+    context.addIssue((fault as Error).message)
+  }
+  return z.NEVER
+})
