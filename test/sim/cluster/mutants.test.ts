@@ -141,7 +141,7 @@ const mutants: readonly Mutant[] = [
     /QoS [12] lost|order|DUP|once/,
     moving,
     () => patch(Forwarding.prototype, 'fence', () => (_node, _extent, then) => then(true, 0)),
-    84,
+    117,
   ],
   [
     'messages that arrive during a handover are dropped',
@@ -275,7 +275,7 @@ const mutants: readonly Mutant[] = [
         for (const undo of undos) undo()
       }
     },
-    910,
+    2376,
   ],
   [
     'a node confirms forwarded messages with durability fsync after the write',
@@ -289,7 +289,7 @@ const mutants: readonly Mutant[] = [
     /QoS [12] lost|packet id in use/,
     classes,
     () => replaceDurability('os', 'memory'),
-    80,
+    267,
   ],
   [
     'an eviction does not report discarded messages',
