@@ -8,7 +8,7 @@ export function median(values) {
 
 /** @param runs contender → results of `measure` @returns one object for each row of the scenario */
 export function rowsOf(scenario, runs) {
-  return scenario.rows.map(({ title, unit, figure, less = false, target }) => {
+  return scenario.rows.map(({ title, unit, figure, less = false, neutral, target }) => {
     const figures = {}
     const full = []
     for (const [name, results] of Object.entries(runs)) {
@@ -21,10 +21,11 @@ export function rowsOf(scenario, runs) {
     const { godwit } = figures
     const ratios = {}
     for (const [name, value] of Object.entries(figures))
-      if (name !== 'godwit' && godwit !== undefined && value > 0) ratios[name] = Number((godwit / value).toFixed(3))
+      if (!neutral && name !== 'godwit' && godwit !== undefined && value > 0)
+        ratios[name] = Number((godwit / value).toFixed(3))
     const met = godwit === undefined ? undefined : target?.isMet(figures)
     const { id, group } = scenario
-    return { id, group, title, unit, less, figures, full, ratios, target: target?.text ?? '', met }
+    return { id, group, title, unit, less, neutral, figures, full, ratios, target: target?.text ?? '', met }
   })
 }
 
@@ -79,8 +80,9 @@ export function behind(rows, other) {
 /** Smaller ratios are reported as slower; differences above it are within the noise. */
 const noiseRatio = 0.95
 
-function gain({ less }, now, before) {
-  if (!(now > 0 && before > 0)) return undefined
+/** In a `neutral` row, neither more nor less is better. */
+function gain({ less, neutral }, now, before) {
+  if (neutral || !(now > 0 && before > 0)) return undefined
   return less ? before / now : now / before
 }
 

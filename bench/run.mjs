@@ -7,6 +7,8 @@
 // (TMPDIR), which should be on a disk. To compare with another build of godwit, use `--contenders godwit,godwit@PATH`, where PATH
 // is its dist/main.js. `--baseline` compares with a file in bench/results.
 //
+// `--only queues` compares queues and streams with RabbitMQ and NATS JetStream (queues.mjs). It runs only on request.
+//
 // Brokers run on core 0 and the load generator on core 1. Each round measures all contenders in turn, so that other load on the
 // machine affects them equally. The figures are medians of the rounds. The exit code is 1 when godwit lost a message.
 import { execFileSync } from 'node:child_process'
@@ -18,15 +20,18 @@ import { contenders } from './contenders.mjs'
 import { godwitGenerator, mqloadGenerator } from './generators.mjs'
 import { measure } from './measure.mjs'
 import { canPin, runToEnd } from './processes.mjs'
+import { measureQueues, queueScenarios, queuesLegend, stopQueueBrokers } from './queues.mjs'
+import { queueBrokers } from './queues/brokers.mjs'
 import { behind, changes, faultsOf, legend, rowsOf, table } from './report.mjs'
-import { scenarios } from './scenarios.mjs'
+import { scenarios as mqttScenarios } from './scenarios.mjs'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
 const normal = { seconds: 1.5, warmupSeconds: 0.5, probe: 20_000, rounds: 3 }
 const quick = { seconds: 0.5, warmupSeconds: 0.25, probe: 10_000, rounds: 1 }
 /** Measures the subscription tree without a broker, in separate programs (routing*.mjs). */
 const subscriptions = 'subscriptions'
-const groups = ['memory', 'disk']
+const groups = ['memory', 'disk', 'queues']
+const scenarios = [...mqttScenarios, ...queueScenarios]
 /** The `type` that statfs returns for tmpfs. */
 const tmpfs = 0x01021994
 
@@ -34,10 +39,13 @@ const options = readOptions()
 const pace = options.pace
 const others = (options.contenders?.split(',') ?? []).filter((name) => name.startsWith('godwit@'))
 const all = contenders(options.main, others)
+for (const [name, broker] of queueBrokers(options.main, others))
+  all.set(name, { ...all.get(name), ...broker, groups: [...(all.get(name)?.groups ?? []), 'queues'] })
 const chosen = pick('--contenders', options.contenders, [...all.keys()])
 const ids = pickScenarios(options.only)
 const names = chosen.filter((name) => {
-  const { missing } = all.get(name)
+  const { missing, groups } = all.get(name)
+  if (!scenarios.some(({ id, group }) => ids.includes(id) && groups.includes(group))) return false
   if (missing) note(`${name} is not measured: ${missing}`)
   return !missing
 })
@@ -54,18 +62,20 @@ const machine = {
   revision: revision(),
 }
 note(`${machine.cores} cores (${machine.cpu}), Node ${machine.node}, Linux ${machine.kernel}, ${machine.date}`)
-note(`load generator: ${generator.name}, ${pace.rounds} round${pace.rounds === 1 ? '' : 's'}`)
+const generatorName = mqttScenarios.some(({ id }) => ids.includes(id)) ? generator.name : 'built in'
+note(`load generator: ${generatorName}, ${pace.rounds} round${pace.rounds === 1 ? '' : 's'}`)
 if (!canPin) note('processes are not pinned to cores, which needs taskset and two cores: the figures vary more')
 
 if (options.quick) note('--quick: the loads are smaller than the titles say')
 
 const wanted = scenarios.filter(({ id }) => ids.includes(id)).map((scenario) => sized(scenario))
-if (wanted.some(({ group }) => group === 'disk') && statfsSync(os.tmpdir()).type === tmpfs)
+if (wanted.some(({ group }) => group !== 'memory') && statfsSync(os.tmpdir()).type === tmpfs)
   note(`${os.tmpdir()} is in memory, so no disk is measured: set TMPDIR to a folder on a disk`)
 const runs = Object.fromEntries(wanted.map(({ id }) => [id, {}]))
 const known = new Map()
 for (let round = 0; round < pace.rounds; round++)
   for (const scenario of wanted) if (round < (scenario.rounds ?? pace.rounds)) await runRound(scenario, round)
+await stopQueueBrokers()
 
 const rows = wanted.flatMap((scenario) => rowsOf(scenario, runs[scenario.id]))
 const faults = wanted.flatMap((scenario) => faultsOf(scenario, runs[scenario.id]))
@@ -74,11 +84,13 @@ for (const group of groups) {
   const part = names.filter((name) => all.get(name).groups.includes(group))
   if (shown.length > 0) process.stdout.write(`${group}\n${table(shown, faults, part)}\n\n`)
 }
+if (rows.some(({ group }) => group === 'queues')) process.stdout.write(`${queuesLegend}\n`)
 if (rows.some(({ full }) => full.length > 0)) process.stdout.write(`${legend}\n`)
 for (const { id, contender, lost, text } of faults) {
   process.stdout.write(`${id}, ${contender}: ${text}${lost > 0 ? `; LOST ${lost} messages` : ''}\n`)
   // Other brokers may lose acknowledged messages. That is reported, but does not fail the benchmark.
-  if (lost > 0 && contender.startsWith('godwit')) process.exitCode = 1
+  const failed = lost > 0 || queueScenarios.some((scenario) => scenario.id === id)
+  if (failed && contender.startsWith('godwit')) process.exitCode = 1
 }
 for (const other of others) for (const line of behind(rows, other)) process.stdout.write(`slower, ${line}\n`)
 if (options.earlier) process.stdout.write(`\n${changes(rows, options.earlier.rows, names)}\n`)
@@ -95,10 +107,13 @@ save()
 async function runRound(scenario, round) {
   for (const name of names) {
     const contender = all.get(name)
-    const lacking = scenario.needs.filter((need) => contender.lacks.includes(need))
-    if (lacking.length > 0 || !contender.groups.includes(scenario.group)) continue
+    if (!contender.groups.includes(scenario.group) || (scenario.godwitOnly && !name.startsWith('godwit'))) continue
+    if (scenario.needs?.some((need) => contender.lacks.includes(need))) continue
     const key = `${name} ${scenario.id}`
-    const result = await measure(contender, scenario, generator, pace, known.get(key))
+    const result =
+      scenario.group === 'queues'
+        ? await measureQueues(contender, scenario)
+        : await measure(contender, scenario, generator, pace, known.get(key))
     if (result.takenPerSecond) known.set(key, result.takenPerSecond)
     const list = (runs[scenario.id][name] ??= [])
     list.push(result)
@@ -127,7 +142,7 @@ function save() {
   const folder = fileURLToPath(new URL('results/', import.meta.url))
   mkdirSync(folder, { recursive: true })
   const file = `${folder}${machine.date.replaceAll(':', '-').slice(0, 19)}.json`
-  const settings = { generator: generator.name, rounds: pace.rounds, seconds: pace.seconds, contenders: names }
+  const settings = { generator: generatorName, rounds: pace.rounds, seconds: pace.seconds, contenders: names }
   const text = JSON.stringify({ schemaVersion: 1, machine, settings, rows, faults, runs, routing }, undefined, 2)
   writeFileSync(file, `${text}\n`)
   note(`saved ${file}`)
@@ -163,7 +178,7 @@ function readOptions() {
 
 function pickScenarios(given) {
   const known = scenarios.map(({ id }) => id)
-  if (given === undefined) return known
+  if (given === undefined) return mqttScenarios.map(({ id }) => id)
   const named = pick('--only', given, [...groups, ...known, subscriptions])
   return [...known, subscriptions].filter(
     (id) => named.includes(id) || named.includes(scenarios.find((scenario) => scenario.id === id)?.group),
