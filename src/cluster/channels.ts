@@ -1,7 +1,9 @@
 import type { Channel, ChannelKind, ChannelListener } from '../queues/channel.ts'
 import type { RecordReader } from '../store/records/codec.ts'
+import type { Forwarding } from './forwarding/forwarding.ts'
 import type { SubscriptionTable } from './forwarding/subscriptions.ts'
 import { KeyKind } from './gossip/keys.ts'
+import type { KnownNodes } from './known-nodes.ts'
 import type { ClusterModule, NodeId, Peers } from './transport/peers.ts'
 import { FrameType } from './transport/wire.ts'
 
@@ -15,13 +17,15 @@ export class Channels implements ClusterModule {
   readonly family = 0x70
   readonly #peers: Peers
   readonly #table: SubscriptionTable
-  readonly #reachable: () => Iterable<NodeId>
+  readonly #nodes: KnownNodes
+  readonly #forwarding: Forwarding
   readonly #open = new Map<number, { readonly listener: ChannelListener; readonly capable: Set<NodeId> }>()
 
-  constructor(peers: Peers, table: SubscriptionTable, reachable: () => Iterable<NodeId>) {
+  constructor(peers: Peers, table: SubscriptionTable, nodes: KnownNodes, forwarding: Forwarding) {
     this.#peers = peers
     this.#table = table
-    this.#reachable = reachable
+    this.#nodes = nodes
+    this.#forwarding = forwarding
   }
 
   /** Call it before the cluster is restored. */
@@ -32,7 +36,9 @@ export class Channels implements ClusterModule {
     this.#table.set(prefix, 1)
     return {
       self: this.#peers.self,
-      nodes: () => [...this.#reachable()].filter((node) => capable.has(node)),
+      nodes: () => [...this.#nodes.reachable()].filter((node) => capable.has(node)),
+      reachesAll: () => this.#reachesAll(),
+      whenForwarded: (then) => this.#whenForwarded(then),
       announce: (key, value) => this.#table.set(prefix + key, value),
       send: (node, write) => {
         const writer = this.#peers.begin(node, FrameType.channel)
@@ -62,5 +68,20 @@ export class Channels implements ClusterModule {
 
   unlinked(node: NodeId): void {
     for (const { listener } of this.#open.values()) listener.unlinked?.(node)
+  }
+
+  #reachesAll(): boolean {
+    const reachable = new Set([this.#peers.self, ...this.#nodes.reachable()])
+    return [...this.#nodes.all()].every((node) => reachable.has(node))
+  }
+
+  #whenForwarded(then: () => void): void {
+    const nodes = [...this.#nodes.reachable()]
+    let left = nodes.length
+    if (left === 0) then()
+    for (const node of nodes)
+      this.#forwarding.fence(node, 'sent', (isFenced) => {
+        if (isFenced && --left === 0) then()
+      })
   }
 }

@@ -110,7 +110,7 @@ export class ClusterNode implements Cluster {
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
     this.handover = this.#createHandover()
     this.requests = new NodeRequests(this.links, host.clock)
-    this.#channels = new Channels(this.links, this.gossip.own, () => this.reachable())
+    this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
     this.#self = new NodeSession(stored?.number ?? store.newSessionNumber(), this.incarnation)
     this.forwarding.archive.add(this.#self)
     if (this.#self.number !== 0) store.session(this.#self)

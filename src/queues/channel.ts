@@ -10,6 +10,10 @@ export interface Channel {
   readonly self: string
   /** The other nodes that are reachable and have this feature. */
   nodes(): readonly string[]
+  /** Whether all nodes of the cluster are reachable. */
+  reachesAll(): boolean
+  /** Calls `then` when the messages that the other nodes have queued for this one are here. Never if a link ends before. */
+  whenForwarded(then: () => void): void
   /** Sends a frame. Frames arrive in order until `unlinked`. False: there is no link to the node. */
   send(node: string, write: (writer: RecordWriter) => void): boolean
   /**
@@ -32,4 +36,11 @@ export interface ChannelListener {
 export type OpenChannel = (kind: ChannelKind, listener: ChannelListener) => Channel
 
 /** For a node without a cluster. */
-export const noChannel: Channel = { self: '', nodes: () => [], send: () => false, announce() {} }
+export const noChannel: Channel = {
+  self: '',
+  nodes: () => [],
+  reachesAll: () => true,
+  whenForwarded: (then) => then(),
+  send: () => false,
+  announce() {},
+}

@@ -11,12 +11,16 @@ export interface Consumer {
   readonly ready: boolean
   /** The message is valid during the call. The call must not settle it, except by its result. */
   take(message: Message, ticket: Ticket): Outcome | undefined
-  /** No more messages come: the source was deleted, its node is unreachable, or the requested end is reached. */
-  detached(isComplete: boolean): void
+  /** No more messages come. */
+  detached(why: Detached): void
 }
 
-/** The numbers are on the wire. */
-export const Outcome = { acknowledged: 0, failed: 1 } as const
+/** `complete`: the requested end is reached. The numbers are on the wire. */
+export const Detached = { interrupted: 0, complete: 1, deleted: 2 } as const
+export type Detached = (typeof Detached)[keyof typeof Detached]
+
+/** `returned`: the client did not get the message, so the delivery does not count. The numbers are on the wire. */
+export const Outcome = { acknowledged: 0, failed: 1, returned: 2 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
 /** The connection of a consumer to its source. */

@@ -2,7 +2,7 @@ import type { Message } from '../mqtt/message.ts'
 import { userPropertyOf } from '../mqtt/user-properties.ts'
 import type { MessageLoss } from '../sessions/losses.ts'
 import type { RecoveredSession } from '../store/port.ts'
-import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import type { QueueDefinition, Strategy } from './definition.ts'
 import { Dispatcher, type DispatchPolicy } from './dispatch/dispatcher.ts'
 import { Lane, type OpenMessage } from './dispatch/lane.ts'
@@ -85,7 +85,7 @@ export class WorkQueue extends Source<QueueDefinition> implements DispatchPolicy
   }
 
   override delete(): void {
-    this.dispatcher.stop()
+    this.dispatcher.stop(Detached.deleted)
     super.delete()
   }
 

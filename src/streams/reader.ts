@@ -1,5 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
 import { propertyName } from '../queues/added-properties.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached } from '../queues/consumer.ts'
 import type { Redelivery, Strategy } from '../queues/definition.ts'
 import { Dispatcher, type DispatchPolicy } from '../queues/dispatch/dispatcher.ts'
 import { Lane, type OpenMessage } from '../queues/dispatch/lane.ts'
@@ -32,7 +33,9 @@ export class StreamReader implements DispatchPolicy {
   end = Infinity
   readonly #stream: Stream
   readonly #lane: Lane
-  #saved = -1
+  /** Consumers from which a later one of the same client has taken the position. */
+  readonly #displaced = new Set<Consumer>()
+  #saved: StoredOffset | undefined = undefined
 
   /** @param group undefined for a single client */
   constructor(
@@ -52,6 +55,32 @@ export class StreamReader implements DispatchPolicy {
     return this.#lane.committed
   }
 
+  /** Makes a consumer the only one. The node of an earlier connection may not have reported its end yet. */
+  attachAlone(consumer: Consumer, request: AttachRequest): Attachment {
+    const { members } = this.dispatcher
+    for (const member of [...members.all]) if (members.remove(member)) this.#displaced.add(member.consumer)
+    const attachment = this.dispatcher.attach(consumer, request)
+    return {
+      ...attachment,
+      cancel: () => {
+        attachment.cancel()
+        if (!this.#displaced.delete(consumer) && this.#displaced.size === 0) this.keepSeconds = 0
+      },
+      close: () => {
+        attachment.close()
+        this.#displaced.delete(consumer)
+        // After a partition, the outdated connection of a client can be the one that attached last.
+        if (members.all.length === 0) this.detachDisplaced(Detached.interrupted)
+      },
+    }
+  }
+
+  detachDisplaced(why: Detached): void {
+    const consumers = [...this.#displaced]
+    this.#displaced.clear()
+    for (const consumer of consumers) consumer.detached(why)
+  }
+
   /** Continues at another offset. Messages in flight no longer count. */
   seek(offset: number): void {
     this.dispatcher.closeAll()
@@ -62,8 +91,9 @@ export class StreamReader implements DispatchPolicy {
   /** Records the offset if it has changed. */
   save(): void {
     const { offset, keepSeconds } = this
-    if (offset !== this.#saved) this.record?.save(JSON.stringify({ offset, keepSeconds } satisfies StoredOffset))
-    this.#saved = offset
+    if (offset === this.#saved?.offset && keepSeconds === this.#saved.keepSeconds) return
+    this.#saved = { offset, keepSeconds }
+    this.record?.save(JSON.stringify(this.#saved))
   }
 
   // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────
@@ -103,6 +133,6 @@ export class StreamReader implements DispatchPolicy {
   }
 
   dispatched(): void {
-    if (this.offset >= this.end) this.dispatcher.stop(true)
+    if (this.offset >= this.end) this.dispatcher.stop(Detached.complete)
   }
 }

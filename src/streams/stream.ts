@@ -1,6 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { Attachment, AttachRequest, Consumer, StreamStart } from '../queues/consumer.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../queues/consumer.ts'
 import type { StreamDefinition } from '../queues/definition.ts'
 import { KeyCompaction } from '../queues/log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../queues/log/message-log.ts'
@@ -62,9 +62,8 @@ export class Stream extends Source<StreamDefinition> {
   attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
     const { group, start = 'latest' } = request
     const reader = group === undefined ? this.#readerOf(request) : (this.group(group) ?? this.seekGroup(group, start))
-    const attachment = reader.dispatcher.attach(consumer, request)
-    if (group !== undefined) return [attachment, reader.offset]
-    return [{ ...attachment, cancel: () => this.#cancel(reader, attachment) }, reader.offset]
+    if (group === undefined) return [reader.attachAlone(consumer, request), reader.offset]
+    return [reader.dispatcher.attach(consumer, request), reader.offset]
   }
 
   /** The offset of a place in the stream. May wait for the disk. */
@@ -86,9 +85,10 @@ export class Stream extends Source<StreamDefinition> {
   }
 
   /** Deletes a position. Consumers that it still has attach again. */
-  removeReader(reader: StreamReader): void {
+  removeReader(reader: StreamReader, why: Detached = Detached.interrupted): void {
     if (!this.readers.delete(reader)) return
-    reader.dispatcher.stop()
+    reader.detachDisplaced(why)
+    reader.dispatcher.stop(why)
     if (reader.record === undefined) return
     this.#stored.delete(this.#nameOf(reader.record))
     reader.record.delete()
@@ -116,7 +116,7 @@ export class Stream extends Source<StreamDefinition> {
   }
 
   override delete(): void {
-    for (const reader of this.readers) this.removeReader(reader)
+    for (const reader of this.readers) this.removeReader(reader, Detached.deleted)
     super.delete()
   }
 
@@ -125,17 +125,10 @@ export class Stream extends Source<StreamDefinition> {
     const known = name === undefined ? undefined : this.#stored.get(name)
     const offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
     const reader = known ?? this.#addReader(name, offset)
-    // The node of an earlier connection may not have reported its end yet.
-    for (const member of [...reader.dispatcher.members.all]) reader.dispatcher.members.remove(member)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
     if (isFinite === true) reader.end = this.log.end
     return reader
-  }
-
-  #cancel(reader: StreamReader, attachment: Attachment): void {
-    attachment.cancel()
-    reader.keepSeconds = 0
   }
 
   /** @param name undefined: the offset is not stored */

@@ -43,6 +43,8 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
 export class ClientFeeds {
   /** By the filter of the SUBSCRIBE packet. */
   readonly feeds = new Map<string, Feed>()
+  /** Of the permissions with which the subscriptions were checked. Nothing is sent while there are newer ones. */
+  rulesVersion: number
   readonly #client: Client
   readonly #session: Session
   readonly #outbox: Outbox
@@ -56,6 +58,7 @@ export class ClientFeeds {
     this.#client = client
     this.#session = client.session!
     this.#outbox = this.#session.openOutbox()
+    this.rulesVersion = parts.sessions.rulesVersion
     this.#parts = parts
   }
 
@@ -63,7 +66,8 @@ export class ClientFeeds {
     const { state, sender } = this.#client
     const { hasUnsent, unacked, window, head, next } = this.#outbox
     const hasRoom = qos === 0 || (unacked < window && !hasUnsent && next - head < packetIdCount - 1)
-    if (hasRoom && state === 'connected' && !sender.congested && !this.#isClosing) return true
+    const isPermitted = this.rulesVersion === this.#parts.sessions.rulesVersion
+    if (hasRoom && isPermitted && state === 'connected' && !sender.congested && !this.#isClosing) return true
     this.#isAwaited = true
     return false
   }
@@ -163,8 +167,10 @@ export class ClientFeeds {
       ledger.lose(loss, this.#session, undefined)
     }
     // Otherwise a consumer without the permission would turn the whole queue into dead letters.
-    else if (loss === 'not-allowed')
+    else if (loss === 'not-allowed') {
       this.#disconnect(Reason.notAuthorized, `may not receive ${message.topic.shown.slice(0, 200)}`)
+      return Outcome.returned
+    }
     return Outcome.failed
   }
 

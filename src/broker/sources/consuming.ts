@@ -20,7 +20,6 @@ export class Consuming {
   readonly #sources: Sources
   readonly #clients = new Map<Client, ClientFeeds>()
   readonly #replays = new Set<SessionReplay>()
-  #rulesVersion = 0
 
   constructor(parts: BrokerParts, sources: Sources) {
     this.#parts = parts
@@ -58,18 +57,16 @@ export class Consuming {
     target.selects = session.propertyFilters?.of(filter)
     const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
     const before = feeds.feeds.get(filter)
-    // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
-    const start = options.start ?? before?.links[0]?.resumption().start
     const feed = new Feed(this.#sources, target, {
       ...this.#requestOf(session, address),
       ...options,
-      start,
       group,
       keepSeconds,
     })
     before?.cancel()
     feeds.feeds.set(filter, feed)
-    feed.open(opened)
+    // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
+    feed.open(opened, options.start === undefined ? before : undefined)
     return () => {
       target.isStarted = true
       feed.wake()
@@ -82,12 +79,12 @@ export class Consuming {
     feeds?.delete(filter)
   }
 
-  /** A client continues its session. */
+  /** A client continues its session. A stream that has no offset for it is newer than its subscription. */
   resume(client: Client): void {
     const session = client.session!
     for (const filter of session.subscriptions.keys())
       if (filter.startsWith('$') && parseSourceFilter(parseFilter(filter).filter) && mayConsume(session, filter))
-        this.subscribe(client, filter, {}, () => {})()
+        this.subscribe(client, filter, { start: 'earliest' }, () => {})()
   }
 
   closed(client: Client): void {
@@ -110,13 +107,14 @@ export class Consuming {
 
   tick(): void {
     for (const replay of this.#replays) if (replay.tick()) this.#replays.delete(replay)
-    const hasNewRules = this.#rulesVersion !== this.#parts.sessions.rulesVersion
-    this.#rulesVersion = this.#parts.sessions.rulesVersion
+    const { rulesVersion } = this.#parts.sessions
     for (const [client, feeds] of this.#clients) {
       feeds.wake()
       for (const feed of feeds.feeds.values()) feed.refresh()
-      if (hasNewRules && ![...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
-        client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+      if (feeds.rulesVersion === rulesVersion) continue
+      if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
+        feeds.rulesVersion = rulesVersion
+      else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
     }
   }
 

@@ -1,6 +1,13 @@
 import type { Message } from '../../mqtt/message.ts'
-import { MqttError } from '../../mqtt/reason.ts'
-import type { Attachment, AttachRequest, Consumer, Outcome, Ticket } from '../../queues/consumer.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import {
+  type Attachment,
+  type AttachRequest,
+  type Consumer,
+  Detached,
+  type Outcome,
+  type Ticket,
+} from '../../queues/consumer.ts'
 import { noSuchSource, type Sources } from './sources.ts'
 
 /** Where the messages of a feed go. */
@@ -26,15 +33,21 @@ export class Feed {
     this.#request = request
   }
 
-  /** @param opened called once, perhaps at once: all reachable nodes have answered */
-  open(opened: (refusal: MqttError | undefined) => void): void {
+  /**
+   * @param opened called once, perhaps at once: all reachable nodes have answered
+   * @param before the feed whose positions it continues
+   */
+  open(opened: (refusal: MqttError | undefined) => void, before?: Feed): void {
     const sources = this.#sources
     const { address, create } = this.#request
     const nodes = sources.directory.nodesOf(address)
     if (nodes.length === 0 && create === undefined && !sources.configured.has(address))
       return opened(noSuchSource(address))
     if (nodes.length === 0) this.#linkTo(sources.creatorOf(address), this.#request)
-    for (const node of nodes) this.#linkTo(node, { ...this.#request, create: undefined })
+    for (const node of nodes) {
+      const { start } = before === undefined ? this.#request : before.#resumptionAt(node)
+      this.#linkTo(node, { ...this.#request, start, create: undefined })
+    }
     this.#opened = opened
     this.#answered()
   }
@@ -47,8 +60,7 @@ export class Feed {
     for (const node of directory.nodesOf(this.#request.address)) {
       const link = this.links.find((known) => known.node === node)
       if (link?.attachment !== undefined || link?.isComplete) continue
-      // All messages of a new source were published after the subscription.
-      this.#linkTo(node, { ...(link?.resumption() ?? { ...this.#request, start: 'earliest' }), create: undefined })
+      this.#linkTo(node, { ...this.#resumptionAt(node), create: undefined })
     }
   }
 
@@ -64,6 +76,11 @@ export class Feed {
   close(): void {
     for (const link of this.links) link.close()
     this.#report(undefined)
+  }
+
+  #resumptionAt(node: string): AttachRequest {
+    // All messages of a new source were published after the subscription.
+    return this.links.find((link) => link.node === node)?.resumption() ?? { ...this.#request, start: 'earliest' }
   }
 
   #linkTo(node: string, request: AttachRequest): void {
@@ -97,6 +114,8 @@ export class FeedLink implements Consumer {
   isComplete = false
   /** The offset after the last message; -1: the source has not answered yet. */
   #next = -1
+  /** Unix time. */
+  #requestedMs = 0
   #unsettled = 0
   #isCancelled = false
 
@@ -116,6 +135,7 @@ export class FeedLink implements Consumer {
   }
 
   attach(sources: Sources): void {
+    this.#requestedMs = Math.floor(sources.wall())
     try {
       this.attachment = sources.attach(this.node, this, this.request, (result) => this.#attached(result))
     } catch (fault) {
@@ -126,7 +146,9 @@ export class FeedLink implements Consumer {
 
   /** The request that continues where this link has ended. */
   resumption(): AttachRequest {
-    return this.#next < 0 ? this.request : { ...this.request, start: { offset: this.#next }, resets: false }
+    const { request } = this
+    if (this.#next >= 0) return { ...request, start: { offset: this.#next }, resets: false }
+    return (request.start ?? 'latest') === 'latest' ? { ...request, start: { atMs: this.#requestedMs } } : request
   }
 
   take(message: Message, ticket: Ticket): Outcome | undefined {
@@ -142,8 +164,15 @@ export class FeedLink implements Consumer {
     if (--this.#unsettled === 0 && this.#isCancelled) this.close()
   }
 
-  detached(isComplete: boolean): void {
-    this.isComplete = isComplete
+  detached(why: Detached): void {
+    this.isComplete = why === Detached.complete
+    if (why === Detached.deleted) this.#next = 0
+    else if (this.#next < 0 && this.request.create !== undefined)
+      this.refusal = new MqttError(
+        Reason.unspecifiedError,
+        'MQTT-3.9.3',
+        `node ${this.node} is not reachable; subscribe again`,
+      )
     this.close()
     this.changed(true)
   }

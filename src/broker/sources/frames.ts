@@ -14,6 +14,7 @@ export const Frame = {
   /** tag varint · outcome u8 · a confirmation is wanted u8 */
   settle: 2,
   cancel: 3,
+  /** tag of the last message that the consumer has taken varint */
   close: 4,
   // To the consumer.
   /** first offset varint */
@@ -24,7 +25,7 @@ export const Frame = {
   deliver: 18,
   /** tag varint · accepted u8 */
   confirmed: 19,
-  /** complete u8 */
+  /** `Detached` u8 */
   detached: 20,
 } as const
 

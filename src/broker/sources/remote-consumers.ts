@@ -1,7 +1,14 @@
 import type { Message } from '../../mqtt/message.ts'
 import { MqttError } from '../../mqtt/reason.ts'
 import type { Channel } from '../../queues/channel.ts'
-import type { Attachment, AttachRequest, Consumer, Outcome, Ticket } from '../../queues/consumer.ts'
+import {
+  type Attachment,
+  type AttachRequest,
+  type Consumer,
+  type Detached,
+  Outcome,
+  type Ticket,
+} from '../../queues/consumer.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
 import { type Attach, Frame, frameSender, type SendFrame } from './frames.ts'
@@ -35,7 +42,7 @@ export class RemoteConsumers {
     const consumer = consumers?.get(id)
     if (type === Frame.settle) consumer?.settle(reader.varint(), reader.u8() as Outcome, reader.u8() === 1)
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
-    else if (type === Frame.close && consumers?.delete(id)) consumer!.close()
+    else if (type === Frame.close && consumers?.delete(id)) consumer!.close(reader.varint())
   }
 
   unlinked(node: string): void {
@@ -102,8 +109,8 @@ class RemoteConsumer implements Consumer {
     })
   }
 
-  detached(isComplete: boolean): void {
-    this.send(Frame.detached, (writer) => writer.u8(isComplete ? 1 : 0))
+  detached(why: Detached): void {
+    this.send(Frame.detached, (writer) => writer.u8(why))
   }
 
   settle(tag: number, outcome: Outcome, confirms: boolean): void {
@@ -119,7 +126,9 @@ class RemoteConsumer implements Consumer {
     this.attachment!.wake()
   }
 
-  close(): void {
+  /** @param takenTag later messages have not reached the client */
+  close(takenTag = Infinity): void {
+    for (const tag of this.#unsettled.keys()) if (tag > takenTag) this.settle(tag, Outcome.returned, false)
     this.#count(-this.#bytes)
     this.attachment?.close()
   }

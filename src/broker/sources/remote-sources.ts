@@ -1,7 +1,14 @@
 import type { Message } from '../../mqtt/message.ts'
 import { MqttError, type Reason } from '../../mqtt/reason.ts'
 import type { Channel } from '../../queues/channel.ts'
-import { type Attachment, type AttachRequest, type Consumer, Outcome, type Ticket } from '../../queues/consumer.ts'
+import {
+  type Attachment,
+  type AttachRequest,
+  type Consumer,
+  Detached,
+  Outcome,
+  type Ticket,
+} from '../../queues/consumer.ts'
 import type { SourceContext } from '../../queues/source.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
@@ -44,7 +51,7 @@ export class RemoteSources {
     else if (type === Frame.confirmed) attachment.confirmed(reader.varint(), reader.u8() === 1)
     else if (type === Frame.attached) attached(reader.varint())
     else if (type === Frame.refused) attached(new MqttError(reader.u8() as Reason, 'MQTT-3.9.3', reader.text()))
-    else if (type === Frame.detached) consumer.detached(reader.u8() === 1)
+    else if (type === Frame.detached) consumer.detached(reader.u8() as Detached)
   }
 
   unlinked(node: string): void {
@@ -71,6 +78,7 @@ class RemoteAttachment implements Attachment {
   /** Messages that came while the consumer was not ready. The other node limits them. */
   readonly #waiting: (readonly [RemoteTicket, Message])[] = []
   readonly #confirmations = new Map<number, (isAccepted: boolean) => void>()
+  #takenTag = 0
   #isCancelled = false
   #isClosed = false
 
@@ -101,7 +109,7 @@ class RemoteAttachment implements Attachment {
   }
 
   close(): void {
-    if (!this.#isClosed) this.ends.send(Frame.close)
+    if (!this.#isClosed) this.ends.send(Frame.close, (writer) => writer.varint(this.#takenTag))
     this.#isClosed = true
     this.#waiting.length = 0
     if (this.#confirmations.size === 0) this.ends.forget()
@@ -124,7 +132,7 @@ class RemoteAttachment implements Attachment {
     const wasOpen = !this.#isClosed
     this.#isClosed = true
     this.close()
-    if (wasOpen) this.ends.consumer.detached(false)
+    if (wasOpen) this.ends.consumer.detached(Detached.interrupted)
     for (const tag of this.#confirmations.keys()) this.confirmed(tag, false)
   }
 
@@ -133,7 +141,8 @@ class RemoteAttachment implements Attachment {
   }
 
   #give(ticket: RemoteTicket, message: Message): void {
-    const outcome = this.#isCancelled ? Outcome.failed : this.ends.consumer.take(message, ticket)
+    this.#takenTag = ticket.tag
+    const outcome = this.#isCancelled ? Outcome.returned : this.ends.consumer.take(message, ticket)
     if (outcome !== undefined) this.settle(ticket, outcome)
   }
 }

@@ -117,6 +117,11 @@ export class Sources {
     return this.#remote.attach(node, consumer, request, attached)
   }
 
+  /** Unix time in milliseconds. */
+  wall(): number {
+    return this.#parts.clock.wall()
+  }
+
   tick(nowMs: number): void {
     this.#createConfigured()
     for (const hosted of this.hosted.values()) {
@@ -176,9 +181,19 @@ export class Sources {
   #resolveRank(hosted: HostedSource): void {
     const { source, state } = hosted
     const isOutranked = this.directory.isOutranked(source.address, state)
-    if (this.#lasts(source.address, isOutranked && !state.isRetired, announceMs)) hosted.update({ isRetired: true })
+    const mayRetire = isOutranked && !state.isRetired && this.#channel.reachesAll()
+    if (this.#lasts(source.address, mayRetire, announceMs)) this.#retire(hosted)
     else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
     else if (state.isRetired && source.messages === 0) this.delete(source.address)
+  }
+
+  /** Messages that a node has accepted before it knew the new part are sent to this one only. */
+  #retire(hosted: HostedSource): void {
+    const { address } = hosted.source
+    this.#channel.whenForwarded(() => {
+      if (this.hosted.get(address) === hosted && this.directory.isOutranked(address, hosted.state))
+        hosted.update({ isRetired: true })
+    })
   }
 
   /** Whether a condition has been true for some time. */

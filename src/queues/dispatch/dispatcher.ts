@@ -1,5 +1,5 @@
 import type { Message } from '../../mqtt/message.ts'
-import { type Attachment, type AttachRequest, type Consumer, Outcome } from '../consumer.ts'
+import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
 import { type LogContext, type MessageLog, sizeOf } from '../log/message-log.ts'
 import { stepsPerRun } from '../tasks.ts'
@@ -94,11 +94,11 @@ export class Dispatcher {
   }
 
   /** Detaches all consumers. */
-  stop(isComplete = false): void {
+  stop(why: Detached): void {
     this.closeAll()
     for (const member of [...this.members.all]) {
       this.members.remove(member)
-      member.consumer.detached(isComplete)
+      member.consumer.detached(why)
     }
   }
 
@@ -218,7 +218,7 @@ export class Dispatcher {
     const member = strategy === 'single-active' ? this.members.all[0] : this.members.ownerOf(line.hash)
     if (member === undefined || open.dueMs !== 0) return undefined
     // A message that has failed is repeated alone. If it crashes its consumer, the following ones do not fail with it.
-    if (line.inFlight > 0 && (line.holder !== member || open.failures > 0 || line.inFlight >= keyPrefetch))
+    if (line.inFlight > 0 && (line.holder !== member || open.failedAt !== undefined || line.inFlight >= keyPrefetch))
       return undefined
     if (member.consumer.ready) return member
     this.#lines.park(line, member)
@@ -267,7 +267,9 @@ export class Dispatcher {
     if (member.isStalled) this.#setStalled(member, false)
     if (!open.isOpen || (open.member !== undefined && open.member !== member)) return false
     if (outcome !== Outcome.acknowledged) {
-      if (open.member === member) this.#fail(open)
+      if (open.member !== member) return false
+      if (outcome === Outcome.returned) this.#return(open)
+      else this.#fail(open)
       return false
     }
     this.acknowledged++
@@ -284,9 +286,14 @@ export class Dispatcher {
   #fail(open: OpenMessage): void {
     const { redelivery } = this.#policy
     if (redelivery === undefined) return this.close(open)
+    const seconds = Math.min(redelivery.retrySeconds * 2 ** Math.min(30, open.failures++), redelivery.maxRetrySeconds)
+    this.#return(open, seconds)
+  }
+
+  /** Takes a message from its member, and delivers it again after a delay. */
+  #return(open: OpenMessage, seconds = 0): void {
     open.failedAt = open.member
     this.#release(open)
-    const seconds = Math.min(redelivery.retrySeconds * 2 ** Math.min(30, open.failures++), redelivery.maxRetrySeconds)
     open.line?.putBack(open)
     // An earlier message of the line may have waited for this one to return.
     if (open.line !== undefined) this.#lines.activate(open.line)

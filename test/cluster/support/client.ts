@@ -1,4 +1,4 @@
-import mqttPacket, { type Packet, type Parser } from 'mqtt-packet'
+import mqttPacket, { type IPublishPacket, type Packet, type Parser } from 'mqtt-packet'
 import type { Broker } from '../../../src/broker/broker.ts'
 import type { StreamEvents } from '../../../src/host.ts'
 
@@ -23,10 +23,13 @@ export interface SessionOptions {
   readonly version?: 4 | 5
   /** Whether the client acknowledges messages. Default: true. */
   readonly acks?: boolean
+  readonly receiveMaximum?: number
   readonly username?: string
   /** Of QoS 1. */
   readonly will?: { readonly topic: string; readonly payload: string; readonly delaySeconds?: number }
 }
+
+export type UserProperties = Record<string, string | string[]>
 
 type Any = Packet & Record<string, unknown>
 
@@ -43,6 +46,10 @@ export class TestClient {
   /** The server reference: where the client should connect instead. */
   reference: string | undefined = undefined
   acks: boolean
+  /** Reason code of the last SUBACK. */
+  granted: number | undefined = undefined
+  /** Called for each packet before it is handled. */
+  onPacket: ((packet: Packet) => void) | undefined = undefined
   readonly #version: 4 | 5
   readonly #parser: Parser
   readonly #stream: StreamEvents
@@ -52,7 +59,7 @@ export class TestClient {
     readonly id: string,
     broker: Broker,
     ways: ClientEnvironment,
-    { clean = true, expirySeconds = 0, version = 5, acks = true, will, username }: SessionOptions = {},
+    { clean = true, expirySeconds = 0, version = 5, acks = true, will, username, receiveMaximum }: SessionOptions = {},
   ) {
     this.#version = version
     this.acks = acks
@@ -79,7 +86,9 @@ export class TestClient {
       clean,
       keepalive: 0,
       ...(username !== undefined && { username }),
-      ...(version === 5 && { properties: { sessionExpiryInterval: expirySeconds } }),
+      ...(version === 5 && {
+        properties: { sessionExpiryInterval: expirySeconds, ...(receiveMaximum && { receiveMaximum }) },
+      }),
       ...(will && {
         will: {
           ...{ topic: will.topic, payload: Buffer.from(will.payload), qos: 1, retain: false },
@@ -90,9 +99,14 @@ export class TestClient {
   }
 
   /** @returns the packet id; `subacks` has it when SUBACK has arrived */
-  subscribe(filter: string, qos: 0 | 1 | 2 = 1): number {
+  subscribe(filter: string, qos: 0 | 1 | 2 = 1, userProperties?: UserProperties): number {
     const messageId = this.#nextId++
-    this.#send({ cmd: 'subscribe', messageId, subscriptions: [{ topic: filter, qos, nl: false, rap: true, rh: 0 }] })
+    this.#send({
+      cmd: 'subscribe',
+      messageId,
+      subscriptions: [{ topic: filter, qos, nl: false, rap: true, rh: 0 }],
+      ...(userProperties && { properties: { userProperties } }),
+    })
     return messageId
   }
 
@@ -105,10 +119,13 @@ export class TestClient {
     topic: string,
     payload: string,
     qos: 0 | 1 | 2 = 1,
-    more: { retain?: boolean; expiry?: number } = {},
+    more: { retain?: boolean; expiry?: number; userProperties?: UserProperties } = {},
   ): number {
     const messageId = qos === 0 ? 0 : this.#nextId++
-    const properties = more.expiry === undefined ? undefined : { messageExpiryInterval: more.expiry }
+    const properties = {
+      ...(more.expiry !== undefined && { messageExpiryInterval: more.expiry }),
+      ...(more.userProperties && { userProperties: more.userProperties }),
+    }
     const { retain = false } = more
     this.#send({
       cmd: 'publish',
@@ -118,9 +135,14 @@ export class TestClient {
       qos,
       retain,
       dup: false,
-      ...(properties && { properties }),
+      properties,
     })
     return messageId
+  }
+
+  /** Sends PUBACK or PUBREC, for a client with `acks: false`. */
+  answer({ qos, messageId }: IPublishPacket, reasonCode = 0): void {
+    this.#send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId!, reasonCode })
   }
 
   disconnect(): void {
@@ -143,6 +165,7 @@ export class TestClient {
 
   #packet(packet: Any): void {
     const id = packet.messageId as number
+    this.onPacket?.(packet)
     switch (packet.cmd) {
       case 'connack':
         this.reason = packet.reasonCode ?? packet.returnCode ?? 0
@@ -168,6 +191,7 @@ export class TestClient {
       case 'puback':
         return void this.acked.push({ id, reason: packet.reasonCode ?? 0 })
       case 'suback':
+        this.granted = packet.granted[0] as number
         return void this.subacks.push(id)
       case 'disconnect':
         this.reason = packet.reasonCode as number

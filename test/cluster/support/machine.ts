@@ -62,6 +62,10 @@ export class Machine {
     this.#disk = new SimDisk(testCluster.random.fork(name.charCodeAt(0)), this.#later())
   }
 
+  get disk(): SimDisk {
+    return this.#disk
+  }
+
   start(): void {
     const { options } = this.testCluster
     const topics = new TopicTable()
@@ -108,6 +112,7 @@ export class Machine {
         access: { logIns: { chain: everybody, scram: undefined, separate: false }, audit: undefined },
         tenants,
       }),
+      sources: options.sources,
       hooks: {},
       observer: {},
       version: 'test',

@@ -25,7 +25,9 @@ export interface TestClusterOptions {
   readonly networkConditions?: NetworkConditions
   /** Maximum bytes of publish frames in transit to a node. */
   readonly creditBytes?: number
-  readonly keeps?: StoreSizes
+  readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
+  /** The queues and streams in the configuration of each node. */
+  readonly sources?: BrokerOptions['sources']
   /** Maximum difference of the wall clocks. */
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */

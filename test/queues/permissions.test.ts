@@ -1,0 +1,64 @@
+import { expect, test } from 'vitest'
+import { type Action, compileRules } from '../../src/access/rules.ts'
+import { earliest, persistent, queue, SourceCluster, stream } from './source-cluster.ts'
+
+const who = { everybody: true } as const
+const group = `$share/g/${stream}`
+
+function permit(cluster: SourceCluster, denied: Action, topic: string, topics = ['#', '$queue/#', '$stream/#']) {
+  const policy = compileRules([
+    { effect: 'allow', who, actions: ['publish', 'subscribe', 'shared', 'receive'], topics },
+    { effect: 'deny', who, actions: [denied], topics: [topic] },
+  ])
+  for (const { broker } of cluster.machines.values())
+    broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+}
+
+const start = () => new SourceCluster('ab').configure(queue, { node: 'a' }).configure(stream, { node: 'a' })
+
+test('"#" covers no queue or stream, and creating one needs the permission for its filter', () => {
+  const cluster = start()
+  const codes = (...filters: string[]) => filters.map((filter) => cluster.consume('b', filter).granted)
+  permit(cluster, 'subscribe', 'secret/#', ['#'])
+  expect(codes(queue, stream, group)).toEqual([0x87, 0x87, 0x87])
+  permit(cluster, 'subscribe', 'secret/#')
+  expect(codes(queue, '$queue/new/secret/a', '$queue/new')).toEqual([1, 0x87, 0x8f])
+})
+
+test.each(['a', 'b'])('on node %s, a reader skips a denied message and a consumer is disconnected', (node) => {
+  const cluster = start()
+  permit(cluster, 'receive', 't/secret')
+  cluster.send('a', ['secret'], undefined, 't/secret')
+  cluster.send('a', ['public'])
+  expect(cluster.consume(node, stream, earliest).texts).toEqual(['public'])
+  for (const filter of [queue, group])
+    expect(cluster.consume(node, filter, earliest)).toMatchObject({ came: [], reason: 0x87 })
+})
+
+test.each(['a', 'b'])('on node %s, a denied consumer that keeps reconnecting causes no dead letters', (node) => {
+  const cluster = start().configure(queue, { node: 'a', maxDeliveries: 2, retrySeconds: 0 })
+  permit(cluster, 'receive', 't/#')
+  cluster.send('a', ['0', '1', '2'])
+  for (let count = 0; count < 4; count++) cluster.consume(node, queue)
+  permit(cluster, 'receive', 'other')
+  expect(cluster.consume(node, queue).texts.sort()).toEqual(['0', '1', '2'])
+})
+
+test.each([queue, stream])('a reload ends the access to %s, also for a resumed session', (address) => {
+  const cluster = start()
+  const first = cluster.consume('b', address, { id: 'consumer', ...persistent })
+  permit(cluster, 'subscribe', address)
+  cluster.send('a', ['m'])
+  const second = cluster.client('b', 'consumer', persistent)
+  cluster.run(3000)
+  expect([first.reason, first.texts, second.texts]).toEqual([0x87, [], []])
+})
+
+test('clients of tenants neither read nor fill a queue', () => {
+  const cluster = new SourceCluster('a', { logIns: true }).configure(queue, { filter: '#' })
+  const client = cluster.consume('a', queue, { username: 'ann@acme' })
+  for (const topic of ['t/a', queue]) client.publish(topic, 'm')
+  cluster.run(500)
+  expect([client.granted, cluster.source(queue).messages]).toEqual([0x87, 0])
+  expect(cluster.consume('a', '$queue/new/$tenant/#', { username: 'bob' }).granted).toBe(0x87)
+})
