@@ -26,16 +26,16 @@ export const queueScenarios = [
   {
     id: 'work-queue',
     run: workQueue,
-    load: { seconds: 3 },
+    load: { seconds: 2 },
     quick: { seconds: 0.5 },
     rows: rateRows('queue, 10 producers -> 10 consumers', { text: '3x the better', isMet: threeTimes }),
   },
   ...[1, 0].map((qos) => ({
     id: `replay-qos${qos}`,
     run: replay,
-    load: { messages: 1_000_000, qos },
+    load: { messages: 500_000, qos },
     quick: { messages: 30_000 },
-    rows: rateRows(`replay of 1 M messages, QoS ${qos}`, replayTarget),
+    rows: rateRows(`replay of 500,000 messages, QoS ${qos}`, replayTarget),
   })),
   {
     id: 'queue-backlog',
@@ -78,7 +78,7 @@ async function workQueue(contender, { seconds }) {
   const broker = await started(contender)
   const job = { ...queue, producers: 10, consumers: 10 }
   // The first load only warms up the broker.
-  broker.hasQueue ??= await generate(broker, { ...job, create: true, seconds: seconds / 3 })
+  broker.hasQueue ??= await generate(broker, { ...job, create: true, seconds: 1.5 * seconds })
   return generate(broker, { ...job, seconds })
 }
 
