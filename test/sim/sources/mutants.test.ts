@@ -1,0 +1,59 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { KeyLine } from '../../../src/queues/dispatch/key-lines.ts'
+import { Segment } from '../../../src/queues/log/segment.ts'
+import { Source } from '../../../src/queues/source.ts'
+import { StreamReader } from '../../../src/streams/reader.ts'
+import { patch } from '../patch.ts'
+import { SourceSimulation } from './simulation.ts'
+
+const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () => void][] = [
+  [
+    'PUBREL before the removal is durable',
+    /released twice/,
+    0,
+    () => patch(Source.prototype, 'whenRecorded', () => (then) => then()),
+  ],
+  [
+    'a failed message goes behind later ones',
+    /out of order/,
+    7,
+    () =>
+      patch(
+        KeyLine.prototype,
+        'putBack',
+        () =>
+          function (this: KeyLine, message) {
+            this.push(message)
+          },
+      ),
+  ],
+  [
+    'a start drops segments',
+    /is lost|gap/,
+    0,
+    () =>
+      patch(
+        Segment.prototype,
+        'restore',
+        (restore) =>
+          function (this: Segment, session) {
+            restore.call(this, session)
+            this.remove(this.head)
+          },
+      ),
+  ],
+  [
+    'readers get messages that are not synced',
+    /has changed|is lost/,
+    0,
+    () => patch(StreamReader.prototype, 'endOf', () => (log) => log.end),
+  ],
+]
+
+// The search begins with a seed that is known to find the bug.
+test.each(bugs)('finds an inserted bug: %s', { timeout: 300_000 }, (_name, finding, firstSeed, insert) => {
+  onTestFinished(insert())
+  expect(() => {
+    for (let seed = firstSeed; seed < firstSeed + 100; seed++) new SourceSimulation(seed, ['a']).run()
+  }).toThrow(finding)
+})
