@@ -230,7 +230,7 @@ const mutants: readonly Mutant[] = [
             return adopt.call(this, session)
           },
       ),
-    309,
+    1211,
   ],
   [
     'a delayed will is published when its session moves',
