@@ -39,6 +39,8 @@ export type {
 } from './admin/methods.ts'
 export { AdminProblem } from './admin/problem.ts'
 export type { SessionDetails, SessionSummary } from './admin/sessions.ts'
+export type { GroupSummary, SourceDetails, SourceSummary } from './admin/sources/figures.ts'
+export type { SourceMessage, StreamMethods, WorkQueueMethods } from './admin/sources/methods.ts'
 export type { Recipient, SubscriptionSummary } from './admin/subscriptions.ts'
 export { defaultLimits, type Limits } from './broker/limits.ts'
 export { ConfigError } from './config/problem.ts'

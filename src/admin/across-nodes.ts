@@ -60,10 +60,13 @@ export class AcrossNodes {
     const { self } = this.#nodes
     const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
     const ask = (other: string): Promise<unknown> => this.#ask(other, request, body, slow)
-    if (node !== undefined && node !== self && !this.#nodes.names().includes(node))
-      throw new AdminProblem(404, 'no-such-node', `no node is named ${JSON.stringify(node)}`)
-    const asked = node === undefined ? [self, ...this.#nodes.names()] : [node]
+    const known = [self, ...this.#nodes.names()]
+    const asked = node === undefined ? (route.hosts?.(input) ?? known) : [node]
+    const unknown = asked.find((name) => !known.includes(name))
+    if (unknown !== undefined)
+      throw new AdminProblem(404, 'no-such-node', `no node is named ${JSON.stringify(unknown)}`)
     const answerOf = (name: string): Promise<unknown> => (name === self ? local() : ask(name))
+    if (route.hosts) return inOrder(asked, answerOf, route.merge)
     if (nodes === 'this') return answerOf(node ?? self)
     if (nodes === 'first') return firstOf(asked, answerOf)
     const answers = await Promise.all(asked.map((name) => settled(name, answerOf(name))))
@@ -90,6 +93,17 @@ export class AcrossNodes {
     if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail)
     return value
   }
+}
+
+/** Stops at the first node that refuses the request or does not answer. */
+async function inOrder(
+  nodes: readonly string[],
+  answerOf: (node: string) => Promise<unknown>,
+  merge: Route['merge'],
+): Promise<unknown> {
+  const answers: unknown[] = []
+  for (const node of nodes) answers.push(await answerOf(node))
+  return merge ? answers.reduce((a, b) => merge(a as never, b as never)) : answers.at(-1)
 }
 
 /** This node first, then all others at once. */

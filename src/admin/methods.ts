@@ -1,12 +1,12 @@
 import type { Reason } from '../mqtt/reason.ts'
-import type { AdminApi } from './api.ts'
 import type { MessageContent, ShownContent } from './messages.ts'
-import { AdminProblem } from './problem.ts'
 import type { PurgeOptions, Purged, QueueItem, QueuePage, QueueSearch } from './queue.ts'
+import { type Api, pathWith, unlessMissing } from './requests.ts'
 import type { RetainedItem, RetainedSearch } from './retained.ts'
 import type { SessionFilter } from './session-filter.ts'
 import type { SessionDetails, SessionName, SessionOrder, SessionSummary } from './sessions.ts'
 import type { RecentMessageRecord } from './routes/messages.ts'
+import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './sources/methods.ts'
 import type { NodeOverview } from './status.ts'
 import type { Recipient, SubscriptionFilter, SubscriptionSummary } from './subscriptions.ts'
 import { type Check, type Verdict, verdictOf } from './verdict.ts'
@@ -130,13 +130,15 @@ export interface AdminMethods {
   }
   /** The queue of a session. */
   queue(id: string, owner?: SessionOwner): QueueMethods
+  /** Named queues: `$queue/NAME`. */
+  readonly queues: WorkQueueMethods
+  readonly streams: StreamMethods
   /** Explains whether a client gets a message on a topic. Nothing is published. */
   why(client: string, topic: string, options?: WhyOptions): Promise<Explanation>
   status(): Promise<BrokerStatus>
 }
 
-/** @param api answers in this process, without HTTP */
-export function adminMethods(api: () => Pick<AdminApi, 'call'>): AdminMethods {
+export function adminMethods(api: Api): AdminMethods {
   const get = <Answer>(path: string, query: object = {}): Promise<Answer> =>
     api().call('GET', pathWith(path, query)) as Promise<Answer>
   const message = '/v1/retained/message'
@@ -179,6 +181,8 @@ export function adminMethods(api: () => Pick<AdminApi, 'call'>): AdminMethods {
       },
       purge: (options) => post('/v1/session/queue/purge', { ...options, ...owner, id }),
     }),
+    queues: workQueueMethods(api),
+    streams: streamMethods(api),
     async why(client, topic, options = {}) {
       const about = { ...options, topic }
       const publisher = options.from === undefined ? [] : (await get<Explanation>('/v1/why/publisher', about)).checks
@@ -192,19 +196,4 @@ export function adminMethods(api: () => Pick<AdminApi, 'call'>): AdminMethods {
 
 function withBytes({ payload, encoding, ...rest }: QueueItem): QueuedMessage {
   return { ...rest, payload: payload === undefined ? undefined : Buffer.from(payload, encoding) }
-}
-
-function pathWith(path: string, query: object): string {
-  const text = new URLSearchParams()
-  for (const [name, value] of Object.entries(query)) if (value !== undefined) text.set(name, String(value))
-  return text.size === 0 ? path : `${path}?${text.toString()}`
-}
-
-async function unlessMissing<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
-  try {
-    return await answer
-  } catch (fault) {
-    if (fault instanceof AdminProblem && fault.status === 404) return undefined
-    throw fault
-  }
 }

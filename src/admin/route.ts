@@ -36,6 +36,10 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
   readonly payloadScope?: Scope
   /** Default: `this`. */
   readonly nodes?: Nodes
+  /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
+  readonly hosts?: (request: NoInfer<RouteRequest<Output<Path>, Output<Query>, Output<Body>>>) => readonly string[]
+  /** Combines the answers of `hosts`. Default: the last one counts. */
+  readonly merge?: (a: never, b: never) => z.input<Answer>
   readonly parameters?: Path
   readonly query?: Query
   readonly body?: Body
@@ -54,7 +58,11 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
 }
 
 /** A route whose types are no longer needed. */
-export type Route = Omit<RouteOptions<Shape | undefined, Shape | undefined, Shape | undefined, z.ZodType>, 'handle'> & {
+export type Route = Omit<
+  RouteOptions<Shape | undefined, Shape | undefined, z.ZodType | undefined, z.ZodType>,
+  'handle' | 'hosts'
+> & {
+  readonly hosts?: (request: RouteRequest<never, never, never>) => readonly string[]
   readonly handle: (request: RouteRequest<never, never, never>) => unknown
 }
 
@@ -63,7 +71,7 @@ export function route<
   Answer extends z.ZodType,
   Path extends Shape | undefined = undefined,
   Query extends Shape | undefined = undefined,
-  Body extends Shape | undefined = undefined,
+  Body extends z.ZodType | undefined = undefined,
 >(options: RouteOptions<Path, Query, Body, Answer>): Route {
   return options
 }

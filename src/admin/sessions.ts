@@ -210,7 +210,9 @@ export class SessionAdmin {
         .join(' and ')
       return `${named} of this owner; one belongs to ${owner || 'no user'}`
     }
-    return named
+    const { directory } = this.#broker.sources
+    const isQueue = directory.nodesOf(id.startsWith('$queue/') ? id : `$queue/${id}`).length > 0
+    return isQueue ? `${named}, but a named queue: see godwit queues` : named
   }
 
   #wallSeconds(seconds: number): number {

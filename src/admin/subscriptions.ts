@@ -4,6 +4,7 @@ import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { MqttError } from '../mqtt/reason.ts'
 import { hasTextAt } from '../mqtt/text.ts'
 import { parseTopicName, Topic, topicMatches, type QoS } from '../mqtt/topic.ts'
+import { isSourceKey } from '../queues/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
@@ -30,6 +31,7 @@ export interface SubscriptionFilter extends Pick<SessionFilter, 'client' | 'tena
 
 /** A session that a message on a topic is for. */
 export interface Recipient extends SubscriberSummary {
+  /** A queue or stream is always online. */
   readonly state: 'online' | 'offline'
   /** Highest QoS with which it gets messages. */
   readonly qos: QoS
@@ -63,7 +65,9 @@ export class SubscriptionAdmin {
     const { sessions, tree, clock } = this.#broker.parts
     const isSelected = sessionTest({ client, tenant }, clock.now())
     const test = filterTest(request)
-    const all = isSelected === anySession && test === undefined ? tree.size : undefined
+    // The tree has the filters of queues and streams, but not the subscriptions of their consumers.
+    const isTreeExact = this.#broker.sources.directory.version === 0
+    const all = isTreeExact && isSelected === anySession && test === undefined ? tree.size : undefined
     let matching = 0
     const where = (session: Session): boolean => {
       if (!isSelected(session)) return false
@@ -115,7 +119,7 @@ export class SubscriptionAdmin {
     const filters = group ? [group.name] : [...subscriber.subscriptions.keys()].filter((one) => matches(one, topic))
     return {
       ...this.#subscriber(subscriber),
-      state: subscriber.online ? 'online' : 'offline',
+      state: subscriber.online || isSourceKey(subscriber.clientId) ? 'online' : 'offline',
       qos,
       retainAsPublished,
       subscriptionIds: [...subscriptionIds],

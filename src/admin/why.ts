@@ -6,6 +6,7 @@ import { isReserved, reservedTopic, retaining } from '../broker/publishing.ts'
 import { Message } from '../mqtt/message.ts'
 import { MqttError } from '../mqtt/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
+import { parseSourceFilter } from '../queues/address.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
@@ -13,6 +14,7 @@ import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
 import { AdminProblem, missing } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
+import { consumerCheck } from './sources/why.ts'
 import type { Check } from './verdict.ts'
 
 /** A message that might be published. */
@@ -146,8 +148,15 @@ function* deliveryChecks(
 ): Generator<Check, void, void> {
   const { topic } = message
   yield sessionCheck(broker, session)
-  const filters = [...session.subscriptions].filter(([filter]) => topicMatches(parseFilter(filter).filter, topic.name))
+  const filters = [...session.subscriptions].filter(([text]) => {
+    const { filter } = parseFilter(text)
+    return topicMatches(filter, topic.name) && parseSourceFilter(filter) === undefined
+  })
   if (filters.length === 0) {
+    const consumed = [...session.subscriptions.keys()].flatMap(
+      (filter) => consumerCheck(broker.sources, filter, topic.name) ?? [],
+    )
+    if (consumed.length > 0) return yield* [...consumed, permission(session, message, ['receive'])]
     const count = session.subscriptions.size
     const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
     return yield { check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }

@@ -1,5 +1,6 @@
 import { Command } from 'commander'
 import type { Accepted } from '../admin/publishing.ts'
+import { parseFilter } from '../mqtt/topic.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type ListFlags, listFlags, queryText, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
@@ -16,6 +17,7 @@ interface DeadLetterItem {
   readonly at?: string
   readonly reason?: string
   readonly client?: string
+  readonly isOfSource?: boolean
   readonly tenant?: string
   readonly topic?: string
   readonly qos?: 1 | 2
@@ -48,14 +50,15 @@ const columns: readonly Column<DeadLetterItem>[] = [
 ]
 
 const listHelp = `
-They are kept if the configuration has a section deadLetters.
+Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.
 
 Examples:
   godwit dlq ls
   godwit dlq ls --json | jq 'select(.client == "lamp-7")'`
 
 const replayHelp = `
-A letter is removed when its message is in the queue of the client, or was sent.
+A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
+into that queue. That of a consumer group is appended to the stream, so all its readers get it again.
 
 Examples:
   godwit dlq replay 17
@@ -131,12 +134,33 @@ async function replay(
   flags: LetterFlags & { readonly toClient?: string },
   io: Io,
 ): Promise<void> {
-  const { topic, qos, payload, encoding, properties, tenant, client: lost = '' } = await letterOf(client, id, flags)
-  const to = flags.toClient ?? lost
-  const body = { id: to, tenant, messages: [{ topic, qos, payload, encoding, properties }] }
+  const letter = await letterOf(client, id, flags)
+  const to =
+    letter.isOfSource && flags.toClient === undefined
+      ? await addToSource(client, letter)
+      : await addToSession(client, letter, flags.toClient)
+  await client.delete(pathOf(id, flags))
+  note(io, `message ${id} was sent to ${inert(to)}`)
+}
+
+function messageOf({ topic, qos, payload, encoding, properties }: FullLetter): object {
+  return { topic, qos, payload, encoding, properties }
+}
+
+/** @returns the address of the queue or stream */
+async function addToSource(client: AdminClient, letter: FullLetter): Promise<string> {
+  const { filter: address } = parseFilter(letter.client!)
+  const [kind, name] = address.slice(1).split('/') as [string, string]
+  await client.post(`/v1/${kind}s/${encodeURIComponent(name)}/messages`, messageOf(letter))
+  return address
+}
+
+/** @returns the client id */
+async function addToSession(client: AdminClient, letter: FullLetter, to = letter.client ?? ''): Promise<string> {
+  const { id, tenant } = letter
+  const body = { id: to, tenant, messages: [messageOf(letter)] }
   const { refused, stopped } = await client.post<Accepted>('/v1/session/queue/add', body)
   const problem = refused[0] ?? stopped
   if (problem) throw new CliError(Exit.refused, `message ${id} was not sent to ${inert(to)}: ${inert(problem.reason)}`)
-  await client.delete(pathOf(id, flags))
-  note(io, `message ${id} was sent to ${inert(to)}`)
+  return to
 }

@@ -9,6 +9,10 @@ export function queueCommand(io: Io): Command {
   return new Command('queue')
     .description('show, export, import, replay and delete the messages that wait for a client')
     .helpCommand(false)
+    .addHelpText(
+      'after',
+      '\nThis is the queue in the session of one client. For named queues ($queue/NAME), see godwit queues.',
+    )
     .addCommand(peekCommand(io))
     .addCommand(exportCommand(io))
     .addCommand(importCommand(io))

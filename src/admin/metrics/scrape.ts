@@ -7,6 +7,7 @@ import type { Refusals } from '../routes/figures.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
 import type { ClusterFigures, NodeFigures } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
+import { sourceFigures, sourceMetrics } from './source-metrics.ts'
 import { storeMetrics } from './store-metrics.ts'
 
 /** What is measured outside of the broker. */
@@ -44,6 +45,8 @@ export async function scrape({ broker, control, refusals, measured }: ScrapedNod
     tenantCount: tenants.size,
     tenants: busiestTenants(tenants, retained, mostTenants),
   })
+  const { hosted } = broker.sources
+  if (hosted.size > 0) answer.add(sourceMetrics, sourceFigures(hosted.values()))
   if (measured.store) answer.add(storeMetrics, measured.store())
   if (measured.handovers) answer.add(clusterMetrics, { ...control.status(), handovers: measured.handovers() })
   return answer.text()

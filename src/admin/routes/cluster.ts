@@ -3,6 +3,7 @@ import { type ClusterControl, ControlError, type LeftBehind } from '../control.t
 import { route, type Route } from '../route.ts'
 
 const queue = z.object({ node: z.string(), messages: z.int() }).describe('Messages queued for another node.')
+const sources = z.array(z.string()).optional().describe('Queues and streams that stay on the node.')
 const nodeStatus = z.object({
   node: z.string(),
   address: z.string(),
@@ -35,8 +36,9 @@ const table = z.object({
   hash: z.string(),
 })
 
-/** Nodes of the cluster, and what can be done with them. */
-export function clusterRoutes(control: ClusterControl): readonly Route[] {
+/** Nodes of the cluster, and what can be done with them. @param hosted addresses of the queues and streams here */
+export function clusterRoutes(control: ClusterControl, hosted: () => string[] = () => []): readonly Route[] {
+  const staying = (): { sources?: string[] } => (hosted().length > 0 ? { sources: hosted() } : {})
   return [
     route({
       method: 'GET',
@@ -64,15 +66,18 @@ export function clusterRoutes(control: ClusterControl): readonly Route[] {
       summary: 'Removes the node from the cluster, and stops it',
       scope: 'admin',
       body: z.strictObject({
-        force: z.boolean().default(false).describe('Also when sessions or messages remain on the node.'),
+        force: z
+          .boolean()
+          .default(false)
+          .describe('Also when sessions, messages, queues or streams remain on the node.'),
       }),
-      answer: z.looseObject({ left: z.boolean() }),
+      answer: z.looseObject({ left: z.boolean(), sources }),
       handle: async ({ body }) => {
         const lost = control.leftBehind()
-        const why = body.force ? '' : lossText(lost)
-        if (why !== '') throw new ControlError('would-lose', `${why}; to move them first, use drain`)
+        const why = [lossText(lost), sourcesText(hosted())].filter(Boolean).join('. ')
+        if (why !== '' && !body.force) throw new ControlError('would-lose', why)
         await control.leave()
-        return { left: true, lost }
+        return { left: true, lost, ...staying() }
       },
     }),
     route({
@@ -86,10 +91,11 @@ export function clusterRoutes(control: ClusterControl): readonly Route[] {
         moved: z.int().describe('Sessions that were moved.'),
         remaining: z.int().describe('Sessions that could not be moved: the node has not left the cluster.'),
         waiting: z.array(queue),
+        sources,
       }),
       handle: async ({ body }) => {
         const { moved, remaining, waiting } = await control.drain(body.clientsPerSecond)
-        return { moved, remaining, waiting: [...waiting] }
+        return { moved, remaining, waiting: [...waiting], ...staying() }
       },
     }),
     route({
@@ -110,5 +116,12 @@ function lossText({ sessions, messages, waiting }: LeftBehind): string {
   const queues = waiting.map(
     ({ node, messages }) => `${messages} messages for ${node} are stored here and might not be delivered`,
   )
-  return [...(sessions > 0 ? [served] : []), ...queues].join('; ')
+  const losses = [...(sessions > 0 ? [served] : []), ...queues]
+  return losses.length === 0 ? '' : `${losses.join('; ')}; to move them first, use drain`
+}
+
+function sourcesText(addresses: readonly string[]): string {
+  if (addresses.length === 0) return ''
+  const names = addresses.slice(0, 10).join(', ') + (addresses.length > 10 ? ', …' : '')
+  return `${names}: stored on this node, and would not be available; first give each another node (godwit queues add NAME --node OTHER, or streams add), or delete it`
 }

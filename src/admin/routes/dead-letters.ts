@@ -11,6 +11,7 @@ const item = z.object({
   at: z.string().optional().describe('When the message was lost. Absent, with all following fields: it is damaged.'),
   reason: z.string().optional(),
   client: z.string().optional().describe('Client that did not get the message.'),
+  isOfSource: z.boolean().optional().describe('`client` is a queue, or a consumer group of a stream.'),
   tenant: z.string().optional(),
   topic: z.string().optional(),
   qos: z.int().optional(),

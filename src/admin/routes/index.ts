@@ -10,6 +10,7 @@ import { RetainedAdmin } from '../retained.ts'
 import type { Route } from '../route.ts'
 import { SessionDrain } from '../session-drain.ts'
 import { SessionAdmin } from '../sessions.ts'
+import { SourceAdmin } from '../sources/source-admin.ts'
 import { SubscriptionAdmin } from '../subscriptions.ts'
 import { clusterRoutes } from './cluster.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
@@ -23,6 +24,8 @@ import { metricsRoute } from './metrics.ts'
 import { queueRoutes } from './queue.ts'
 import { retainedRoutes } from './retained.ts'
 import { sessionRoutes } from './sessions.ts'
+import { workQueueRoutes } from './sources.ts'
+import { streamRoutes } from './streams.ts'
 import { subscriptionRoutes } from './subscriptions.ts'
 import { traceRoutes } from './traces.ts'
 
@@ -47,7 +50,7 @@ export function adminRoutes(node: Administered): readonly Route[] {
   const publishing = new AdminPublishing(broker)
   const routes = [
     ...healthRoutes(control),
-    ...clusterRoutes(control),
+    ...clusterRoutes(control, () => [...broker.sources.hosted.keys()]),
     ...eventRoutes(broker.parts.events, node.name),
     ...messageRoutes(broker, node.name, version),
     ...traceRoutes(broker.parts.tracing, node.name),
@@ -61,6 +64,8 @@ export function adminRoutes(node: Administered): readonly Route[] {
     ...deadLetterRoutes(broker.parts.deadLetters, node.name),
     ...delayedRoutes(broker.parts.delayed, node.name),
     ...subscriptionRoutes(new SubscriptionAdmin(broker, node.name)),
+    ...workQueueRoutes(new SourceAdmin('queue', broker, node.name)),
+    ...streamRoutes(new SourceAdmin('stream', broker, node.name), sessions),
   ]
   return [...routes, openApiRoute(routes, version)]
 }

@@ -5,11 +5,14 @@ import { CliError, Exit, interruption, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
 import { inert } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
+import { noteStaying, type Staying } from './staying.ts'
 
 const help = `
 The node accepts no new clients, sends its clients to other nodes (MQTT 5: 0x9D with a server reference), moves their
 sessions, leaves the cluster and ends. If something cannot be moved, the command reports it, and the node stays in the
-cluster. The node continues even if this command is interrupted.`
+cluster. The node continues even if this command is interrupted.
+
+Queues and streams stay on the node. Move them first: godwit queues add NAME --node OTHER, or streams add.`
 
 /** `godwit cluster drain`: moves all sessions of a node, and removes it from the cluster. */
 export function drainCommand(io: Io): Command {
@@ -23,7 +26,7 @@ export function drainCommand(io: Io): Command {
       const drained = client.post<DrainReport>('/v1/cluster/drain', body, Infinity)
       const watch = showProgress(client, io)
       const interrupted = interruption(io)
-      let answer: DrainReport
+      let answer: DrainReport & Staying
       try {
         answer = await Promise.race([drained, interrupted.asked])
       } finally {
@@ -44,6 +47,7 @@ export function drainCommand(io: Io): Command {
           `${waiting.map(({ node, messages }) => `${many(messages, 'message')} for ${inert(node)}`).join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`,
         )
       if (!flags.json) note(io, 'the node has left the cluster, and stops')
+      noteStaying(answer, io)
     })
 }
 

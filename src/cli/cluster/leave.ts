@@ -5,20 +5,21 @@ import { type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
 import { inert } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../admin/client.ts'
+import { noteStaying, type Staying } from './staying.ts'
 
 const help = `
 The other nodes forget this node, and it ends. Its remaining sessions are not available until it is started again, and
 messages that it has stored for unreachable nodes may never be delivered. To move sessions first, use drain. To stop a
 node for a while, end its process instead: the other nodes then keep messages for it.`
 
-interface Left {
+interface Left extends Staying {
   readonly lost: LeftBehind
 }
 
 /** `godwit cluster leave`: removes a node without moving its sessions. */
 export function leaveCommand(io: Io): Command {
   return adminCommand('leave', 'take a node out of the cluster at once, without moving its sessions')
-    .option('--yes', 'do not ask for confirmation when sessions stay on the node')
+    .option('--yes', 'do not ask for confirmation when sessions, queues or streams stay on the node')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & { yes?: true; json?: true }) => {
@@ -32,6 +33,7 @@ export function leaveCommand(io: Io): Command {
       if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
       const { sessions, messages, waiting } = answer.lost
       note(io, 'the node has left the cluster, and stops')
+      noteStaying(answer, io)
       if (sessions > 0) note(io, `${many(sessions, 'session')} with ${many(messages, 'message')} remain on it`)
       for (const { node, messages } of waiting) note(io, `${many(messages, 'message')} for ${inert(node)} remain on it`)
     })

@@ -1,0 +1,65 @@
+import type { HostedSource } from '../../broker/sources/hosted-source.ts'
+import { Stream } from '../../streams/stream.ts'
+import { groupsOf, groupSummaryOf, type SourceSummary, summaryOf } from '../sources/figures.ts'
+import { type Metric, metricsFrom } from './metric.ts'
+
+/** Clients can create queues, streams and groups, so the number and the length of labels are limited. */
+const mostLabels = 200
+const mostGroupLength = 256
+
+interface SourceFigures {
+  readonly sources: readonly (readonly [address: string, summary: SourceSummary])[]
+  readonly lags: readonly (readonly [group: string, lag: number])[]
+}
+
+/** Of the queues and streams with the most messages, and their groups with the largest lag. */
+export function sourceFigures(hosted: Iterable<HostedSource>): SourceFigures {
+  const largest = [...hosted].sort((a, b) => b.source.messages - a.source.messages).slice(0, mostLabels)
+  const lags = largest.flatMap(({ source }) => (source instanceof Stream ? lagsOf(source) : []))
+  return {
+    sources: largest.map((one) => [one.source.address, summaryOf(one, '')]),
+    lags: lags.sort((a, b) => b[1] - a[1]).slice(0, mostLabels),
+  }
+}
+
+function lagsOf(stream: Stream): SourceFigures['lags'] {
+  return groupsOf(stream)
+    .map((reader) => groupSummaryOf(stream, reader))
+    .filter(({ group }) => group.length <= mostGroupLength)
+    .map(({ group, lag }) => [`$share/${group}/${stream.address}`, lag])
+}
+
+const { counter, gauge } = metricsFrom<SourceFigures>()
+
+const bySource = [
+  [gauge, 'messages', 'messages', 'Messages in a queue or stream, including those in flight.'],
+  [gauge, 'bytes', 'bytes', 'Size of the messages in a queue or stream, before compression.'],
+  [gauge, 'inflight_messages', 'inFlight', 'Messages that consumers have not acknowledged yet.'],
+  [gauge, 'consumers', 'consumers', 'Consumers of a queue or stream, on all nodes.'],
+  [counter, 'received_total', 'received', 'Messages that were added to a queue or stream.'],
+  [
+    counter,
+    'acknowledged_total',
+    'acknowledged',
+    'Messages acknowledged by consumers of a queue, or by consumer groups.',
+  ],
+  [counter, 'redelivered_total', 'redelivered', 'Deliveries that were repeated after a failure.'],
+] as const
+
+/** Metrics of a node that has queues or streams. */
+export const sourceMetrics: readonly Metric<SourceFigures>[] = [
+  ...bySource.map(([define, name, field, help]) =>
+    define(
+      `godwit_source_${name}`,
+      help,
+      ({ sources }) => sources.map(([address, summary]) => [address, summary[field]]),
+      'source',
+    ),
+  ),
+  gauge(
+    'godwit_group_lag_messages',
+    'Messages of a stream from the offset of a consumer group on.',
+    ({ lags }) => lags,
+    'group',
+  ),
+]

@@ -1,0 +1,20 @@
+import type { AdminApi } from './api.ts'
+import { AdminProblem } from './problem.ts'
+
+/** Answers requests in this process, without HTTP. */
+export type Api = () => Pick<AdminApi, 'call'>
+
+export function pathWith(path: string, query: object): string {
+  const text = new URLSearchParams()
+  for (const [name, value] of Object.entries(query)) if (value !== undefined) text.set(name, String(value))
+  return text.size === 0 ? path : `${path}?${text.toString()}`
+}
+
+export async function unlessMissing<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
+  try {
+    return await answer
+  } catch (fault) {
+    if (fault instanceof AdminProblem && fault.status === 404) return undefined
+    throw fault
+  }
+}

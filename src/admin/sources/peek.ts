@@ -1,0 +1,89 @@
+import { z } from 'zod'
+import type { Broker } from '../../broker/broker.ts'
+import { dateOf } from '../../platform/host.ts'
+import type { OpenMessage } from '../../queues/dispatch/lane.ts'
+import type { MessageLog } from '../../queues/log/message-log.ts'
+import type { Source } from '../../queues/source.ts'
+import { WorkQueue } from '../../queues/work-queue.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import { contentOf, MessageReader, shownContent } from '../messages.ts'
+import { pageQuery, pageSchema } from '../pages.ts'
+import { Slices } from '../slices.ts'
+
+/** A page ends when messages of this size were read. */
+const pageBytes = 512 * 1024
+
+export const peekQuery = z.object({
+  limit: pageQuery.shape.limit,
+  cursor: z
+    .string()
+    .regex(/^[0-9]-[0-9]{1,15}$/, 'must be `next` of an earlier answer')
+    .optional()
+    .describe('`next` of the previous page.'),
+  payload: z.stringbool().default(false).describe('Include payloads and properties.'),
+})
+
+const item = z.object({
+  offset: z.int().describe('Each priority of a queue has its own offsets.'),
+  at: z.iso.datetime().describe('When it arrived.'),
+  topic: z.string(),
+  qos: z.int(),
+  bytes: z.int().describe('Size of the payload.'),
+  expiresAt: z.iso.datetime().optional(),
+  priority: z.int().optional().describe('In a queue.'),
+  failures: z.int().optional().describe('In a queue: failed deliveries.'),
+  consumer: z.string().optional().describe('In a queue: the client that has it now.'),
+  ...shownContent,
+})
+export const peekPage = pageSchema(item)
+export type SourceItem = z.output<typeof item>
+
+/** Reads messages without changing anything: the highest priority first, then the oldest. @param first offset in a stream */
+export async function peek(
+  broker: Broker,
+  source: Source,
+  { limit, cursor, payload }: z.output<typeof peekQuery>,
+  first = 0,
+): Promise<z.output<typeof peekPage>> {
+  const slices = new Slices(broker.parts.clock, 1)
+  const reader = new MessageReader(broker)
+  const deliveryOf = source instanceof WorkQueue ? deliveriesOf(source) : undefined
+  const items: SourceItem[] = []
+  let bytes = 0
+  for (const { log, priority, offset } of positions(source.logs, cursor ?? `${source.logs.length - 1}-${first}`)) {
+    if (items.length === limit || bytes >= pageBytes)
+      return { items, total: source.messages, next: `${priority}-${offset}` }
+    const message = log.read(offset, true)
+    if (message === undefined) continue
+    bytes += message.bytes
+    items.push({
+      ...{ offset, at: dateOf(log.atMs).toISOString() },
+      ...{ topic: message.topic.name, qos: message.qos, bytes: message.payloadLength },
+      ...reader.expiry(message.expiresAtMs),
+      ...deliveryOf?.(priority, offset),
+      ...(payload && contentOf(message)),
+    })
+    if (slices.isOver()) await slices.next()
+  }
+  return { items, total: source.messages }
+}
+
+/** @param cursor `PRIORITY-OFFSET` */
+function* positions(logs: readonly MessageLog[], cursor: string) {
+  const [highest, first] = cursor.split('-').map(Number) as [number, number]
+  for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
+    const log = logs[priority]!
+    for (let offset = log.seek(priority === highest ? first : 0); offset < log.end; offset = log.seek(offset + 1))
+      yield { log, priority, offset }
+  }
+}
+
+function deliveriesOf({ dispatcher }: WorkQueue) {
+  const byPriority = dispatcher.lanes
+    .toReversed()
+    .map((lane) => new Map<number, OpenMessage>(lane.select(() => true).map((open) => [open.offset, open])))
+  return (priority: number, offset: number): Pick<SourceItem, 'priority' | 'failures' | 'consumer'> => {
+    const { failures = 0, member } = byPriority[priority]?.get(offset) ?? {}
+    return { priority, failures, ...(member && { consumer: clientIdOf(member.request.client) }) }
+  }
+}

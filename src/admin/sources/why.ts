@@ -1,0 +1,20 @@
+import type { Sources } from '../../broker/sources/sources.ts'
+import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
+import { parseSourceFilter } from '../../queues/address.ts'
+import type { Check } from '../verdict.ts'
+
+/** Whether a message reaches a client through a queue or stream. Undefined: not with this subscription. */
+export function consumerCheck(sources: Sources, subscription: string, topic: string): Check | undefined {
+  const { filter, group } = parseFilter(subscription)
+  const source = parseSourceFilter(filter)
+  if (source === undefined) return undefined
+  const { kind, address } = source
+  const [node] = sources.directory.nodesOf(address)
+  if (node === undefined) return undefined
+  const definition = sources.hosted.get(address)?.state.definition ?? sources.configured.get(address)
+  const matches = topic === address || topicMatches(definition?.filter ?? address, topic)
+  if (!matches && definition !== undefined) return undefined
+  const condition = matches ? '' : `if it matches the filter on node ${node} (see godwit ${kind}s ls), `
+  const reader = kind === 'queue' || group !== undefined ? 'this client or another consumer' : 'this client'
+  return { check: 'subscriptions', result: 'waits', found: `${condition}it is stored in ${address} for ${reader}` }
+}

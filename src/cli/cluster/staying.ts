@@ -1,0 +1,13 @@
+import { type Io, note } from '../io.ts'
+import { inert } from '../terminal.ts'
+
+/** Part of the answers to leave and drain. */
+export interface Staying {
+  /** Addresses of queues and streams. */
+  readonly sources?: readonly string[]
+}
+
+export function noteStaying({ sources = [] }: Staying, io: Io): void {
+  for (const address of sources)
+    note(io, `${inert(address)} stays on the node: its messages are not available until the node is started again`)
+}

@@ -1,0 +1,37 @@
+import { Command } from 'commander'
+import type { Io } from './io.ts'
+import { addCommand } from './sources/add.ts'
+import { pathOf, removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
+import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
+import { listCommand, peekCommand, showCommand } from './sources/show.ts'
+
+const help = `
+These queues have a name, and consumers share their messages by subscribing to $queue/NAME.
+For the messages that wait in the session of one client, see godwit queue.`
+
+/** `godwit queues`. */
+export function queuesCommand(io: Io): Command {
+  return new Command('queues')
+    .description('create, show and delete named queues, whose messages consumers share')
+    .helpCommand(false)
+    .addHelpText('after', help)
+    .addCommand(listCommand('queue', io))
+    .addCommand(showCommand('queue', io))
+    .addCommand(addCommand('queue', io))
+    .addCommand(removeCommand(io))
+    .addCommand(peekCommand('queue', io))
+    .addCommand(purgeCommand(io))
+}
+
+function removeCommand(io: Io): Command {
+  const command = sourceCommand('queue', 'rm', 'delete a queue with its messages', 'jobs --yes')
+  return removalFlags(command).action((name: string, flags: SourceFlags) => removeSource('queue', name, flags, io))
+}
+
+function purgeCommand(io: Io): Command {
+  const command = sourceCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
+  return removalFlags(command).action(async (name: string, flags: SourceFlags) => {
+    const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
+    noteRemoved(await client.delete(pathOf('queue', name, flags, '/messages')), io)
+  })
+}

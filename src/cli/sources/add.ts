@@ -1,0 +1,72 @@
+import { type Command, Option } from 'commander'
+import { z } from 'zod'
+import type { SourceDetails } from '../../admin/sources/figures.ts'
+import { sourcePath } from '../../admin/sources/methods.ts'
+import { definitionSchemas, settingShapes, type SourceKind } from '../../admin/sources/settings.ts'
+import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
+import { usage } from '../flags.ts'
+import { type Io, note } from '../io.ts'
+import { inert } from '../terminal.ts'
+import { sourceCommand } from './command.ts'
+
+type AddFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
+
+const examples = {
+  queue: ["jobs --filter 'job/#' --ack-seconds 120", 'jobs --max-bytes 2G --unset max-messages'],
+  stream: ["history --filter 'log/#' --max-age 7d", 'history --node b'],
+}
+
+const placeholders: Readonly<Record<string, string>> = {
+  maxBytes: 'size',
+  maxAge: 'time',
+  node: 'name',
+  overflow: 'policy',
+}
+
+/** `godwit queues add` and `godwit streams add`, with a flag for each setting. */
+export function addCommand(kind: SourceKind, io: Io): Command {
+  const command = sourceCommand(kind, 'add', `create a ${kind}, or change the given settings`, ...examples[kind])
+  const shape: Readonly<Record<string, z.ZodType>> = settingShapes[kind]
+  for (const [key, field] of Object.entries(shape))
+    for (const option of optionsOf(key, field)) command.addOption(option)
+  const unset = new Option('--unset <setting...>', 'return settings to their defaults')
+  return command
+    .addOption(unset.choices(Object.keys(shape).map(flagName)))
+    .action((name: string, flags: AddFlags) => add(kind, name, flags, io))
+}
+
+async function add(kind: SourceKind, name: string, flags: AddFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const path = sourcePath(kind, name)
+  const before = await client.get<SourceDetails>(path).catch((fault: unknown) => {
+    if (fault instanceof AdminRefusal && fault.error === `no-such-${kind}`) return undefined
+    throw fault
+  })
+  const kept = (key: string): unknown => (flags.unset?.includes(flagName(key)) ? undefined : before?.settings[key])
+  const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
+  const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
+  if (issue) throw usage(`--${flagName(String(issue.path[0]))}: ${inert(issue.message)}`)
+  const { node } = await client.put<SourceDetails>(path, settings)
+  note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name}`)
+  if (before && before.node !== node)
+    note(io, `new messages go to node ${inert(node)}; the earlier ones stay on ${inert(before.node)}`)
+}
+
+/** Without defaults for commander, because a flag that is left out keeps the current value. */
+function optionsOf(key: string, field: z.ZodType): readonly Option[] {
+  const { type, description = '', default: preset, enum: choices } = z.toJSONSchema(field, { io: 'input' })
+  const name = flagName(key)
+  const sentence = description
+    .replaceAll('`', '')
+    .replace(/^./, (first) => first.toLowerCase())
+    .replace(/\.$/, '')
+  const text = preset === undefined ? sentence : `${sentence} (default: ${JSON.stringify(preset)})`
+  if (type === 'boolean') return [new Option(`--${name}`, text), new Option(`--no-${name}`, `turns --${name} off`)]
+  if (type === 'integer') return [new Option(`--${name} <number>`, text).argParser((given) => Number(given || NaN))]
+  const option = new Option(`--${name} <${placeholders[key] ?? name}>`, text)
+  return [choices ? option.choices(choices.map(String)) : option]
+}
+
+function flagName(key: string): string {
+  return key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)
+}

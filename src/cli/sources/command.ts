@@ -1,0 +1,38 @@
+import type { Command } from 'commander'
+import { sourcePath } from '../../admin/sources/methods.ts'
+import type { SourceKind } from '../../admin/sources/settings.ts'
+import { isSourceName, sourceNameRule } from '../../queues/address.ts'
+import { adminCommand, type AdminFlags } from '../admin/client.ts'
+import { queryText } from '../admin/list.ts'
+import { reading } from '../flags.ts'
+
+export interface SourceFlags extends AdminFlags {
+  readonly node?: string
+  readonly yes?: true
+}
+
+/** A command for one queue or stream. @param examples arguments */
+export function sourceCommand(kind: SourceKind, verb: string, description: string, ...examples: string[]): Command {
+  const nameOf = (text: string): string => {
+    const name = text.startsWith(`$${kind}/`) ? text.slice(kind.length + 2) : text
+    if (!isSourceName(name)) throw new Error(`A name has ${sourceNameRule}`)
+    return name
+  }
+  return adminCommand(verb, description)
+    .argument('<name>', `name of the ${kind}`, reading(nameOf))
+    .addHelpText('after', `\nExamples:${examples.map((line) => `\n  godwit ${kind}s ${verb} ${line}`).join('')}`)
+}
+
+export const exampleNames = { queue: 'jobs', stream: 'history' }
+
+export function partFlag(command: Command): Command {
+  return command.option('--node <name>', 'only the part on this node, after a move')
+}
+
+export function removalFlags(command: Command): Command {
+  return partFlag(command).option('--yes', 'do not ask for confirmation')
+}
+
+export function pathOf(kind: SourceKind, name: string, { node }: SourceFlags, rest = ''): string {
+  return sourcePath(kind, name) + rest + (node === undefined ? '' : `?${queryText({ node })}`)
+}

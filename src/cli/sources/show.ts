@@ -1,0 +1,87 @@
+import type { Command } from 'commander'
+import type { SourceDetails, SourceSummary } from '../../admin/sources/figures.ts'
+import { sourcePath } from '../../admin/sources/methods.ts'
+import type { SourceItem } from '../../admin/sources/peek.ts'
+import type { SourceKind } from '../../admin/sources/settings.ts'
+import { AdminClient, adminCommand } from '../admin/client.ts'
+import { jsonLines, type ListFlags, listFlags, showList } from '../admin/list.ts'
+import { type Column, numbers, rowsText } from '../admin/table.ts'
+import type { Io } from '../io.ts'
+import { bytesText, cell } from '../store/text.ts'
+import { exampleNames, partFlag, pathOf, sourceCommand, type SourceFlags } from './command.ts'
+
+const columns: readonly Column<SourceSummary>[] = [
+  { head: 'NAME', plain: ({ name }) => name },
+  shortened('FILTER', ({ filter }) => filter),
+  numbers('MESSAGES', ({ messages }) => messages),
+  numbers('BYTES', ({ bytes }) => bytes, bytesText),
+  numbers('INFLIGHT', ({ inFlight }) => inFlight),
+  numbers('CONSUMERS', ({ consumers }) => consumers),
+  { head: 'STATE', plain: ({ state }) => state },
+  { head: 'ORIGIN', plain: ({ origin }) => origin },
+  { head: 'NODE', plain: ({ node }) => node },
+]
+
+const consumerColumns: readonly Column<SourceDetails['clients'][number]>[] = [
+  shortened('CONSUMER', ({ client }) => client),
+  { head: 'NODE', plain: ({ node }) => node },
+  shortened('GROUP', ({ group }) => group),
+  numbers('INFLIGHT', ({ inFlight }) => inFlight),
+  numbers('PREFETCH', ({ prefetch }) => prefetch),
+]
+
+const messageColumns: readonly Column<SourceItem>[] = [
+  numbers('OFFSET', ({ offset }) => offset, String),
+  { head: 'TIME', plain: ({ at }) => at },
+  shortened('TOPIC', ({ topic }) => topic),
+  numbers('BYTES', ({ bytes }) => bytes, bytesText),
+]
+
+const deliveryColumns: readonly Column<SourceItem>[] = [
+  numbers('PRIORITY', ({ priority = 0 }) => priority),
+  numbers('FAILURES', ({ failures = 0 }) => failures),
+  shortened('CONSUMER', ({ consumer }) => consumer),
+]
+
+export function listCommand(kind: SourceKind, io: Io): Command {
+  return listFlags(adminCommand('ls', `list the ${kind}s of all nodes`))
+    .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
+    .action((flags: ListFlags) => showList(`/v1/${kind}s`, {}, columns, flags, io))
+}
+
+export function showCommand(kind: SourceKind, io: Io): Command {
+  return partFlag(sourceCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]))
+    .option('--json', 'print JSON')
+    .action(async (name: string, flags: SourceFlags & { readonly json?: true }) => {
+      const client = await AdminClient.of(flags, io.env)
+      const details = await client.get<SourceDetails>(pathOf(kind, name, flags))
+      io.stdout.write(flags.json ? jsonLines([details]) : detailsText(details, io))
+    })
+}
+
+export function peekCommand(kind: SourceKind, io: Io): Command {
+  const example = `${exampleNames[kind]} --payload --limit 10`
+  return listFlags(sourceCommand(kind, 'peek', 'list messages without consuming them', example))
+    .option('--payload', 'also show the payloads')
+    .action((name: string, flags: ListFlags & { readonly payload?: true; readonly from?: string }) => {
+      const { payload, from } = flags
+      const shown = [...messageColumns, ...(kind === 'queue' ? deliveryColumns : [])]
+      if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
+      return showList(`${sourcePath(kind, name)}/messages`, { payload, from }, shown, flags, io)
+    })
+}
+
+function detailsText({ settings, clients, ...figures }: SourceDetails, io: Io): string {
+  const pairs: readonly Column<[string, unknown]>[] = [0, 1].map((at) => ({
+    head: '',
+    plain: (pair) => String(pair[at]),
+  }))
+  const shown = Object.entries(figures).filter(([name]) => name !== 'schemaVersion' && name !== 'filter')
+  const parts = [shown, Object.entries(settings)].map((rows) => rowsText(rows, pairs, { headers: false }, io))
+  if (clients.length > 0) parts.push(rowsText(clients, consumerColumns, { headers: true }, io))
+  return parts.join('\n')
+}
+
+function shortened<Row>(head: string, text: (row: Row) => string | undefined): Column<Row> {
+  return { head, plain: (row) => text(row) ?? '-', shown: (row) => cell(text(row) ?? '-') }
+}

@@ -1,0 +1,124 @@
+import { Command, InvalidArgumentError } from 'commander'
+import type { GroupSummary } from '../admin/sources/figures.ts'
+import { parseDuration } from '../admin/units.ts'
+import type { ReplayResult } from '../broker/sources/replay.ts'
+import { AdminClient } from './admin/client.ts'
+import { type ListFlags, listFlags, showList } from './admin/list.ts'
+import { type Column, numbers } from './admin/table.ts'
+import { CliError, Exit, type Io, note } from './io.ts'
+import { addCommand } from './sources/add.ts'
+import { partFlag, pathOf, removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
+import { parsePosition, positionRule } from './sources/position.ts'
+import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
+import { listCommand, peekCommand, showCommand } from './sources/show.ts'
+import { many } from './store/text.ts'
+import { inert } from './terminal.ts'
+
+const groupColumns: readonly Column<GroupSummary>[] = [
+  { head: 'GROUP', plain: ({ group }) => group },
+  numbers('OFFSET', ({ offset }) => offset, String),
+  numbers('LAG', ({ lag }) => lag),
+  numbers('INFLIGHT', ({ inFlight }) => inFlight),
+  numbers('MEMBERS', ({ consumers }) => consumers),
+]
+
+// Commander passes the previous value as a second argument.
+const position = (text: string): string => parsePosition(text)
+
+/** `godwit streams`. */
+export function streamsCommand(io: Io): Command {
+  return new Command('streams')
+    .description('create, show, replay and delete streams, and move their consumer groups')
+    .helpCommand(false)
+    .addCommand(listCommand('stream', io))
+    .addCommand(showCommand('stream', io))
+    .addCommand(addCommand('stream', io))
+    .addCommand(removeCommand(io))
+    .addCommand(peekCommand('stream', io).option('--from <position>', positionRule, position))
+    .addCommand(trimCommand(io))
+    .addCommand(offsetsCommand(io))
+    .addCommand(resetCommand(io))
+    .addCommand(rewindCommand(io))
+    .addCommand(replayCommand(io))
+}
+
+function removeCommand(io: Io): Command {
+  const description = 'delete a stream with its messages, or one of its consumer groups'
+  return removalFlags(sourceCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
+    .option('--group <name>', 'delete only this consumer group')
+    .action(async (name: string, { group, ...flags }: SourceFlags & { readonly group?: string }) => {
+      if (group === undefined) return removeSource('stream', name, flags, io)
+      const client = await confirmedClient('stream', name, `Delete the group ${inert(group)}?`, flags, io)
+      await client.post(pathOf('stream', name, flags, '/groups/delete'), { group })
+      note(io, `group ${inert(group)} was deleted`)
+    })
+}
+
+function trimCommand(io: Io): Command {
+  const examples = ['history --before 7d', 'history --before latest --yes']
+  return removalFlags(sourceCommand('stream', 'trim', 'delete the messages before a position', ...examples))
+    .requiredOption('--before <position>', positionRule, position)
+    .action(async (name: string, { before, ...flags }: SourceFlags & { readonly before: string }) => {
+      const question = `Delete the messages of the stream ${name} before ${before}?`
+      const client = await confirmedClient('stream', name, question, flags, io)
+      noteRemoved(await client.post(pathOf('stream', name, flags, '/trim'), { before }), io)
+    })
+}
+
+function offsetsCommand(io: Io): Command {
+  const command = sourceCommand('stream', 'offsets', 'list the consumer groups with offset, lag and members', 'history')
+  return listFlags(command).action((name: string, flags: ListFlags) =>
+    showList(pathOf('stream', name, {}, '/groups'), {}, groupColumns, flags, io),
+  )
+}
+
+function resetCommand(io: Io): Command {
+  const description = 'set the offset of a consumer group, or create the group'
+  return partFlag(sourceCommand('stream', 'reset', description, 'history billing --to earliest'))
+    .argument('<group>', 'consumer group')
+    .requiredOption('--to <position>', positionRule, position)
+    .action((name: string, group: string, flags: SourceFlags & { readonly to: string }) =>
+      moveGroup(pathOf('stream', name, flags, '/groups/reset'), { group, to: flags.to }, flags, io),
+    )
+}
+
+function rewindCommand(io: Io): Command {
+  const examples = ['history billing --by 10m', 'history billing --by 500']
+  return partFlag(sourceCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
+    .argument('<group>', 'consumer group')
+    .requiredOption('--by <distance>', 'a number of messages, or a time like 10m', distance)
+    .action((name: string, group: string, flags: SourceFlags & { readonly by: object }) =>
+      moveGroup(pathOf('stream', name, flags, '/groups/rewind'), { group, ...flags.by }, flags, io),
+    )
+}
+
+function distance(text: string): { messages: number } | { seconds: number } {
+  if (/^[1-9][0-9]{0,14}$/.test(text)) return { messages: Number(text) }
+  const seconds = parseDuration(text)
+  if (seconds >= 1) return { seconds }
+  throw new InvalidArgumentError('It is a number of messages, or a time like 90s, 10m, 1h or 7d.')
+}
+
+async function moveGroup(path: string, body: object, flags: SourceFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const { group, offset, lag } = await client.post<GroupSummary>(path, body)
+  note(io, `group ${inert(group)} continues at offset ${offset}, with a lag of ${many(lag, 'message')}`)
+}
+
+function replayCommand(io: Io): Command {
+  const description = 'send a client the messages again that match its subscriptions'
+  return sourceCommand('stream', 'replay', description, 'history lamp-7 --since 14:00')
+    .argument('<client>', 'client id')
+    .requiredOption('--since <position>', positionRule, position)
+    .option('--user <name>', 'user name, if each user has client ids of its own')
+    .action(
+      async (name: string, id: string, flags: SourceFlags & { readonly since: string; readonly user?: string }) => {
+        const client = await AdminClient.of(flags, io.env)
+        const path = pathOf('stream', name, flags, '/replay')
+        const body = { client: id, user: flags.user, since: flags.since }
+        const { messages, problem } = await client.post<ReplayResult>(path, body, Infinity)
+        note(io, `${many(messages, 'message was', 'messages were')} replayed to ${inert(id)}`)
+        if (problem !== undefined) throw new CliError(Exit.failure, `the replay is not complete: ${inert(problem)}`)
+      },
+    )
+}
