@@ -5,6 +5,7 @@ import { parsePosition } from '../../src/cli/sources/position.ts'
 import { createBroker } from '../../src/index.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { startAdministered } from './administered.ts'
+import { godwit } from './godwit.ts'
 import { lastColumn, patient, publish, received, shell, subscriber } from './sources.ts'
 
 test('queues creates, changes, shows, purges and deletes a queue', async () => {
@@ -113,6 +114,20 @@ test('the library has the same operations, and their results survive a restart',
   expect(await streams.get('gone')).toBeUndefined()
   expect((await queues.list()).items).toMatchObject([{ name: 'jobs', origin: 'configuration' }])
   expect(await queues.purge('jobs')).toEqual({ messages: 4 })
+})
+
+test('store and backup count the messages in the segments of a stream', async () => {
+  const data = temporaryFolder()
+  const broker = await createBroker({ data, listen: 'tcp://127.0.0.1:0' })
+  onTestFinished(() => broker.close())
+  await broker.streams.set('log', { filter: 'a' })
+  for (let count = 0; count < 40; count++) broker.publish({ topic: 'a', payload: 'x'.repeat(10_000), qos: 1 })
+  await expect.poll(async () => (await broker.streams.get('log'))?.storedBytes, patient).toBeLessThan(300_000)
+  await broker.close()
+  expect((await godwit(['store', 'ls', data])).out).toContain('1 session, 40 messages queued')
+  expect((await godwit(['store', 'verify', data])).code).toBe(0)
+  const backup = await godwit(['backup', 'create', temporaryFolder(), '--data', data])
+  expect((await godwit(['backup', 'verify', backup.out.trim()])).out).toMatch(/nothing is damaged.* 40 queued/)
 })
 
 test('positions without a zone are in local time', () => {

@@ -1,5 +1,6 @@
 import type { OfflineStore } from '../../store/inspect/offline.ts'
 import { filesIn, type OpenedData } from './open.ts'
+import { listedSessions } from './sessions.ts'
 
 /** Figures of the queues that a start would restore. */
 export interface QueueFigures {
@@ -14,11 +15,12 @@ export interface FigureVolume {
   readonly bytes: number
 }
 
-export function figuresOf({ sessions, retained }: OfflineStore): QueueFigures {
-  const all = [...sessions.values()]
+export function figuresOf(store: OfflineStore): QueueFigures {
+  const { retained } = store
+  const all = listedSessions(store)
   return {
     sessions: all.length,
-    queued: { messages: sum(all, ({ queue }) => queue.messages), bytes: sum(all, ({ queue }) => queue.bytes) },
+    queued: { messages: sum(all, ({ messages }) => messages), bytes: sum(all, ({ bytes }) => bytes) },
     retained: { messages: retained.size, bytes: sum([...retained.values()], ({ bytes }) => bytes) },
   }
 }

@@ -1,6 +1,6 @@
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Message } from '../../mqtt/message.ts'
-import type { OfflineQueue, OfflineSession, OfflineStore } from '../../store/inspect/offline.ts'
+import type { OfflineQueue, OfflineStore } from '../../store/inspect/offline.ts'
 import { Entry } from '../../store/port.ts'
 import { type Io, note } from '../io.ts'
 import type { ListFlags } from '../store.ts'
@@ -8,6 +8,7 @@ import { inert } from '../terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
 import { figuresOf, indexFigures, sum } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
+import { type ListedSession, listedSessions } from './sessions.ts'
 import { bytesText, cell, countText, many, ownerText, table, timeOf } from './text.ts'
 
 /** Version of the JSON's fields. */
@@ -28,7 +29,7 @@ export async function list(directory: string, flags: ListFlags, io: Io): Promise
         index: indexFigures(opened),
         ...figuresOf(store),
       },
-      sessions: showsSessions ? [...store.sessions.values()].slice(0, limit) : undefined,
+      sessions: showsSessions ? listedSessions(store).slice(0, limit) : undefined,
       retained: showsRetained ? [...store.retained.values()].slice(0, limit) : undefined,
       lastMs: store.lastMs,
       aheadMs: store.aheadMs,
@@ -65,7 +66,8 @@ type RetainedRow = ReturnType<typeof retainedRow>
 /** When the broker was last active, and by how much the wall clock is ahead of the store's time. */
 type Times = Pick<OfflineStore, 'lastMs' | 'aheadMs'>
 
-function sessionRow({ head, subscriptions, incoming, queue }: OfflineSession, { lastMs, aheadMs }: Times) {
+function sessionRow({ session, messages, bytes }: ListedSession, { lastMs, aheadMs }: Times) {
+  const { head, subscriptions, incoming, queue } = session
   const { number, clientId, epoch, username, online, expirySeconds, endDueStoreMs, will, willDueStoreMs } = head
   return {
     clientId,
@@ -78,7 +80,7 @@ function sessionRow({ head, subscriptions, incoming, queue }: OfflineSession, { 
     expirySeconds: Number.isFinite(expirySeconds) ? expirySeconds : null,
     ends: timeOf((online ? lastMs + expirySeconds * 1000 : endDueStoreMs) + aheadMs),
     subscriptions: Array.from(subscriptions, ([filter, grant]) => ({ filter, ...unpackGrant(grant) })),
-    queued: { messages: queue.messages, bytes: queue.bytes, ...inFlight(queue) },
+    queued: { messages, bytes, ...inFlight(queue) },
     incoming: [...incoming],
     ...(will && {
       will: {
