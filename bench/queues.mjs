@@ -26,16 +26,16 @@ export const queueScenarios = [
   {
     id: 'work-queue',
     run: workQueue,
-    load: { seconds: 2 },
+    load: { seconds: 5 },
     quick: { seconds: 0.5 },
     rows: rateRows('queue, 10 producers -> 10 consumers', { text: '3x the better', isMet: threeTimes }),
   },
   ...[1, 0].map((qos) => ({
     id: `replay-qos${qos}`,
     run: replay,
-    load: { messages: 500_000, qos },
+    load: { messages: 2_000_000, qos },
     quick: { messages: 30_000 },
-    rows: rateRows(`replay of 500,000 messages, QoS ${qos}`, replayTarget),
+    rows: rateRows(`replay of 2 M messages, QoS ${qos}`, replayTarget),
   })),
   {
     id: 'queue-backlog',

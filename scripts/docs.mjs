@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
 import { nodeMetrics } from '../dist/admin/metrics/node-metrics.js'
+import { sourceMetrics } from '../dist/admin/metrics/source-metrics.js'
 import { storeMetrics } from '../dist/admin/metrics/store-metrics.js'
 import { exitMeanings } from '../dist/cli/io.js'
 import { program } from '../dist/cli/program.js'
@@ -169,6 +170,7 @@ function metricsPage() {
   const groups = {
     'All nodes': nodeMetrics,
     'Nodes that store data': storeMetrics,
+    'Nodes with queues or streams': sourceMetrics,
     'Nodes of a cluster': clusterMetrics,
   }
   const tables = Object.entries(groups).map(([name, metrics]) => `### ${name}\n\n${metricsTable(metrics)}`)

@@ -66,7 +66,7 @@ export class SubscriptionAdmin {
     const isSelected = sessionTest({ client, tenant }, clock.now())
     const test = filterTest(request)
     // The tree has the filters of queues and streams, but not the subscriptions of their consumers.
-    const isTreeExact = this.#broker.sources.directory.version === 0
+    const isTreeExact = this.#broker.sources.directory.size === 0
     const all = isTreeExact && isSelected === anySession && test === undefined ? tree.size : undefined
     let matching = 0
     const where = (session: Session): boolean => {

@@ -227,7 +227,7 @@ export class Output {
           at = writeVarint(page, at, id)
         }
       if (message.properties) {
-        copyInto(page, at, message.properties, 0, message.properties.length)
+        page.set(message.properties, at)
         at += message.properties.length
       }
     }
@@ -252,6 +252,16 @@ export class Output {
   /** Sends an encoded packet. */
   frame(bytes: Uint8Array): void {
     this.traffic.othersOut++
+    this.#append(bytes)
+  }
+
+  /** Sends `count` encoded PUBLISH packets. */
+  publishPackets(bytes: Uint8Array, count: number): void {
+    this.traffic.messagesOut += count
+    this.#append(bytes)
+  }
+
+  #append(bytes: Uint8Array): void {
     if (bytes.length > largePageBytes) {
       this.#appendRun()
       this.#markDirty()

@@ -1,6 +1,7 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 
-const chunkSize = 128 * 1024
+/** Results up to this size need no second copy. */
+const chunkSize = 272 * 1024
 
 /** The fastest level: 256 KiB take a few milliseconds. */
 export function compress(bytes: Uint8Array): Buffer {

@@ -1,4 +1,3 @@
-import { copyInto } from '../mqtt/bytes.ts'
 import { Message } from '../mqtt/message.ts'
 
 /** The encoded beginning of a user property: its type and name. */
@@ -24,7 +23,7 @@ export class AddedProperties {
     let digits = 1
     for (let limit = 10; value >= limit; limit *= 10) digits++
     const start = this.#length + name.length + 2
-    copyInto(buffer, this.#length, name, 0, name.length)
+    buffer.set(name, this.#length)
     buffer[start - 2] = 0
     buffer[start - 1] = digits
     this.#length = start + digits
@@ -53,7 +52,7 @@ export class AddedProperties {
     this.#length = 0
     if (own !== undefined) {
       if (own.length > buffer.length - addedBytes) return Buffer.concat([buffer.subarray(0, length), own])
-      copyInto(buffer, length, own, 0, own.length)
+      buffer.set(own, length)
       length += own.length
     }
     return (this.#views[length] ??= buffer.subarray(0, length))

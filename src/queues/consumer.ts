@@ -1,4 +1,15 @@
 import type { Message } from '../mqtt/message.ts'
+import type { Topic } from '../mqtt/topic.ts'
+
+/** Consecutive messages of a stream, as PUBLISH packets of MQTT 5 with QoS 0. */
+export interface PacketRun {
+  readonly packets: Uint8Array
+  readonly count: number
+  /** The offset after the last one. */
+  readonly end: number
+  /** @param at from 0 to `count` - 1 */
+  topicOf(at: number): Topic
+}
 
 /** Names a delivery in `Attachment.settle`. */
 export interface Ticket {
@@ -11,6 +22,10 @@ export interface Consumer {
   readonly ready: boolean
   /** The message is valid during the call. The call must not settle it, except by its result. */
   take(message: Message, ticket: Ticket): Outcome | undefined
+  /** It reads alone, and needs no acknowledgements and no changes of the packets. */
+  readonly takesRuns?: boolean
+  /** False: it needs single messages. */
+  takeRun?(run: PacketRun): boolean
   /** No more messages come. */
   detached(why: Detached): void
 }

@@ -69,5 +69,5 @@ export const streamDefaults: StreamDefinition = {
   kind: 'stream',
   compact: false,
   compactAfterSeconds: 60,
-  compress: true,
+  compress: false,
 }

@@ -64,6 +64,7 @@ export abstract class Source<Kind extends Definition = Definition> implements Lo
   /** @returns the attachment, and the offset from which a stream is read @throws MqttError */
   abstract attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number]
   abstract configure(definition: Kind): void
+  abstract present(message: Message, offset: number, failures: number): Message
   abstract readable(): void
   abstract tick(nowMs: number): void
 

@@ -107,7 +107,7 @@ export class WorkQueue extends Source<QueueDefinition> implements DispatchPolicy
     return this.#compaction !== undefined && log === this.logs[0] ? this.#compaction.compacted : log.durable
   }
 
-  present(message: Message, { failures }: OpenMessage): Message {
+  present(message: Message, _offset: number, failures: number): Message {
     return this.context.properties.to(message, failures)
   }
 

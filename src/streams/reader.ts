@@ -1,5 +1,4 @@
 import type { Message } from '../mqtt/message.ts'
-import { propertyName } from '../queues/added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../queues/consumer.ts'
 import type { Redelivery, Strategy } from '../queues/definition.ts'
 import { Dispatcher, type DispatchPolicy } from '../queues/dispatch/dispatcher.ts'
@@ -7,10 +6,6 @@ import { Lane, type OpenMessage } from '../queues/dispatch/lane.ts'
 import type { MessageLog } from '../queues/log/message-log.ts'
 import type { StoredMessages } from '../queues/stored-messages.ts'
 import type { Stream } from './stream.ts'
-
-const offsetName = propertyName('stream-offset')
-/** In microseconds, as in EMQX. */
-const timeName = propertyName('ts')
 
 /** What is stored of a position, as JSON. */
 export interface StoredOffset {
@@ -110,12 +105,8 @@ export class StreamReader implements DispatchPolicy {
     return Math.min(log.durable, this.end)
   }
 
-  present(message: Message, { offset, failures }: OpenMessage): Message {
-    const { context, log } = this.#stream
-    return context.properties
-      .add(offsetName, offset)
-      .add(timeName, log.atMs * 1000)
-      .to(message, failures)
+  present(message: Message, offset: number, failures: number): Message {
+    return this.#stream.present(message, offset, failures)
   }
 
   /** The message stays in the stream. */

@@ -1,5 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
+import { propertyName } from '../queues/added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../queues/consumer.ts'
 import type { StreamDefinition } from '../queues/definition.ts'
 import { KeyCompaction } from '../queues/log/key-compaction.ts'
@@ -11,6 +12,10 @@ import { StoredMessages } from '../queues/stored-messages.ts'
 import { stepsPerRun } from '../queues/tasks.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { type StoredOffset, StreamReader } from './reader.ts'
+
+const offsetName = propertyName('stream-offset')
+/** In microseconds, as in EMQX. */
+const timeName = propertyName('ts')
 
 const groupPrefix = 'group/'
 const clientPrefix = 'client/'
@@ -92,6 +97,13 @@ export class Stream extends Source<StreamDefinition> {
     if (reader.record === undefined) return
     this.#stored.delete(this.#nameOf(reader.record))
     reader.record.delete()
+  }
+
+  present(message: Message, offset: number, failures: number): Message {
+    return this.context.properties
+      .add(offsetName, offset)
+      .add(timeName, this.log.atMs * 1000)
+      .to(message, failures)
   }
 
   readable(): void {

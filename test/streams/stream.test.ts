@@ -39,10 +39,10 @@ test.each(['', '-1', 'soon', '2030-13-01', '2030-01-01T14:00'])('stream-offset "
 })
 
 test('closed segments are compressed, and read in order', () => {
-  const hand = SourceBroker.stream()
+  const hand = SourceBroker.stream({ compress: true })
   hand.fill(9000, () => 't/plant/line/machine/temperature')
   const { log } = hand.source as Stream
-  expect(log.storedBytes).toBeLessThan(log.bytes / 3)
+  expect(log.storedBytes).toBeLessThan(log.bytes * 0.6)
   expect(hand.consumer('a', { ...earliest, qos: 0 }).take()).toEqual(numbers(0, 9000))
 })
 
@@ -109,4 +109,19 @@ test('a replay sends a session what its subscriptions match', () => {
   for (let round = 0; round < 20; round++, a.ack()) hand.advance(100)
   expect(a.take()).toEqual(numbers(20, 100).filter((n) => Number(n) % 2 === 1))
   expect(results).toEqual([{ messages: 40, problem: undefined }])
+})
+
+test('stored packets for QoS 0 have the same content as single messages', () => {
+  const hand = SourceBroker.stream({ compact: true, compactAfterSeconds: 0 })
+  for (let n = 0; n < 80; n++) {
+    const properties = { userProperties: { n: 'x'.repeat(n * 9) }, ...(n === 40 && { messageExpiryInterval: 9 }) }
+    hand.publish('y'.repeat(9000), `t/${n % 10 === 3 ? 'replaced' : n}`, n % 2 === 0 ? properties : {})
+  }
+  const [inRuns, single] = ([0, 1] as const).map((qos) => {
+    const reader = hand.consumer(`${qos}`, { qos, with: { 'stream-offset': '1' } })
+    expect(reader.take()).toHaveLength(72)
+    return reader.open.map(({ topic, payload, properties }) => [topic, payload.toString(), properties])
+  })
+  expect((hand.source as Stream).log.segments).toHaveLength(2)
+  expect(inRuns).toEqual(single)
 })

@@ -1,7 +1,7 @@
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { QoS } from '../../mqtt/topic.ts'
-import { Outcome, type Ticket } from '../../queues/consumer.ts'
+import { Outcome, type PacketRun, type Ticket } from '../../queues/consumer.ts'
 import type { DeliveryOptions } from '../../sessions/outlet.ts'
 import { packetIdCount, packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -9,6 +9,7 @@ import type { Outbox } from '../../sessions/outbox.ts'
 import type { Client } from '../client.ts'
 import { RemoteAckCounter } from '../cluster-port.ts'
 import type { BrokerParts } from '../parts.ts'
+import { Deliveries } from './deliveries.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
 
 /** How the messages of one subscription are sent. */
@@ -17,6 +18,7 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
   isStarted = false
   /** Undefined: all messages are wanted. */
   selects: ((message: Message) => boolean) | undefined = undefined
+  #hasRefusedRun = false
 
   /** @param competes other consumers can get a message that this one does not */
   constructor(
@@ -28,6 +30,15 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
 
   get ready(): boolean {
     return this.isStarted && this.feeds.canSend(this.qos)
+  }
+
+  get takesRuns(): boolean {
+    return this.qos === 0 && !this.competes && !this.subscriptionIds && !this.selects && !this.#hasRefusedRun
+  }
+
+  takeRun(run: PacketRun): boolean {
+    this.#hasRefusedRun = !this.feeds.sendRun(run)
+    return !this.#hasRefusedRun
   }
 
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined {
@@ -49,7 +60,7 @@ export class ClientFeeds {
   readonly #session: Session
   readonly #outbox: Outbox
   readonly #parts: BrokerParts
-  readonly #unsettled = new Map<number, { readonly ticket: Ticket; readonly link: FeedLink }>()
+  readonly #unsettled = new Deliveries()
   /** A feed has found that nothing can be sent. */
   #isAwaited = false
   #isClosing = false
@@ -90,11 +101,28 @@ export class ClientFeeds {
     }
     const outbox = this.#outbox
     if (outbox.unacked === 0) session.lastAckSeconds = sessions.seconds
-    this.#unsettled.set(packetIdOf(outbox.next), { ticket, link })
+    this.#unsettled.add(packetIdOf(outbox.next), ticket, link)
     outbox.keepUntilAcked = false
     outbox.sendNow(message, qos, false, target, false, sender)
     outbox.keepUntilAcked = session.persistent
     return undefined
+  }
+
+  /** False: the client cannot get all packets as they are. */
+  sendRun(run: PacketRun): boolean {
+    const { ledger } = this.#parts
+    const { version, sender, output } = this.#client
+    const { rights } = this.#session
+    const { packets, count } = run
+    if (version !== 5 || packets.length > sender.maximumPacketBytes) return false
+    for (let at = 0; rights !== undefined && at < count; at++) if (!rights.receives(run.topicOf(at))) return false
+    output.publishPackets(packets, count)
+    ledger.copies += count
+    ledger.delivered += count
+    this.#session.copies += count
+    // The accounts are by the first levels of topics, which the messages of a stream usually share.
+    ledger.topics.of(run.topicOf(0)).copies += count
+    return true
   }
 
   /** There may be room for more messages. The feeds take turns to be first. */
@@ -111,26 +139,26 @@ export class ClientFeeds {
   /** Handles PUBACK. False: the message belongs to the session. */
   puback(packetId: number, reason: number): boolean {
     this.wake()
-    const delivery = this.#unsettled.get(packetId)
-    if (delivery === undefined) return false
+    const link = this.#unsettled.linkOf(packetId)
+    if (link === undefined) return false
     // A refusal is no loss: the source keeps the message.
     this.#session.puback(packetId, Reason.success)
-    this.#unsettled.delete(packetId)
-    delivery.link.settle(delivery.ticket, reason < 0x80 ? Outcome.acknowledged : Outcome.failed)
+    const ticket = this.#unsettled.take(packetId)
+    link.settle(ticket, reason < 0x80 ? Outcome.acknowledged : Outcome.failed)
     return true
   }
 
   /** Handles PUBREC. PUBREL waits until the removal is durable, so only one consumer gets it for a message. */
   pubrec(packetId: number, reason: number): boolean {
     this.wake()
-    const delivery = this.#unsettled.get(packetId)
-    if (delivery === undefined) return false
+    const link = this.#unsettled.linkOf(packetId)
+    if (link === undefined) return false
     this.#session.pubrec(packetId, Reason.success)
-    this.#unsettled.delete(packetId)
-    if (reason < 0x80) delivery.link.settle(delivery.ticket, Outcome.acknowledged, this.#holdPubrel(packetId))
+    const ticket = this.#unsettled.take(packetId)
+    if (reason < 0x80) link.settle(ticket, Outcome.acknowledged, this.#holdPubrel(packetId))
     else {
       this.#session.pubcomp(packetId)
-      delivery.link.settle(delivery.ticket, Outcome.failed)
+      link.settle(ticket, Outcome.failed)
     }
     return true
   }
@@ -138,7 +166,7 @@ export class ClientFeeds {
   /** The connection has ended. */
   close(): void {
     for (const feed of this.feeds.values()) feed.close()
-    for (const [packetId, { link }] of this.#unsettled) {
+    for (const [packetId, , link] of this.#unsettled.all()) {
       link.close()
       if (!this.#outbox.puback(packetId, 0) && this.#outbox.pubrec(packetId, 0) >= 0) this.#outbox.pubcomp(packetId)
     }

@@ -24,6 +24,11 @@ export class Directory {
     this.#full = full
   }
 
+  /** The number of sources in the cluster. */
+  get size(): number {
+    return this.#ranks.size
+  }
+
   /** The nodes that have a source, reachable or not. The first one takes new messages. */
   nodesOf(address: string): string[] {
     const ranks = [...(this.#ranks.get(address) ?? [])]

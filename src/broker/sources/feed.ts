@@ -6,13 +6,13 @@ import {
   type Consumer,
   Detached,
   type Outcome,
+  type PacketRun,
   type Ticket,
 } from '../../queues/consumer.ts'
 import { noSuchSource, type Sources } from './sources.ts'
 
 /** Where the messages of a feed go. */
-export interface FeedTarget {
-  readonly ready: boolean
+export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'takeRun'> {
   /** As `Consumer.take`. Without a result, it calls `link.settle` later. */
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
 }
@@ -156,6 +156,16 @@ export class FeedLink implements Consumer {
     const outcome = this.target.take(message, ticket, this)
     if (outcome === undefined) this.#unsettled++
     return outcome
+  }
+
+  get takesRuns(): boolean {
+    return this.target.takesRuns === true
+  }
+
+  takeRun(run: PacketRun): boolean {
+    const isTaken = this.target.takeRun!(run)
+    if (isTaken) this.#next = run.end
+    return isTaken
   }
 
   settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void): void {

@@ -18,7 +18,7 @@ export interface DispatchPolicy {
   /** Messages before this offset may be delivered. */
   endOf(log: MessageLog): number
   /** The message as consumers get it. It was read from its log just before. */
-  present(message: Message, open: OpenMessage): Message
+  present(message: Message, offset: number, failures: number): Message
   acknowledged(open: OpenMessage): void
   discarded(open: OpenMessage, message: Message, why: 'expired' | 'too-many-attempts'): void
   /** Calls `then` when all acknowledgements so far are durable. */
@@ -188,6 +188,7 @@ export class Dispatcher {
       const member = this.#pick(undefined)
       const message = member && log.read(lane.cursor)
       if (message === undefined) return false
+      if (member!.consumer.takesRuns === true && this.#sendRun(lane, end, member!)) continue
       const open = lane.open(sizeOf(message))
       this.#open++
       if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')
@@ -195,6 +196,15 @@ export class Dispatcher {
       else if (strategy === 'single-active') this.#enterLine(open, message, '')
       else this.#send(open, message, member!)
     }
+    return true
+  }
+
+  #sendRun(lane: Lane, end: number, { consumer }: Member): boolean {
+    const run = lane.log.runAt(lane.cursor, end)
+    if (run === undefined || !consumer.takeRun!(run)) return false
+    lane.cursor = run.end
+    this.acknowledged += run.count
+    this.#steps -= run.packets.length >> stepShift
     return true
   }
 
@@ -251,7 +261,7 @@ export class Dispatcher {
       line.holder = failures === 0 ? member : undefined
     }
     if (redelivery !== undefined) this.#setDue(open, this.#nowMs + redelivery.ackSeconds * 1000)
-    const outcome = member.consumer.take(this.#policy.present(message, open), open)
+    const outcome = member.consumer.take(this.#policy.present(message, open.offset, failures), open)
     if (outcome !== undefined) this.#settle(member, open, outcome)
   }
 

@@ -1,7 +1,8 @@
 import type { Clock } from '../../host.ts'
 import { type Message, overheadBytes } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
+import type { Topic, TopicTable } from '../../mqtt/topic.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
+import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../stored-messages.ts'
 import { stepsPerRun, type Tasks } from '../tasks.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
@@ -19,6 +20,8 @@ export interface LogOwner {
   /** A tail with more offsets or bytes is packed into segments. */
   readonly tailLimit: { readonly offsets: number; readonly bytes: number }
   readonly definition: { readonly compress: boolean }
+  /** The message that was read last, as consumers get it. */
+  present(message: Message, offset: number, failures: number): Message
   /** More messages are durable, or a read from the disk has ended. */
   readable(): void
   /** Messages were removed because they cannot be read. */
@@ -139,6 +142,21 @@ export class MessageLog {
     return content.message(index, this.#context.topics, this.#store.offsetMs)
   }
 
+  /** Consecutive messages without an expiry, from the one that was read last. Undefined: it is in no such run. */
+  runAt(offset: number, limit: number): PacketRun | undefined {
+    const segment = this.segmentAt(offset)
+    if (segment?.content === undefined || segment.summary.nextExpiry !== 0) return undefined
+    const { content, summary } = segment
+    const index = offset - summary.first
+    let end = offset + 1
+    while (end < limit && segment.contains(end)) end++
+    const count = end - offset
+    // Buffers that stay in the cache would cause major garbage collections during a replay.
+    if (end === summary.end) this.#context.cache.drop(segment)
+    const topicOf = (at: number): Topic => content.topic(index + at, this.#context.topics)
+    return { packets: content.packets(index, index + count - 1), count, end, topicOf }
+  }
+
   /** The offset of the first message that arrived at this time or later. May wait for the disk. */
   offsetAt(atMs: number): number {
     const summary = this.segments.find((segment) => segment.summary.lastMs >= atMs)?.summary
@@ -189,9 +207,9 @@ export class MessageLog {
     const content = segment.content ?? this.#load(segment, false)
     if (content === undefined) return false
     if (messages * 2 > content.count) return true
-    const encoder = new SegmentEncoder()
+    const encoder = new SegmentEncoder(this.#store.offsetMs)
     for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1))
-      encoder.add(offset - first, this.read(offset)!, this.atMs, this.#store.offsetMs)
+      this.#encode(encoder, first, offset, this.read(offset)!)
     this.#write(segment, encoder)
     return true
   }
@@ -274,13 +292,13 @@ export class MessageLog {
     const { tail } = this
     const first = tail.head
     const end = Math.min(this.end, first + segmentOffsets)
-    const encoder = new SegmentEncoder()
+    const encoder = new SegmentEncoder(this.#store.offsetMs)
     let offset = first
     let lastMs = 0
     for (; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
       const message = this.read(offset)
       if (message === undefined) yield
-      else encoder.add(offset++ - first, message, (lastMs = this.atMs), this.#store.offsetMs)
+      else lastMs = this.#encode(encoder, first, offset++, message)
     }
     const segment = this.#describe(first, Math.min(offset, end), lastMs)
     if (segment.summary.messages === 0) return
@@ -300,6 +318,12 @@ export class MessageLog {
       summary.nextExpiry = earlierExpiry(summary.nextExpiry, tail.expiryOf(offset))
     }
     return segment
+  }
+
+  /** Adds the message that was read last. @returns its arrival time */
+  #encode(encoder: SegmentEncoder, first: number, offset: number, message: Message): number {
+    encoder.add(offset - first, message, this.atMs, this.#owner.present(message, offset, 0).properties)
+    return this.atMs
   }
 
   #write(segment: Segment, encoder: SegmentEncoder): void {

@@ -1,13 +1,18 @@
-import type { Message } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
+import { varintLength } from '../../mqtt/bytes.ts'
+import { Message } from '../../mqtt/message.ts'
+import type { QoS, Topic, TopicTable } from '../../mqtt/topic.ts'
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { MessageReader, writeBody } from '../../store/records/message.ts'
 
-//   content   encoding u8 · entries, compressed with deflate if the encoding is 1
-//   entry     length of the rest u32 · offset in the segment u16 · arrival time f64 · body, as in records of the store
+// A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
+//
+//   content   encoding u8 · PUBLISH packets · a row for each · number of rows u32     encoding 1: the rest is deflated
+//   row       offset in the segment u16 · QoS u8 · bytes of properties that the broker added u8 · bytes of the packet u32
+//             · arrival time f64 · expiry in the store's time f64
 
 const Encoding = { plain: 0, deflate: 1 } as const
+const Row = { index: 0, qos: 2, added: 3, length: 4, atMs: 8, expiry: 16, bytes: 24 } as const
+const publishHeader = 0x30
 
 /** Most offsets of a segment. */
 export const segmentOffsets = 4096
@@ -17,65 +22,124 @@ export const segmentBytes = 256 * 1024
 const maxCompressedBytes = 2 * segmentBytes
 
 export class SegmentEncoder {
-  readonly #writer = new RecordWriter(segmentBytes / 4)
+  readonly #packets = new RecordWriter(segmentBytes + 4096)
+  readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
+  readonly #offsetMs: number
 
-  constructor() {
-    this.#writer.u8(Encoding.plain)
+  /** @param offsetMs `Store.offsetMs` */
+  constructor(offsetMs: number) {
+    this.#offsetMs = offsetMs
+    this.#packets.u8(Encoding.plain)
   }
 
   get bytes(): number {
-    return this.#writer.at
+    return this.#packets.at + this.#rows.at
   }
 
-  /** @param offsetMs `Store.offsetMs` */
-  add(index: number, message: Message, atMs: number, offsetMs: number): void {
-    const writer = this.#writer
-    writer.u32(0)
-    const start = writer.at
-    writer.u16(index)
-    writer.f64(atMs)
-    writeBody(writer, message, offsetMs)
-    writer.setU32(start - 4, writer.at - start)
+  /** @param properties those that the broker adds, followed by those of the message */
+  add(index: number, message: Message, atMs: number, properties: Uint8Array | undefined): void {
+    const start = this.#packets.at
+    this.#addPacket(message, properties)
+    const rows = this.#rows
+    rows.u16(index)
+    rows.u8(message.qos)
+    rows.u8((properties?.length ?? 0) - (message.properties?.length ?? 0))
+    rows.u32(this.#packets.at - start)
+    rows.f64(atMs)
+    rows.f64(message.expiresAtMs + this.#offsetMs)
   }
 
   finish(compresses: boolean): Buffer {
-    const plain = this.#writer.view()
+    const rows = this.#rows
+    this.#packets.bytes(rows.buffer, 0, rows.at)
+    this.#packets.u32(rows.at / Row.bytes)
+    const plain = this.#packets.view()
     if (!compresses || plain.length > maxCompressedBytes) return plain
     const packed = Buffer.concat([Uint8Array.of(Encoding.deflate), compress(plain.subarray(1))])
     return packed.length < plain.length ? packed : plain
   }
+
+  #addPacket({ topic, source, payloadStart, payloadEnd }: Message, properties: Uint8Array | undefined): void {
+    const writer = this.#packets
+    const { length } = topic.bytes
+    const propertyBytes = properties?.length ?? 0
+    writer.u8(publishHeader)
+    writer.varint(2 + length + varintLength(propertyBytes) + propertyBytes + payloadEnd - payloadStart)
+    writer.u8(length >> 8)
+    writer.u8(length & 0xff)
+    writer.bytes(topic.bytes, 0, length)
+    writer.varint(propertyBytes)
+    if (properties !== undefined) writer.bytes(properties, 0, propertyBytes)
+    writer.bytes(source, payloadStart, payloadEnd)
+  }
 }
 
-/** The messages of a segment in memory. */
+/** The messages of a segment in memory. "index" is the offset in the segment. The bytes never change. */
 export class SegmentContent {
-  readonly #entries: Buffer
-  /** Where the arrival time of each entry is, by its offset in the segment. */
-  readonly #positions: Uint32Array
-  readonly #reader = new MessageReader()
-  /** Entries, including those of messages that were removed since. */
-  count = 0
+  /** Messages, including those that were removed since. */
+  readonly count: number
+  readonly #bytes: Buffer
+  readonly #view: DataView
+  /** Where the row and the packet of each message begin, by index. */
+  readonly #rows: Uint32Array
+  readonly #packets: Uint32Array
+  readonly #reader = new RecordReader()
 
   constructor(content: Uint8Array, offsets: number) {
-    const entries = content.subarray(1)
-    this.#entries = content[0] === Encoding.deflate ? decompress(entries) : Buffer.from(entries)
-    this.#positions = new Uint32Array(offsets)
-    for (const reader = new RecordReader().over(this.#entries, 0, this.bytes); reader.left > 0; this.count++) {
-      const end = reader.u32() + reader.at
-      const index = reader.u16()
-      this.#positions[index] = reader.at
-      reader.at = end
-    }
+    const rest = Buffer.from(content.buffer, content.byteOffset + 1, content.length - 1)
+    const bytes = (this.#bytes = content[0] === Encoding.deflate ? decompress(rest) : rest)
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+    this.count = bytes.readUInt32LE(bytes.length - 4)
+    this.#rows = new Uint32Array(offsets)
+    this.#packets = new Uint32Array(offsets)
+    this.#index(bytes.length - 4)
   }
 
+  /** Its memory. */
   get bytes(): number {
-    return this.#entries.length
+    return this.#bytes.buffer.byteLength
   }
 
   atMs(index: number): number {
-    return this.#entries.readDoubleLE(this.#positions[index])
+    return this.#view.getFloat64(this.#rows[index]! + Row.atMs, true)
   }
 
+  /** The packets of the messages from `first` to `last`, which must all exist. */
+  packets(first: number, last: number): Uint8Array {
+    return this.#bytes.subarray(this.#packets[first], this.#endOf(last))
+  }
+
+  topic(index: number, topics: TopicTable): Topic {
+    const reader = this.#reader.over(this.#bytes, this.#packets[index]! + 1, this.#endOf(index))
+    reader.varint()
+    const length = (reader.u8() << 8) | reader.u8()
+    return topics.at(this.#bytes, reader.at, (reader.at += length))
+  }
+
+  /** Without the properties that the broker added. */
   message(index: number, topics: TopicTable, offsetMs: number): Message {
-    return this.#reader.overBody(this.#entries, this.#positions[index]! + 8, this.bytes).message(topics, offsetMs)
+    const bytes = this.#bytes
+    const reader = this.#reader
+    const row = this.#rows[index]!
+    const topic = this.topic(index, topics)
+    const payloadStart = reader.varint() + reader.at
+    const ownStart = reader.at + bytes[row + Row.added]!
+    const properties = ownStart < payloadStart ? bytes.subarray(ownStart, payloadStart) : undefined
+    const expiresAtMs = this.#view.getFloat64(row + Row.expiry, true) - offsetMs
+    const qos = bytes[row + Row.qos] as QoS
+    return new Message(topic, qos, false, bytes, payloadStart, reader.end, properties, expiresAtMs, undefined, 5)
+  }
+
+  #index(rowsEnd: number): void {
+    for (let row = rowsEnd - this.count * Row.bytes, at = 0; row < rowsEnd; row += Row.bytes) {
+      const index = this.#view.getUint16(row + Row.index, true)
+      this.#rows[index] = row
+      this.#packets[index] = at
+      at += this.#view.getUint32(row + Row.length, true)
+    }
+  }
+
+  #endOf(index: number): number {
+    return this.#packets[index]! + this.#view.getUint32(this.#rows[index]! + Row.length, true)
   }
 }

@@ -54,7 +54,7 @@ export class Segment extends StoredMessages {
   /** @param blocks reads from the disk if necessary */
   load(blocks: boolean): SegmentContent | undefined {
     const message = blocks ? this.message(this.head) : this.read(this.head)
-    return message && new SegmentContent(message.payload(), this.summary.end - this.summary.first)
+    return message && new SegmentContent(message.keep().payload(), this.summary.end - this.summary.first)
   }
 
   contains(offset: number): boolean {
