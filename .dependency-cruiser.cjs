@@ -4,7 +4,7 @@ const layers = [
   ['mqtt', 'host.ts', 'version.ts'],
   ['platform'],
   ['routing', 'store'],
-  ['sessions', 'retain', 'access'],
+  ['sessions', 'retain', 'access', 'replica'],
   ['queues'],
   ['streams'],
   ['broker'],

@@ -25,7 +25,7 @@ import { hostPortText } from './config/host-port.ts'
 import type { DiskFault, Host, Log } from './host.ts'
 import { TopicTable } from './mqtt/topic.ts'
 import { NodeAccess, type OpenHasher } from './node/access.ts'
-import type { ClusterHost, OpenCluster } from './node/cluster.ts'
+import type { ClusterHost, OpenCluster, StandIn } from './node/cluster.ts'
 import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
@@ -99,6 +99,18 @@ export async function startNode(config: Config, log: Log, options: NodeOptions =
   return node
 }
 
+/** Starts a failed node from its replica. It has no clients, and its log lines have the field `standInFor`. */
+async function startStandIn(config: Config, standIn: StandIn, own: Log, hooks: Hooks): Promise<RunningNode> {
+  const at = (level: keyof Log) => (fields: object, message: string) =>
+    own[level]({ ...fields, standInFor: standIn.node }, message)
+  const host = nodeHost({ debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') })
+  const node = new BrokerNode(config, () => host, await openParts(config, () => host, new PasswordPool(), standIn), {
+    hooks,
+  })
+  await node.start()
+  return node
+}
+
 /** The host with the log of a component. */
 type HostOf = (component: LogComponent) => Host
 
@@ -112,10 +124,10 @@ interface NodeParts extends OpenStore {
 }
 
 /** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
-async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher): Promise<NodeParts> {
+async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, standIn?: StandIn): Promise<NodeParts> {
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
   const places = new QueueEntryPages()
-  const opened = await openStore(config, hostOf('store'), topics, places)
+  const opened = await openStore(config, hostOf('store'), topics, places, standIn)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
   let cluster: OpenCluster | undefined
@@ -135,6 +147,7 @@ async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher): Pr
         store,
         topics,
         recovered: { sessions },
+        standIn,
       })
     const access = new NodeAccess(config, hostOf('access'), hasher, data)
     const parts = { ...opened, topics, places, data, cluster, access, tracing }
@@ -252,11 +265,16 @@ class BrokerNode implements RunningNode {
       await this.close()
       throw fault
     }
+    const { replication, cluster } = this.#parts
+    replication?.start(cluster, this.#host, (config, standIn) =>
+      startStandIn(config, standIn, this.#host.log, this.#hooks),
+    )
     void this.failed.then((fault) => {
-      this.#host.log.error(
-        { err: fault },
-        'the disk has failed: all clients are disconnected, as nothing can be stored',
-      )
+      const isReplaced = fault.name === 'ReplicaError'
+      // That is the usual end of a stand-in.
+      if (isReplaced && listeners.length === 0) return
+      const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
+      this.#host.log.error({ err: fault }, `${what}: all clients are disconnected, as nothing can be stored`)
       void this.#clientListeners.close()
       this.#clientListeners.disconnectAll()
     })
@@ -328,6 +346,7 @@ class BrokerNode implements RunningNode {
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
     broker.replacePermissions(rulebookOf(next, this.#hooks))
     disconnect()
+    await this.#parts.replication?.reload(next)
   }
 
   /** What a reload of this configuration would do to clients. */
@@ -375,6 +394,7 @@ class BrokerNode implements RunningNode {
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)
     this.broker.settle()
+    await this.#parts.replication?.stopStandIns()
     await cluster?.close()
     this.broker.stop()
     await tracing?.close()

@@ -20,6 +20,7 @@ import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, rea
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
+import type { ReplicaConfig } from './replica.ts'
 import { checkReload, type Running } from './reload.ts'
 import type { DeadLetterPolicy } from '../queues/dead-letters.ts'
 import type { Definitions } from '../queues/definition.ts'
@@ -45,6 +46,8 @@ export interface Config {
   readonly allowPublic: boolean
   /** Undefined without a cluster. */
   readonly cluster: ClusterConfig | undefined
+  /** Undefined: the store has no copy in a database. */
+  readonly replica?: ReplicaConfig | undefined
   /** Undefined: no admin listener. */
   readonly admin: AdminConfig | undefined
   /** How clients log in; undefined: no log-in needed. */

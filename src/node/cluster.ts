@@ -1,4 +1,6 @@
 import { ClusterNode } from '../cluster/cluster.ts'
+import type { StandInRequest } from '../cluster/failover/failover.ts'
+import { Tunnels } from '../cluster/failover/tunnels.ts'
 import type { ClusterConfig } from '../config/cluster.ts'
 import { hostPortText } from '../config/host-port.ts'
 import type { Host } from '../host.ts'
@@ -9,11 +11,20 @@ import { TlsNet } from '../platform/tls/cluster-net.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import { ListenError } from './listen-error.ts'
 
+/** A failed node that runs inside the process of another one. */
+export interface StandIn extends StandInRequest {
+  /** The node that runs it. */
+  readonly on: string
+  readonly clusterId: string
+}
+
 export interface OpenCluster {
   readonly node: ClusterNode
   readonly clusterId: string
   /** Where other nodes connect to this node. */
   readonly address: string
+  /** Undefined: the node runs no stand-ins. */
+  readonly tunnels: Tunnels | undefined
   /** When the certificate of this node expires, in Unix time. It is renewed before. */
   certificateExpiresMs(): number
   /** Connects to the other nodes. Resolves when their subscriptions are known, or none has answered for some seconds. */
@@ -28,6 +39,7 @@ export interface ClusterHost {
   readonly store: Store
   readonly recovered: { readonly sessions: readonly RecoveredSession[] }
   readonly topics: TopicTable
+  readonly standIn?: StandIn | undefined
 }
 
 /** How often the expiry of the certificate is checked. It is renewed weeks before. */
@@ -39,6 +51,7 @@ const renewMs = 12 * 3_600_000
  * @throws ClusterIdentityError, JoinError, ListenError
  */
 export async function openCluster(config: ClusterConfig, context: ClusterHost): Promise<OpenCluster> {
+  if (context.standIn) return openStandIn(config, context, context.standIn)
   const { joinToken, join, listen, settings, clientAddress } = config
   const { host, data, store, recovered, topics } = context
   const { log } = host
@@ -72,6 +85,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     node,
     clusterId,
     address,
+    tunnels: store.replica && new Tunnels(node, host.clock),
     certificateExpiresMs: () => expiryOf(identity),
     start() {
       node.start()
@@ -82,5 +96,22 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
       node.stop()
       await net.close()
     },
+  }
+}
+
+function openStandIn({ settings }: ClusterConfig, context: ClusterHost, standIn: StandIn): OpenCluster {
+  const { clusterId, address } = standIn
+  const node = new ClusterNode({ ...context, ...standIn, settings })
+  // Other stand-ins connect to this one.
+  new Tunnels(node, context.host.clock)
+  return {
+    ...{ node, clusterId, address, tunnels: undefined },
+    certificateExpiresMs: () => Infinity,
+    async start() {
+      node.start()
+      await new Promise<void>((resolve) => node.whenReady(resolve))
+      standIn.started(node)
+    },
+    close: () => Promise.resolve(node.stop()),
   }
 }

@@ -8,6 +8,8 @@ import { MemoryStore } from '../store/memory-store.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { StoreFigures } from '../store/disk-options.ts'
 import type { Recovered, Store } from '../store/port.ts'
+import type { StandIn } from './cluster.ts'
+import type { Replication } from './replication.ts'
 
 export interface OpenStore {
   readonly store: Store
@@ -15,16 +17,19 @@ export interface OpenStore {
   readonly failed: Promise<DiskFault>
   /** Undefined: nothing is stored. */
   readonly storeFigures: (() => StoreFigures) | undefined
+  readonly replication?: Replication | undefined
   readonly closeStore: () => Promise<void>
 }
 
-/** Opens the data folder, or a store in memory. @throws DataFolderError */
+/** Opens the data folder, or a store in memory. @throws DataFolderError, ReplicaError */
 export async function openStore(
-  { data, store: settings, durability }: Config,
+  config: Config,
   host: Host,
   topics: TopicTable,
   places: QueueEntryPages,
+  standIn?: StandIn,
 ): Promise<OpenStore> {
+  const { data, store: settings, durability } = config
   if (settings === undefined) {
     const store = new MemoryStore()
     const recovered = { sessions: [], retained: [] }
@@ -32,13 +37,22 @@ export async function openStore(
     return { store, recovered, failed, storeFigures: undefined, closeStore: () => store.close() }
   }
   const folder = await openDataFolder(data, true)
+  let replication: Replication | undefined
+  const close = async (): Promise<void> => {
+    await replication?.close()
+    await folder.close()
+  }
   try {
-    const { disk, lmdb, storeId } = folder
+    // The database driver is loaded only when it is needed.
+    if (config.replica)
+      replication = await (await import('./replication.ts')).Replication.open(config, folder, host, standIn)
+    const { disk, storeId } = replication ?? folder
     const { clock, log } = host
     const opened = openDiskStore({
       ...settings,
       disk,
-      lmdb,
+      lmdb: folder.lmdb,
+      replica: replication?.replicator,
       clock,
       log,
       storeId,
@@ -51,12 +65,13 @@ export async function openStore(
     return {
       store,
       recovered,
+      replication,
       failed: new Promise((resolve) => store.onFailure(resolve)),
       storeFigures: () => store.figures,
-      closeStore: () => store.close().finally(() => folder.close()),
+      closeStore: () => store.close().finally(close),
     }
   } catch (fault) {
-    await folder.close()
+    await close()
     throw folder.refusal(fault)
   }
 }

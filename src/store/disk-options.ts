@@ -4,7 +4,7 @@ import type { DurationHistogram } from './duration-histogram.ts'
 import type { Checksum } from './wal/crc.ts'
 import type { LmdbEntry } from './index/lmdb-entries.ts'
 import type { QueueEntryPages } from './queue-entry-pages.ts'
-import type { Durability } from './port.ts'
+import type { Durability, StoreReplica } from './port.ts'
 
 export interface DiskStoreOptions {
   readonly disk: Disk
@@ -29,6 +29,8 @@ export interface DiskStoreOptions {
   readonly reserveBytes?: number
   /** Highest rate of the compaction. Default: 8 MiB. */
   readonly collectBytesPerSecond?: number
+  /** It copies the files of `disk`. */
+  readonly replica?: StoreReplica | undefined
   readonly checksum?: Checksum
   /** For changes of sessions. Messages have their own. Default: 'fsync'. */
   readonly durability?: Durability

@@ -15,6 +15,7 @@ import {
   type StateSource,
   type Store,
   type StoredCopy,
+  type StoreReplica,
 } from './port.ts'
 import { RecordWriter } from './records/codec.ts'
 import { MessageReader, RecipientWriter, writeBody } from './records/message.ts'
@@ -47,6 +48,7 @@ export class DiskStore implements Store {
   readonly log: WriteAheadLog
   readonly dirtySessions: DirtySessions
   readonly offsetMs: number
+  readonly replica: StoreReplica | undefined
   /** Damage that was found when the store was opened. */
   readonly losses: readonly LogLoss[]
   readonly #options: DiskStoreOptions
@@ -80,8 +82,9 @@ export class DiskStore implements Store {
     this.dirtySessions = dirtySessions
     this.#time = time
     this.offsetMs = time.offsetMs
-    this.#syncs = (options.durability ?? 'fsync') === 'fsync'
-    this.#waiters = new DurabilityWaiters(log)
+    this.replica = options.replica
+    this.#syncs = (options.durability ?? 'fsync') === 'fsync' || this.replica !== undefined
+    this.#waiters = new DurabilityWaiters(this)
     this.losses = replay.losses.all
     this.#quarantined = this.losses.length
     for (const loss of this.losses) this.#lostCopies += copiesOf(loss)
@@ -102,6 +105,14 @@ export class DiskStore implements Store {
     })
     log.onFailure((fault) => this.maintenance.fail(fault))
     log.onDamage((from, to, file) => this.#damaged(from, to, file))
+    this.replica?.start({
+      log,
+      progress: () => {
+        this.#waiters.release()
+        this.#notifyProgress()
+      },
+      failed: (fault) => this.maintenance.fail(fault),
+    })
   }
 
   get next(): Lsn {
@@ -109,15 +120,15 @@ export class DiskStore implements Store {
   }
 
   get durable(): Lsn {
-    return this.log.durable
+    return this.replica === undefined ? this.log.durable : Math.min(this.log.durable, this.replica.copied)
   }
 
   get written(): Lsn {
-    return this.log.written
+    return this.replica === undefined ? this.log.written : this.log.durable
   }
 
   get full(): boolean {
-    return this.maintenance.space.isLow || this.log.full
+    return this.maintenance.space.isLow || this.log.full || this.replica?.refuses === true
   }
 
   get stalled(): boolean {
@@ -125,11 +136,11 @@ export class DiskStore implements Store {
   }
 
   get behind(): boolean {
-    return this.log.behind
+    return this.log.behind || this.replica?.behind === true
   }
 
   get figures(): StoreFigures {
-    const { full } = this
+    const full = this.maintenance.space.isLow || this.log.full
     return { ...this.maintenance.figures, full, quarantined: this.#quarantined, lostCopies: this.#lostCopies }
   }
 
@@ -296,7 +307,7 @@ export class DiskStore implements Store {
   }
 
   #endMessage(durability: Durability): Lsn {
-    const syncs = durability === 'fsync' || this.#hasQos2Recipient
+    const syncs = durability === 'fsync' || this.#hasQos2Recipient || this.replica !== undefined
     this.#hasQos2Recipient = false
     const lsn = this.log.end(syncs)
     if (!syncs) this.log.commitSoon()

@@ -11,7 +11,7 @@ export type Lsn = number
 
 /**
  * What happens to a record before the acknowledgement is sent: it is synced, only written (survives a kill), or
- * nothing.
+ * nothing. A store with a replica does more for the first two: `fsync` also waits for the replica, and `os` for the sync.
  */
 export type Durability = 'fsync' | 'os' | 'memory'
 
@@ -128,6 +128,27 @@ export interface StoredCopy {
   readonly shared: string | undefined
 }
 
+/** A copy of the store's files on other machines. */
+export interface StoreReplica {
+  /** Records before it need not wait for the copy. */
+  readonly copied: Lsn
+  /** The copy is not reachable, and new messages must be refused. */
+  readonly refuses: boolean
+  readonly behind: boolean
+  start(store: {
+    readonly log: { readonly written: Lsn; readonly durable: Lsn }
+    /** One of the values above has changed. */
+    progress(): void
+    /** Nothing will be copied any more. */
+    failed(fault: Error): void
+  }): void
+}
+
+/** Why `Store.full` is true, for clients and logs. */
+export function whyFull({ replica }: Pick<Store, 'replica'>): string {
+  return replica?.refuses === true ? 'the replica is not reachable' : 'the disk is full'
+}
+
 /** A session with a higher epoch exists. */
 export class StaleEpochError extends Error {
   override readonly name = 'StaleEpochError'
@@ -149,7 +170,8 @@ export interface Store {
   readonly durable: Lsn
   /** Records before it survive a crash of the process. */
   readonly written: Lsn
-  /** The disk has less free space than the reserve. Refuse new messages and sessions that must be stored. */
+  readonly replica?: StoreReplica | undefined
+  /** The disk has less free space than the reserve, or the replica refuses. Refuse new messages and sessions that must be stored. */
   readonly full: boolean
   /** The last write failed because the disk is full. It is repeated until there is space. */
   readonly stalled: boolean

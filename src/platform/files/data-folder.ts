@@ -166,7 +166,7 @@ function fieldsOf(text: string): { readonly [name in 'store' | 'format' | 'id']?
 }
 
 /** Atomic and durable. */
-function writeIdentity(root: string, id: number): void {
+export function writeIdentity(root: string, id: number): void {
   const draft = join(root, `${identityName}.new`)
   writeFileSync(draft, `${JSON.stringify({ store: 'godwit', format: dataFormat, id })}\n`, { mode: 0o600, flush: true })
   renameSync(draft, join(root, identityName))

@@ -1,0 +1,114 @@
+import type { Host, Net } from '../../host.ts'
+import type { CopyState, ReplicaDatabase } from '../../replica/database.ts'
+import type { ClusterNode } from '../cluster.ts'
+import type { NodeId } from '../transport/peers.ts'
+import type { Tunnels } from './tunnels.ts'
+
+/** What is needed to run a failed node inside this process. */
+export interface StandInRequest {
+  readonly node: NodeId
+  /** That of the failed node, so that the others find it when it returns. */
+  readonly address: string
+  readonly join: readonly string[]
+  readonly net: Net
+  /** Its cluster is ready. */
+  started(cluster: ClusterNode): void
+  /** It could not start, or has stopped. */
+  ended(why: string): void
+}
+
+export interface FailoverParts {
+  readonly host: Host
+  readonly cluster: ClusterNode
+  readonly address: string
+  readonly tunnels: Tunnels
+  readonly database: ReplicaDatabase
+  /** Claims the copy, restores it, and starts a broker without listeners on it. */
+  readonly startStandIn: (request: StandInRequest) => void
+}
+
+const tickMs = 250
+/** A node that was not seen since our start gets this time: the whole cluster may be starting. */
+const startMs = 30_000
+/** Pause after a stand-in has ended. */
+const retryMs = 2000
+
+/**
+ * Takes over nodes that have failed: no node reaches them, and their lease in the database has ended. The database decides
+ * which node does it. That one runs a stand-in: the failed node, started from its copy. To the cluster this is a restart
+ * followed by a drain, so sessions, wills and messages between nodes need no special handling.
+ *
+ * The stand-in keeps serving queues, streams and delayed messages until the node returns and claims its copy.
+ */
+export class Failover {
+  /** The nodes for which this one runs a stand-in. */
+  readonly standIns = new Map<NodeId, { cluster: ClusterNode | undefined; isDraining: boolean }>()
+  readonly stop: () => void
+  readonly #parts: FailoverParts
+  /** When each node may be taken over; for others `#unseenMs`. */
+  readonly #earliestMs = new Map<NodeId, number>()
+  readonly #unseenMs: number
+  #isAsking = false
+  #isStopped = false
+
+  constructor(parts: FailoverParts) {
+    const { clock } = parts.host
+    this.#parts = parts
+    this.#unseenMs = clock.now() + startMs
+    const stopTicking = clock.every(tickMs, () => this.#tick())
+    this.stop = () => {
+      this.#isStopped = true
+      stopTicking()
+    }
+    this.#tick()
+  }
+
+  #tick(): void {
+    const { cluster, database } = this.#parts
+    for (const node of cluster.reachable()) this.#earliestMs.set(node, 0)
+    for (const standIn of this.standIns.values())
+      standIn.isDraining ||= standIn.cluster?.drain(1, ({ done }) => (standIn.isDraining = done)) === true
+    if (this.#isAsking || this.#failed().length === 0) return
+    this.#isAsking = true
+    database.list((_fault, copies = []) => {
+      this.#isAsking = false
+      for (const copy of copies)
+        if (copy.failsOver && copy.isCurrent && copy.leaseLeftMs <= 0 && this.#failed().includes(copy.node))
+          this.#takeOver(copy)
+    })
+  }
+
+  #failed(): NodeId[] {
+    const { cluster, host, tunnels } = this.#parts
+    if (this.#isStopped || cluster.draining || !tunnels.reachAll) return []
+    const nowMs = host.clock.now()
+    return [...cluster.nodes.all()].filter(
+      (node) =>
+        node !== cluster.node &&
+        (cluster.membership.state(node) ?? 'dead') === 'dead' &&
+        !this.standIns.has(node) &&
+        nowMs >= (this.#earliestMs.get(node) ?? this.#unseenMs),
+    )
+  }
+
+  #takeOver({ node, address }: CopyState): void {
+    const { host, tunnels, cluster, address: own } = this.#parts
+    const standIn = { cluster: undefined as ClusterNode | undefined, isDraining: false }
+    this.standIns.set(node, standIn)
+    this.#parts.startStandIn({
+      node,
+      address: [...cluster.membership.all()].find((member) => member.node === node)?.address ?? address,
+      join: [own],
+      net: tunnels.netFor(node, own),
+      started: (started) => {
+        standIn.cluster = started
+        host.log.warn({ node }, 'a node has failed: this one has taken over its replica')
+      },
+      ended: (why) => {
+        this.standIns.delete(node)
+        this.#earliestMs.set(node, host.clock.now() + retryMs)
+        host.log.info({ node, why }, 'this node does not stand in for another one')
+      },
+    })
+  }
+}

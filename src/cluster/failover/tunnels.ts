@@ -1,0 +1,104 @@
+import type { Bytes, Clock, Net, Stream, StreamEvents } from '../../host.ts'
+import { type Channel, ChannelKind } from '../../queues/channel.ts'
+import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { ClusterNode } from '../cluster.ts'
+import type { NodeId } from '../transport/peers.ts'
+
+// A frame: type u8 · it comes from the end that has opened the tunnel u8 · number varint · block (the node's name, or data)
+const Frame = { open: 1, data: 2, close: 3 } as const
+const noBytes = new Uint8Array(0)
+
+/**
+ * Carries the links of a stand-in inside the links of the node that runs it. So a stand-in needs no port and no
+ * certificate, and no private key has to leave its machine.
+ */
+export class Tunnels {
+  readonly #cluster: ClusterNode
+  readonly #clock: Clock
+  readonly #channel: Channel
+  readonly #ends = new Map<string, { readonly node: NodeId; events: StreamEvents | undefined }>()
+  #number = 0
+
+  /** Call it before the cluster is restored. */
+  constructor(cluster: ClusterNode, clock: Clock) {
+    this.#cluster = cluster
+    this.#clock = clock
+    this.#channel = cluster.channel(ChannelKind.tunnels, {
+      frame: (from, reader) => this.#frame(from, reader),
+      unlinked: (node) => {
+        for (const [key, end] of this.#ends) if (end.node === node) this.#closed(key)
+      },
+    })
+  }
+
+  /** All reachable nodes accept tunnels. */
+  get reachAll(): boolean {
+    return this.#channel.nodes().length === [...this.#cluster.reachable()].length
+  }
+
+  /** The network of a stand-in. @param ownAddress that of this node */
+  netFor(standsFor: NodeId, ownAddress: string): Net {
+    return {
+      dial: (address, opened, failed) => {
+        const reachable = this.#channel.nodes()
+        const members = [...this.#cluster.membership.all()].filter(({ node }) => reachable.includes(node))
+        const node = address === ownAddress ? this.#channel.self : members.find((one) => one.address === address)?.node
+        if (node === undefined) return failed(new Error(`node ${this.#channel.self} has no link to ${address}`))
+        const number = ++this.#number
+        this.#send(node, Frame.open, true, number, Buffer.from(standsFor))
+        this.#addEnd(node, true, number, (stream) => opened(stream, node))
+      },
+    }
+  }
+
+  #frame(from: NodeId, reader: RecordReader): void {
+    const type = reader.u8()
+    const isOpener = reader.u8() === 0
+    const number = reader.varint()
+    const bytes = Buffer.from(reader.block())
+    const key = keyOf(from, isOpener, number)
+    if (type === Frame.data) this.#ends.get(key)?.events?.data(bytes)
+    else if (type === Frame.close) this.#closed(key)
+    else if (type === Frame.open)
+      this.#addEnd(from, false, number, (stream) => this.#cluster.accept(stream, bytes.toString()))
+  }
+
+  #addEnd(node: NodeId, isOpener: boolean, number: number, connect: (stream: Stream) => StreamEvents): void {
+    const key = keyOf(node, isOpener, number)
+    const end = { node, events: undefined as StreamEvents | undefined }
+    // In a later step, because a link may write while a frame of the outer link is being encoded.
+    const send = (type: number, bytes: Bytes, then: () => void): void =>
+      this.#clock.endOfTurn(() => {
+        if (this.#ends.get(key) === end) this.#send(node, type, isOpener, number, bytes)
+        then()
+      })
+    const close = (): void => send(Frame.close, noBytes, () => this.#ends.get(key) === end && this.#closed(key))
+    const write: Stream['write'] = (bytes, written) => send(Frame.data, bytes, written)
+    this.#ends.set(key, end)
+    // Links have their own flow control, and never pause.
+    end.events = connect({ remote: `through node ${node}`, write, pause() {}, end: close, destroy: close })
+  }
+
+  #closed(key: string): void {
+    const end = this.#ends.get(key)
+    this.#ends.delete(key)
+    end?.events?.closed()
+  }
+
+  #send(node: NodeId, type: number, isOpener: boolean, number: number, bytes: Bytes): void {
+    const write = (writer: RecordWriter): void => {
+      writer.u8(type)
+      writer.u8(isOpener ? 1 : 0)
+      writer.varint(number)
+      writer.block(bytes, 0, bytes.length)
+    }
+    if (node !== this.#channel.self) return void this.#channel.send(node, write)
+    const writer = new RecordWriter(bytes.length + 32)
+    write(writer)
+    this.#clock.endOfTurn(() => this.#frame(node, new RecordReader().over(writer.buffer, 0, writer.at)))
+  }
+}
+
+function keyOf(node: NodeId, isOpener: boolean, number: number): string {
+  return `${number} ${isOpener} ${node}`
+}

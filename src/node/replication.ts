@@ -1,0 +1,134 @@
+import { Failover, type StandInRequest } from '../cluster/failover/failover.ts'
+import type { Config } from '../config/config.ts'
+import { hostPortText } from '../config/host-port.ts'
+import type { Disk, Host } from '../host.ts'
+import type { DataFolder } from '../platform/files/data-folder.ts'
+import { MarkedFolder, removeFolder, standInFolder } from '../platform/files/replicated-folder.ts'
+import { ReplicaError } from '../replica/database.ts'
+import { openReplica } from '../replica/open.ts'
+import { PostgresDatabase } from '../replica/postgres.ts'
+import { promiseOf } from '../replica/procedure.ts'
+import { leaseMs, type Replicator } from '../replica/replicator.ts'
+import type { OpenCluster, StandIn } from './cluster.ts'
+
+/** A node that runs as a stand-in. */
+interface StandInNode {
+  readonly failed: Promise<Error>
+  readonly left: Promise<void>
+  reload(config: Config): Promise<void>
+  close(): Promise<void>
+}
+
+export type StartStandIn = (config: Config, standIn: StandIn) => Promise<StandInNode>
+
+/** The replica of a node, and the stand-ins that it runs for failed nodes. */
+export class Replication {
+  readonly disk: Disk
+  #config: Config
+  #failover: Failover | undefined = undefined
+  readonly #running = new Map<string, StandInNode>()
+  readonly #ends = new Set<Promise<void>>()
+  #stop = (): void => {}
+  readonly #stopped = new Promise<void>((resolve) => (this.#stop = resolve))
+
+  private constructor(
+    readonly replicator: Replicator,
+    readonly database: PostgresDatabase,
+    readonly storeId: number,
+    config: Config,
+  ) {
+    this.disk = replicator.disk
+    this.#config = config
+  }
+
+  /** Claims the copy of the node, and restores the folder from it if necessary. @throws ReplicaError */
+  static async open(
+    config: Config,
+    opened: DataFolder,
+    host: Host,
+    standIn: StandIn | undefined,
+  ): Promise<Replication> {
+    const { cluster, data } = config
+    const settings = config.replica!
+    if (opened.lmdb)
+      throw new ReplicaError(`${data} has an older format: start and stop the broker once without replica`)
+    removeFolder(standInFolder(data))
+    const folder = new MarkedFolder(data, opened)
+    const address = standIn?.address ?? (cluster ? (cluster.advertise ?? hostPortText(cluster.listen)) : '')
+    const database = new PostgresDatabase(settings, host)
+    try {
+      const options = { host, database, settings, folder, address, node: settings.node, standIn: standIn?.on }
+      return new Replication(await promiseOf(openReplica(options)), database, folder.storeId, config)
+    } catch (fault) {
+      await database.close()
+      throw fault
+    }
+  }
+
+  /** The failed nodes that this one has taken over. */
+  get standIns(): string[] {
+    return [...this.#running.keys()]
+  }
+
+  /** The node serves clients. @param open undefined: it takes over no other nodes */
+  start(open: OpenCluster | undefined, host: Host, start: StartStandIn): void {
+    this.replicator.leaseMs = leaseMs.serving
+    if (open?.tunnels === undefined) return
+    const { node: cluster, address, tunnels, clusterId } = open
+    const startStandIn = (request: StandInRequest): void => {
+      const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start)
+        .catch((fault: unknown) => (fault as Error).message)
+        .then((why) => {
+          this.#ends.delete(end)
+          request.ended(why)
+        })
+      this.#ends.add(end)
+    }
+    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database: this.database })
+  }
+
+  async reload(next: Config): Promise<void> {
+    const { data, store, cluster, replica } = this.#config
+    this.#config = { ...next, data, store, cluster, replica }
+    for (const [node, running] of this.#running) await running.reload(this.#configOf(node))
+  }
+
+  /** Call it while the cluster still runs. Another node then takes over. */
+  async stopStandIns(): Promise<void> {
+    this.#failover?.stop()
+    this.#stop()
+    await Promise.all(this.#ends)
+  }
+
+  /** Call it after the store is closed. */
+  async close(): Promise<void> {
+    await new Promise<void>((resolve) => this.replicator.stop(resolve))
+    await this.database.close()
+  }
+
+  /** @returns why it has ended */
+  async #runStandIn(standIn: StandIn, start: StartStandIn): Promise<string> {
+    const config = this.#configOf(standIn.node)
+    try {
+      const node = await start(config, standIn)
+      this.#running.set(standIn.node, node)
+      const fault = await Promise.race([node.failed, node.left, this.#stopped])
+      await node.close()
+      return fault?.message ?? 'it was stopped'
+    } finally {
+      this.#running.delete(standIn.node)
+      removeFolder(config.data)
+    }
+  }
+
+  #configOf(node: string): Config {
+    const { data, cluster, replica } = this.#config
+    return {
+      ...this.#config,
+      ...{ listeners: [], admin: undefined, audit: undefined, tracing: undefined },
+      data: standInFolder(data, node),
+      cluster: { ...cluster!, node },
+      replica: { ...replica!, node, whenUnreachable: 'reject' },
+    }
+  }
+}

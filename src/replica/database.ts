@@ -1,0 +1,101 @@
+// The database has one copy for each node: the files of its store, as the chunks in which they were written.
+//
+//   copy      node · epoch · holder · lease · number of the last commit · number of the last published commit
+//   files     node · id · name · size                 as of the last published commit
+//   chunks    node · file id · commit · position · bytes
+//
+// The content of a file is its chunks, applied in the order of their commits, and cut at its size.
+
+/** After a fault it is not known whether the call has had its effect. Never called synchronously. */
+export type Done<T> = (fault: Error | undefined, result?: T) => void
+
+export interface CopyFile {
+  readonly id: string
+  /** As in the data folder. */
+  readonly name: string
+  readonly size: number
+}
+
+/** Who writes a copy. */
+export interface CopyOwner {
+  /** Random; names one process. */
+  readonly holder: string
+  /** Random; names the data folder that the copy follows. */
+  readonly folder: string
+  /** The node that runs a stand-in for the node of the copy. */
+  readonly standIn: string | undefined
+  /** Where other nodes reach the node; empty without a cluster. */
+  readonly address: string
+  readonly storeId: number
+  readonly format: number
+  /** Other nodes may take the copy over when its lease has ended. */
+  readonly failsOver: boolean
+}
+
+export interface CopyState extends CopyOwner {
+  readonly node: string
+  /** Grows with each new holder. */
+  readonly epoch: number
+  readonly commit: number
+  /** By the clock of the database; negative when it has ended. */
+  readonly leaseLeftMs: number
+  /** The node has not announced that it acknowledges without the database. */
+  readonly isCurrent: boolean
+  /** The log of the copy is synced on the node's disk up to this lsn. */
+  readonly synced: number
+}
+
+export interface Copy extends CopyState {
+  readonly files: readonly CopyFile[]
+}
+
+export interface Claim extends CopyOwner {
+  readonly node: string
+  /** The claim fails unless the copy has this epoch; 0: unless there is no copy. */
+  readonly epoch: number
+  readonly leaseMs: number
+}
+
+export interface Chunk {
+  readonly position: number
+  readonly bytes: Uint8Array
+}
+
+export interface CopyChange {
+  readonly leaseMs: number
+  readonly isCurrent: boolean
+  readonly chunk?: (Chunk & { readonly file: string }) | undefined
+  /** Makes all chunks so far a part of the copy. The chunks of removed files are deleted afterwards. */
+  readonly publish?:
+    { readonly changed: readonly CopyFile[]; readonly removed: readonly string[]; readonly synced: number } | undefined
+}
+
+export interface Commit extends CopyChange {
+  readonly node: string
+  readonly epoch: number
+  readonly holder: string
+  readonly commit: number
+}
+
+/** The copies of one broker or cluster. Each call is one transaction, and ends within a time limit. */
+export interface ReplicaDatabase {
+  list(done: Done<readonly CopyState[]>): void
+  read(node: string, done: Done<Copy | undefined>): void
+  /**
+   * Raises the epoch, and deletes the chunks that are not published. A new copy is not current. A claim of a stand-in also
+   * needs a current copy whose lease has ended. Gives the copy afterwards; undefined: the claim has failed.
+   */
+  claim(claim: Claim, done: Done<Copy | undefined>): void
+  /**
+   * Applies a change if epoch and holder are those of the copy, and the last commit is the one before. If it is this one, the
+   * call is a repetition, which succeeds when the commit is durable. False in all other cases.
+   */
+  commit(commit: Commit, done: Done<boolean>): void
+  /** The next published chunks of a file after a commit, in order: some megabytes, and none at the end. */
+  chunks(node: string, file: string, after: number, done: Done<readonly (Chunk & { readonly commit: number })[]>): void
+}
+
+/** The replica cannot be used. The message says what to do. */
+export class ReplicaError extends Error {
+  override readonly name = 'ReplicaError'
+}

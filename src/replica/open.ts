@@ -1,0 +1,143 @@
+import type { Disk } from '../host.ts'
+import { format } from '../store/index/format.ts'
+import { type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
+import { call, pause, type Procedure } from './procedure.ts'
+import { leaseMs, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
+import { type ReadChunks, restoreFiles } from './restore.ts'
+import { WatchedDisk } from './watched-disk.ts'
+
+/** A data folder. All changes are durable. */
+export interface ReplicatedFolder {
+  readonly disk: Disk
+  readonly storeId: number
+  /** `CopyOwner.folder`. Undefined: it was never replicated. Empty: a restore has not ended. */
+  readonly mark: string | undefined
+  setMark(mark: string): void
+  /** Removes the store, and prepares for one with this id. @param keeps moves the files aside instead of deleting them */
+  reset(storeId: number, keeps: boolean): void
+}
+
+export interface OpenOptions extends ReplicaContext, Pick<CopyOwner, 'standIn' | 'address'> {
+  readonly folder: ReplicatedFolder
+}
+
+/**
+ * Claims the copy of a node before its store is opened.
+ *
+ *   folder                          copy        result
+ *   any                             none        the folder is copied
+ *   the one that the copy follows   has files   the copy is continued
+ *   empty                           has files   the folder is restored, and a running owner is fenced
+ *   replaced by another one         has files   the same, unless that one is in use; the old files are moved aside
+ *   never replicated, or older      has files   an error: either of them may be the right one
+ *
+ * @throws ReplicaError, DiskFault
+ */
+export function* openReplica(options: OpenOptions): Procedure<Replicator> {
+  const { database, node, folder, settings, host, standIn, address } = options
+  const newId = (): string => Buffer.from(host.random.bytes(12)).toString('hex')
+  const disk = new WatchedDisk(folder.disk)
+  const failsOver = settings.whenUnreachable === 'reject'
+  const own = {
+    holder: newId(),
+    folder: folder.mark || newId(),
+    storeId: folder.storeId,
+    format,
+    failsOver,
+    standIn,
+    address,
+  }
+  for (;;) {
+    let found: Copy | undefined
+    try {
+      found = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
+    } catch (fault) {
+      if (failsOver || !folder.mark || disk.files.size === 0) throw fault
+      return new Replicator(options, disk, own, undefined)
+    }
+    const restores = mustRestore(options, disk, found, own.holder)
+    const owner = restores ? { ...own, folder: newId(), storeId: found!.storeId } : own
+    if (restores) prepareRestore(options, disk, owner.storeId)
+    else folder.setMark(owner.folder)
+    const copy = yield* claim(options, owner, found?.epoch ?? 0)
+    if (copy === undefined) continue
+    if (!restores)
+      return new Replicator(options, disk, owner, {
+        copy: found?.folder === owner.folder ? copy : { ...copy, synced: 0 },
+        isRestored: false,
+      })
+    const restored = yield* restore(options, copy)
+    return new Replicator(options, new WatchedDisk(folder.disk), owner, { copy: restored, isRestored: true })
+  }
+}
+
+function mustRestore(
+  { node, folder, standIn }: OpenOptions,
+  disk: WatchedDisk,
+  copy: Copy | undefined,
+  holder: string,
+): boolean {
+  const refuse = (why: string): never => {
+    throw new ReplicaError(`the replica of "${node}" ${why}`)
+  }
+  if (standIn !== undefined && (!copy?.isCurrent || copy.leaseLeftMs > 0)) refuse('cannot be taken over now')
+  if (copy === undefined) return folder.mark === '' && refuse('was deleted during a restore: empty the data directory')
+  if (copy.format > format) refuse(`was written by a newer version (format ${copy.format}): use that version`)
+  if (folder.mark === '' || disk.files.size === 0) return true
+  if (copy.files.length === 0) return false
+  const choose = 'To keep the replica, empty the data directory. To keep the data directory, run godwit replica rm'
+  if (folder.mark === undefined || copy.storeId !== folder.storeId)
+    refuse(`belongs to another data directory. ${choose}`)
+  if (copy.folder === folder.mark)
+    return copy.synced > disk.logEnd && refuse(`is newer than the data directory. ${choose}`)
+  const isInUse = copy.leaseLeftMs > 0 && copy.standIn === undefined && copy.holder !== holder
+  return !isInUse || refuse('is in use by a broker that has replaced this one. Stop that one, and wait 30 seconds')
+}
+
+function prepareRestore({ folder, host, node }: OpenOptions, disk: WatchedDisk, storeId: number): void {
+  const keeps = folder.mark !== '' && disk.files.size > 0
+  if (keeps)
+    host.log.warn({ node }, 'this node was replaced: its old store is moved to "replaced" in the data directory')
+  folder.setMark('')
+  folder.reset(storeId, keeps)
+}
+
+/** Undefined: another process was faster. */
+function* claim(options: OpenOptions, owner: CopyOwner, epoch: number): Procedure<Copy | undefined> {
+  const { database, node } = options
+  const wanted = { ...owner, node, epoch, leaseMs: leaseMs.starting }
+  const claimed = yield* ask<Copy | undefined>(options, (done) => database.claim(wanted, done))
+  // The claim also fails when it is repeated after its answer was lost.
+  const copy = claimed ?? (yield* ask<Copy | undefined>(options, (done) => database.read(node, done)))
+  return copy?.holder === owner.holder ? copy : undefined
+}
+
+/** @returns the copy with the number of its last commit */
+function* restore(options: OpenOptions, copy: Copy): Procedure<Copy> {
+  const { database, node, folder, host } = options
+  const { epoch, holder, isCurrent, files } = copy
+  let { commit } = copy
+  const read: ReadChunks = function* (file, after) {
+    const renewal = { node, epoch, holder, isCurrent, commit: ++commit, leaseMs: leaseMs.starting }
+    if (!(yield* ask<boolean>(options, (done) => database.commit(renewal, done))))
+      throw new ReplicaError(`another process has taken over the replica of "${node}" during the restore`)
+    return yield* ask(options, (done) => database.chunks(node, file, after, done))
+  }
+  host.log.info({ node, bytes: files.reduce((sum, { size }) => sum + size, 0) }, 'restoring the store from the replica')
+  if (!isCurrent)
+    host.log.warn({ node }, 'the replica was not current: the newest acknowledged messages may be missing')
+  yield* restoreFiles(files, read, folder.disk)
+  folder.setMark(copy.folder)
+  return { ...copy, commit }
+}
+
+/** Repeats a call for `timeoutSeconds`. */
+function* ask<T>({ host, settings }: OpenOptions, start: (done: Done<T>) => void): Procedure<T> {
+  for (const endMs = host.clock.now() + settings.timeoutSeconds * 1000; ; yield* pause(host.clock, retryMs))
+    try {
+      return yield* call(start)
+    } catch (fault) {
+      if (host.clock.now() >= endMs)
+        throw new ReplicaError(`the replica cannot be used: ${(fault as Error).message}`, { cause: fault })
+    }
+}

@@ -1,0 +1,288 @@
+import type { Host } from '../host.ts'
+import type { Lsn, StoreReplica } from '../store/port.ts'
+import {
+  type Copy,
+  type CopyChange,
+  type CopyOwner,
+  type Done,
+  type ReplicaDatabase,
+  ReplicaError,
+} from './database.ts'
+import { call, pause, type Procedure, run } from './procedure.ts'
+import { Snapshots } from './snapshots.ts'
+import type { WatchedDisk } from './watched-disk.ts'
+
+export interface ReplicaSettings {
+  /** While the database does not answer: refuse messages, or acknowledge them from the local disk. */
+  readonly whenUnreachable: 'reject' | 'continue'
+  /** Acknowledgements wait this long for the database before that happens. */
+  readonly timeoutSeconds: number
+}
+
+export interface ReplicaContext {
+  readonly host: Host
+  readonly database: ReplicaDatabase
+  readonly settings: ReplicaSettings
+  /** The name of the copy. */
+  readonly node: string
+}
+
+export interface ReplicaFigures {
+  /**
+   *   replicating   acknowledgements wait for the database
+   *   copying       the database gets older data; acknowledgements come from the local disk
+   *   unreachable   see `whenUnreachable`
+   *   fenced        another process has the copy
+   */
+  readonly state: 'replicating' | 'copying' | 'unreachable' | 'fenced'
+  readonly epoch: number
+  readonly missingBytes: number
+  /** Since the start. */
+  readonly commits: number
+  readonly commitSeconds: number
+  readonly copiedBytes: number
+  readonly faults: number
+  readonly lastFault: string | undefined
+}
+
+/** How long other nodes wait before they take over. A start may block for long, and a stopped node may be restarting. */
+export const leaseMs = { starting: 60_000, serving: 3000, stopped: 30_000 } as const
+export const retryMs = 200
+/** An idle node commits this often, which renews its lease and shows whether it was replaced. */
+const tickMs = 250
+/** When the copy lacks less, acknowledgements wait for the database again. */
+const caughtUpBytes = 8 * 1024 * 1024
+/** When it lacks more of the log, publishers are slowed down. */
+const behindBytes = 32 * 1024 * 1024
+
+/**
+ * Keeps the copy of a store up to date. The local log does not wait for it: all batches that are written during one
+ * transaction share the next one.
+ *
+ *   snapshot of the files ─▶ commit chunk … ─▶ commit the last chunk with the list of files ─▶ `copied` ─▶ snapshot …
+ *
+ * A failed commit is repeated unchanged. The first copy and the catching up after an outage are just larger snapshots.
+ */
+export class Replicator implements StoreReplica {
+  leaseMs: number = leaseMs.starting
+  readonly #context: ReplicaContext
+  readonly #owner: CopyOwner
+  readonly #snapshots: Snapshots
+  #store!: Parameters<StoreReplica['start']>[0]
+  /** Undefined: the copy must be claimed. */
+  #position: { readonly epoch: number; commit: number } | undefined = undefined
+  /** The last one that this process has had. */
+  #epoch: number | undefined = undefined
+  #copied: Lsn = 0
+  /** Acknowledgements do not wait for the database. */
+  #isLagging = true
+  /** What the database was last told. */
+  #isCurrent = false
+  #isUnreachable = false
+  #isFenced = false
+  #rebuilds = false
+  /** Ticks since the database has last confirmed. Unlike the time, they do not count while this process is blocked. */
+  #silentTicks = 0
+  #isDue = true
+  #resume: Done<void> | undefined = undefined
+  #stopped: (() => void) | undefined = undefined
+  #isRunning = false
+  readonly #counts = {
+    commits: 0,
+    commitSeconds: 0,
+    copiedBytes: 0,
+    faults: 0,
+    lastFault: undefined as string | undefined,
+  }
+
+  /** @param claimed undefined: the database was not reachable */
+  constructor(
+    context: ReplicaContext,
+    readonly disk: WatchedDisk,
+    owner: CopyOwner,
+    claimed: { readonly copy: Copy; readonly isRestored: boolean } | undefined,
+  ) {
+    this.#context = context
+    this.#owner = owner
+    this.#snapshots = new Snapshots(disk)
+    if (claimed === undefined) return
+    this.#continue(claimed.copy, claimed.isRestored)
+    this.#isLagging = !claimed.copy.isCurrent
+  }
+
+  get copied(): Lsn {
+    return this.#isLagging ? this.#store.log.written : this.#copied
+  }
+
+  get refuses(): boolean {
+    return this.#isUnreachable && this.#context.settings.whenUnreachable === 'reject'
+  }
+
+  get behind(): boolean {
+    return !this.#isUnreachable && this.#store.log.written - this.copied > behindBytes
+  }
+
+  get figures(): ReplicaFigures {
+    const working = this.#isLagging || this.#rebuilds || !this.#isCurrent ? 'copying' : 'replicating'
+    const state = this.#isFenced ? 'fenced' : this.#isUnreachable ? 'unreachable' : working
+    return { state, epoch: this.#epoch ?? 0, missingBytes: this.#snapshots.missingBytes, ...this.#counts }
+  }
+
+  start(store: Parameters<StoreReplica['start']>[0]): void {
+    this.#store = store
+    this.#isRunning = true
+    this.disk.changed = () => this.#wake()
+    const stopTicking = this.#context.host.clock.every(tickMs, () => this.#tick())
+    run(this.#replicate(), (fault) => {
+      stopTicking()
+      this.#isRunning = false
+      this.#endLagging()
+      this.#snapshots.close()
+      if (this.#stopped) this.#stopped()
+      else store.failed(fault!)
+    })
+  }
+
+  /** Copies all files again. The old copy stays until the new one is complete. */
+  rebuild(): void {
+    this.#rebuilds = true
+    this.#wake()
+  }
+
+  /** Copies what the closed store has written last, unless the database fails or the copy is far behind. */
+  stop(then: () => void): void {
+    if (!this.#isRunning) return then()
+    this.leaseMs = this.#owner.standIn === undefined ? leaseMs.stopped : 0
+    this.#stopped = then
+    this.#wake()
+  }
+
+  *#replicate(): Procedure<void> {
+    for (let isLast = false; !isLast;) {
+      if (!this.#isDue) yield* call<void>((done) => (this.#resume = done))
+      this.#isDue = false
+      isLast = this.#stopped !== undefined
+      while (this.#position === undefined) yield* this.#claim()
+      if (this.#rebuilds) yield* this.#beginRebuild()
+      else yield* this.#copySnapshot()
+    }
+  }
+
+  *#copySnapshot(): Procedure<void> {
+    const snapshots = this.#snapshots
+    const { written, durable } = this.#store.log
+    if (this.#isLagging && !this.#isUnreachable && snapshots.missingBytes <= caughtUpBytes) this.#endLagging()
+    snapshots.take()
+    for (let isLast = false; !isLast;) {
+      const chunk = yield* snapshots.next()
+      if (!snapshots.isValid || (this.#stopped && this.#isLagging)) return
+      isLast = snapshots.isRead
+      const publish = isLast ? { ...snapshots.publish(), synced: durable } : undefined
+      if (!(yield* this.#commit({ chunk, publish, isCurrent: !this.#isLagging && (isLast || this.#isCurrent) }))) return
+    }
+    if (written <= this.#copied) return
+    this.#copied = written
+    this.#store.progress()
+  }
+
+  /** The other nodes must know that the copy is not current before anything is acknowledged without it. */
+  *#beginRebuild(): Procedure<void> {
+    if (!(yield* this.#commit({ isCurrent: false }))) return
+    this.#rebuilds = false
+    this.#isDue = true
+    this.#snapshots.forget()
+    this.#isLagging ||= this.#snapshots.missingBytes > caughtUpBytes
+    this.#store.progress()
+  }
+
+  /** False: the copy is not as this process has left it. */
+  *#commit(change: Omit<CopyChange, 'leaseMs'>): Procedure<boolean> {
+    const { database, node, host } = this.#context
+    const position = this.#position!
+    const { holder } = this.#owner
+    const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.leaseMs, ...change }
+    const startMs = host.clock.now()
+    if (!(yield* this.#ask<boolean>((done) => database.commit(commit, done)))) {
+      this.#position = undefined
+      this.#isDue = true
+      return false
+    }
+    this.#counts.commits++
+    this.#counts.commitSeconds += (host.clock.now() - startMs) / 1000
+    this.#counts.copiedBytes += change.chunk?.bytes.length ?? 0
+    if (change.isCurrent && !this.#isCurrent) host.log.info({ node }, 'the replica is current')
+    this.#isCurrent = change.isCurrent
+    this.#reached()
+    return true
+  }
+
+  /** Claims the copy again after the database has lost commits. @throws ReplicaError when another process has it */
+  *#claim(): Procedure<void> {
+    const { database, node, host } = this.#context
+    const { holder, folder, standIn } = this.#owner
+    const found = yield* this.#ask<Copy | undefined>((done) => database.read(node, done))
+    const isEarlierStart = found?.folder === folder && found.epoch < (this.#epoch ?? Infinity)
+    if (standIn !== undefined || (found !== undefined && found.holder !== holder && !isEarlierStart)) {
+      this.#isFenced = true
+      const by = found?.standIn === undefined ? 'another process' : `node ${found.standIn}`
+      throw new ReplicaError(`${by} has taken over the replica of "${node}"`)
+    }
+    if (this.#epoch !== undefined)
+      host.log.warn({ node }, 'the database has lost commits of the replica; they are copied again')
+    const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.leaseMs }
+    const copy = yield* this.#ask<Copy | undefined>((done) => database.claim(claim, done))
+    if (copy !== undefined) this.#continue({ ...copy, isCurrent: false }, false)
+  }
+
+  #continue(copy: Copy, isRestored: boolean): void {
+    this.#position = { epoch: copy.epoch, commit: copy.commit }
+    this.#epoch = copy.epoch
+    this.#isCurrent = copy.isCurrent
+    this.#snapshots.continueCopy(copy, isRestored)
+  }
+
+  /** Repeats a call until the database answers, or the replicator is stopped. */
+  *#ask<T>(start: (done: Done<T>) => void): Procedure<T> {
+    for (; ; yield* pause(this.#context.host.clock, retryMs))
+      try {
+        return yield* call(start)
+      } catch (fault) {
+        this.#counts.faults++
+        this.#counts.lastFault = (fault as Error).message
+        if (this.#stopped) throw fault
+      }
+  }
+
+  #endLagging(): void {
+    this.#copied = this.copied
+    this.#isLagging = false
+  }
+
+  #wake(): void {
+    const resume = this.#resume
+    this.#isDue = true
+    this.#resume = undefined
+    if (resume) this.#context.host.clock.endOfTurn(() => resume(undefined))
+  }
+
+  #reached(): void {
+    this.#silentTicks = 0
+    if (!this.#isUnreachable) return
+    this.#isUnreachable = false
+    this.#context.host.log.info({ node: this.#context.node }, 'the replica is reachable again')
+    this.#store.progress()
+  }
+
+  #tick(): void {
+    const { settings, host, node } = this.#context
+    this.#wake()
+    if (this.#isUnreachable || this.#silentTicks++ * tickMs < settings.timeoutSeconds * 1000) return
+    this.#isUnreachable = true
+    this.#isLagging ||= !this.refuses
+    const effect = this.refuses
+      ? 'messages that must be stored are refused'
+      : 'messages are stored on the local disk only'
+    host.log.error({ node, err: this.#counts.lastFault }, `the replica is not reachable: ${effect}`)
+    this.#store.progress()
+  }
+}

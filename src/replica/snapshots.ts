@@ -1,0 +1,122 @@
+import type { DiskFile } from '../host.ts'
+import type { Copy, CopyChange, CopyFile } from './database.ts'
+import { call, type Procedure } from './procedure.ts'
+import { firstLsnOf, type WatchedDisk, type WatchedFile } from './watched-disk.ts'
+
+/** Largest chunk. */
+const chunkBytes = 2 * 1024 * 1024
+
+interface MissingRange {
+  readonly file: WatchedFile
+  from: number
+  readonly to: number
+}
+
+/**
+ * Finds what the copy lacks of the store's files at one moment. These files are what a killed broker would have left, so a
+ * start can read them. The bytes come from the files, so an unreachable database costs no memory.
+ */
+export class Snapshots {
+  readonly #disk: WatchedDisk
+  /** The files that have chunks in the database, by id. Undefined: not published yet. */
+  #known = new Map<string, CopyFile | undefined>()
+  #files = new Map<string, CopyFile>()
+  #missing: MissingRange[] = []
+  /** A file stays readable when the store deletes it. */
+  readonly #open = new Map<WatchedFile, DiskFile>()
+  #rewrites = 0
+  #epoch = 0
+  #ids = 0
+
+  constructor(disk: WatchedDisk) {
+    this.#disk = disk
+  }
+
+  /** Bytes that the copy lacks now. */
+  get missingBytes(): number {
+    let bytes = this.#missing.reduce((sum, { from, to }) => sum + to - from, 0)
+    for (const { size, copied } of this.#disk.files.values()) bytes += size - copied
+    return bytes
+  }
+
+  /** All chunks of the snapshot were read. */
+  get isRead(): boolean {
+    return this.#missing.length === 0
+  }
+
+  /** False: a file was rewritten since the snapshot, which must not be published. */
+  get isValid(): boolean {
+    return this.#rewrites === this.#disk.rewrites
+  }
+
+  /**
+   * Continues a copy. Of its files only the synced part of the log is certainly still the same here.
+   * @param isIdentical the files were just restored from it
+   */
+  continueCopy({ epoch, files, synced }: Copy, isIdentical: boolean): void {
+    this.forget()
+    this.#epoch = epoch
+    this.#known = new Map(files.map((file) => [file.id, file]))
+    for (const { id, name, size } of files) {
+      const file = this.#disk.files.get(name)
+      const same = Math.min(size, file?.size ?? 0, isIdentical ? size : synced - (firstLsnOf(name) ?? synced))
+      if (same > 0) Object.assign(file!, { id, copied: same })
+    }
+  }
+
+  /** The next snapshot replaces all files of the copy. */
+  forget(): void {
+    this.#missing = []
+    for (const file of this.#disk.files.values()) Object.assign(file, { id: undefined, copied: 0 })
+  }
+
+  /** Takes a snapshot. It includes what was not read of the previous one. */
+  take(): void {
+    for (const { file, from } of this.#missing.splice(0)) file.copied = Math.min(file.copied, from)
+    this.#rewrites = this.#disk.rewrites
+    this.#files = new Map()
+    this.close((file) => file.copied === file.size)
+    for (const [name, file] of this.#disk.files) {
+      const { size, copied } = file
+      const id = (file.id ??= `${this.#epoch}-${++this.#ids}`)
+      this.#files.set(id, { id, name, size })
+      if (!this.#known.has(id)) this.#known.set(id, undefined)
+      if (copied === size) continue
+      if (!this.#open.has(file)) this.#open.set(file, this.#disk.local.open(name, false))
+      this.#missing.push({ file, from: copied, to: size })
+      file.copied = size
+    }
+    this.close((file) => !this.#files.has(file.id ?? ''))
+  }
+
+  /** Reads the next chunk of the snapshot. */
+  *next(): Procedure<CopyChange['chunk']> {
+    const [range] = this.#missing
+    if (range === undefined) return undefined
+    const { file, from: position, to } = range
+    const bytes = Buffer.allocUnsafe(Math.min(chunkBytes, to - position))
+    const count = yield* call<number>((done) => this.#open.get(file)!.read(bytes, position, done))
+    if (!this.isValid) return undefined
+    if (count < bytes.length) throw new Error('a file of the store is shorter than what was written to it')
+    range.from += count
+    if (range.from === to) this.#missing.shift()
+    return { file: file.id!, position, bytes }
+  }
+
+  /** The changes of the list of files since the last call. */
+  publish(): { readonly changed: CopyFile[]; readonly removed: string[] } {
+    const known = this.#known
+    const files = this.#files
+    this.#known = new Map(files)
+    return {
+      changed: [...files.values()].filter(
+        ({ id, name, size }) => known.get(id)?.name !== name || known.get(id)?.size !== size,
+      ),
+      removed: [...known.keys()].filter((id) => !files.has(id)),
+    }
+  }
+
+  close(which: (file: WatchedFile) => boolean = () => true): void {
+    for (const [file, open] of this.#open) if (which(file) && this.#open.delete(file)) open.close()
+  }
+}
