@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services. Does nothing
-# when all of them are installed.
+# when all of them are installed. With the argument `replica`: those of test/postgres.
 set -euo pipefail
 
 packages=(iproute2 mosquitto mosquitto-clients nats-server prometheus python3-paho-mqtt strace)
 services=(mosquitto nats-server prometheus)
 programs=(ip tc mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
+module=paho.mqtt.client
+if [ "${1:-}" = replica ]; then
+  packages=(etcd-server patroni postgresql python3-etcd)
+  services=(etcd patroni postgresql)
+  programs=(etcd patroni)
+  module=etcd
+fi
 
 installed() { dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed; }
 listening() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
@@ -39,7 +46,7 @@ apt-get "${quiet[@]}" update
 apt-get "${quiet[@]}" install -y --no-install-recommends "${missing[@]}" >/dev/null
 
 for service in "${services[@]}"; do
-  [[ " ${missing[*]} " == *" $service "* ]] || continue
+  [[ " ${missing[*]} " == *" $service"[\ -]* ]] || continue
   [ -d /run/systemd/system ] && systemctl disable --now "$service" >/dev/null 2>&1 || true
   service "$service" stop >/dev/null 2>&1 || true
 done
@@ -47,7 +54,7 @@ done
 for program in "${programs[@]}"; do
   command -v "$program" >/dev/null || { echo "peers: $program was not installed" >&2 && exit 1; }
 done
-/usr/bin/python3 -c 'import paho.mqtt.client'
+/usr/bin/python3 -c "import $module"
 if [ "$before" = free ] && listening 1883; then
   echo 'peers: an installed service listens on port 1883 and could not be stopped' >&2
   exit 1
