@@ -59,7 +59,7 @@ export class Machine {
         ? 0
         : testCluster.random.fork(name.charCodeAt(0)).between(0, testCluster.options.skewMs)
     this.process = new Process(testCluster.time, 0, this.#skewMs)
-    this.#disk = new SimDisk(testCluster.random.fork(name.charCodeAt(0)), this.#later())
+    this.#disk = new SimDisk(testCluster.random.fork(name.charCodeAt(0)), this.later())
   }
 
   get disk(): SimDisk {
@@ -73,19 +73,19 @@ export class Machine {
     const recovered = { ...opened.recovered, sessions: [...opened.recovered.sessions] }
     this.store = store
     const random = this.testCluster.random.fork(1000 + this.testCluster.starts++)
-    const host = { clock: this.process, random, log: this.#log() }
+    const host = { clock: this.process, random, log: this.logger() }
     this.cluster = new ClusterNode({
       node: this.name,
       clusterId: 'city',
       address: this.address,
       join: this.join.map((name) => `${name}:7001`),
       ...{ host, store, recovered, topics },
-      net: { dial: (address, opened, failed) => this.#dial(address, opened, failed) },
+      net: { dial: (address, opened, failed) => this.dial(address, opened, failed) },
       settings: { ...defaultClusterSettings, ...options.settings },
       clientAddress: `${this.name}.example:1883`,
       ...(options.creditBytes !== undefined && { limits: { creditBytes: options.creditBytes } }),
     })
-    this.broker = this.#broker(this.cluster, store, topics)
+    this.broker = this.createBroker(this.cluster, store, topics)
     this.broker.restore(recovered)
     this.isUp = true
     this.ready = false
@@ -97,15 +97,15 @@ export class Machine {
   startAlone(): void {
     const topics = new TopicTable()
     const { store, recovered } = this.#open(topics)
-    this.broker = this.#broker(alone, store, topics)
+    this.broker = this.createBroker(alone, store, topics)
     this.broker.restore(recovered)
   }
 
-  #broker(cluster: Cluster, store: Store, topics: TopicTable): Broker {
+  protected createBroker(cluster: Cluster, store: Store, topics: TopicTable, clock = this.process): Broker {
     const { options, random } = this.testCluster
     return new Broker({
       ...{ store, topics, cluster },
-      host: { clock: this.process, random: random.fork(2000 + this.testCluster.starts), log: this.#log() },
+      host: { clock, random: random.fork(2000 + this.testCluster.starts), log: this.logger() },
       limits: { ...defaultLimits, sysSeconds: 0, ...options.limits },
       ...(options.keeping && { durabilityPolicy: options.keeping }),
       ...(options.logIns && {
@@ -126,7 +126,7 @@ export class Machine {
     this.process.kill()
     // The monotonic clock restarts at 0.
     this.process = new Process(time, time.now() - 5, this.#skewMs)
-    const later = this.#later()
+    const later = this.later()
     this.#disk = how === 'power' ? this.#disk.crash(random, later) : this.#disk.kill(random, later)
   }
 
@@ -139,10 +139,10 @@ export class Machine {
 
   /** Replaces the disk by an empty one. */
   replaceDisk(): void {
-    this.#disk = new SimDisk(this.testCluster.random.fork(this.name.charCodeAt(0)), this.#later())
+    this.#disk = new SimDisk(this.testCluster.random.fork(this.name.charCodeAt(0)), this.later())
   }
 
-  #dial(
+  protected dial(
     address: string,
     opened: (stream: Stream, node: string) => StreamEvents,
     failed: (fault: Error & { code?: string }) => void,
@@ -177,7 +177,7 @@ export class Machine {
     })
   }
 
-  #log(): Log {
+  protected logger(): Log {
     const at = (level: string) => (fields: object, message: string) => {
       const line = { level, message, fields }
       this.log.push(line)
@@ -186,8 +186,8 @@ export class Machine {
     return { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') }
   }
 
-  #later(): (run: () => void) => void {
-    const { testCluster, process } = this
+  protected later(process = this.process): (run: () => void) => void {
+    const { testCluster } = this
     return (run) => void testCluster.time.after(testCluster.syncMs(), () => process.enter(run))
   }
 
@@ -195,7 +195,7 @@ export class Machine {
     return openDiskStore({
       disk: this.#disk,
       clock: this.process,
-      log: this.#log(),
+      log: this.logger(),
       storeId: this.name.charCodeAt(0),
       topics,
       reserveBytes: 0,

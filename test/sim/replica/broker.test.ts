@@ -1,0 +1,226 @@
+import { describe, expect, test } from 'vitest'
+import { DurabilityRules } from '../../../src/broker/durability.ts'
+import { copiedFolders } from '../../../src/replica/watched-disk.ts'
+import { Deployment } from './deployment.ts'
+import { ReplicatedMachine } from './machine.ts'
+
+/** A broker with messages in flight, and a queue for an offline device. */
+function loaded(prepare: (site: Deployment) => void = () => {}, site = new Deployment(['a'])) {
+  prepare(site)
+  site.begin().devices[0]!.drop()
+  site.load(30)
+  return { site, a: site.machine('a'), database: site.database }
+}
+
+const continues = (site: Deployment) => (site.settings = { ...site.settings, whenUnreachable: 'continue' })
+
+function expectCompleteCopy(site: Deployment): void {
+  site.until(() => site.machine('a').replicator.figures.state === 'replicating')
+  site.checkSize('a')
+  site.destroy('a')
+  site.boot('a')
+  site.deliver()
+}
+
+/** Starts another machine with the same configuration. */
+function replace(site: Deployment): void {
+  site.machines.set('b', new ReplicatedMachine('b', site, [], 'a'))
+  site.boot('b')
+}
+
+/** @returns a function that stops the broker, and puts the files of now back */
+function backUp(site: Deployment): () => void {
+  const a = site.machine('a')
+  const { folder } = a
+  const names = copiedFolders.flatMap((name) => a.disk.list(name).map((file) => `${name}/${file}`))
+  const files = names.map((name) => [name, a.disk.contentOf(name)!] as const)
+  return () => {
+    site.destroy('a')
+    a.folder = folder
+    for (const file of files) a.disk.put(...file)
+  }
+}
+
+describe('a start', () => {
+  test('copies a large existing store while it acknowledges messages', () => {
+    const keeps = { segmentBytes: 1 << 20, checkpointBytes: 1 << 20, reserveBytes: 0 }
+    const { site, a } = loaded((site) => site.machine('a').startAlone(), new Deployment(['a'], { keeps }))
+    site.keeper('a', 'offline', 'large').disconnect()
+    site.publish(site.client('a', 'p'), 'large', Array<string>(40).fill('x'.repeat(250_000)))
+    site.crash('a')
+    site.boot('a')
+    site.devices[1]!.connect(a)
+    site.publish(site.client('a', 'p'), 't/p', ['early'])
+    expect(a.replicator.figures.state).toBe('copying')
+    site.load(30)
+    expectCompleteCopy(site)
+    expect(site.devices[0]!.received).toContain('early')
+  })
+
+  test('continues the copy of its folder', () => {
+    const { site, database } = loaded()
+    const oldest = database.rows.get('a')!.files.find(({ name }) => name.startsWith('log/'))
+    site.crash('a', 'power')
+    site.boot('a')
+    site.run(100)
+    expect(database.rows.get('a')!.files).toContainEqual(oldest)
+    expectCompleteCopy(site)
+  })
+
+  test('serves nothing that the copy lacks', () => {
+    const { site, database } = loaded()
+    database.cut.add('a')
+    site.client('a', 'p').publish('r', 'retained', 1, { retain: true })
+    site.run(100)
+    site.crash('a')
+    database.cut.clear()
+    expect(site.boot('a').broker.retained.get('r')).toBeDefined()
+    site.destroy('a')
+    expect(site.boot('a').broker.retained.get('r')).toBeDefined()
+  })
+
+  test('restores an empty folder, also after power cuts during the restore', () => {
+    const { site, a } = loaded()
+    site.destroy('a')
+    for (let ms = 0; !a.ready; ms += 7) {
+      site.crash('a', 'power')
+      site.restart('a')
+      site.run(ms)
+    }
+    site.deliver()
+    expect(a.exits).toEqual([])
+  })
+
+  test('fences the owner within a second, which returns only after its replacement has stopped', () => {
+    const { site, a } = loaded()
+    const startMs = site.time.now()
+    replace(site)
+    site.until(() => !a.isRunning)
+    expect(site.time.now() - startMs).toBeLessThan(1000)
+    site.boot('a')
+    expect(a.exits).toEqual([expect.stringContaining('has taken over'), expect.stringContaining('is in use')])
+    site.deliver()
+    site.load(10)
+    site.crash('b')
+    site.run(4000)
+    expect(site.boot('a').folder.hasMovedAside).toBe(true)
+    site.deliver()
+  })
+
+  test('refuses a folder that was never replicated', () => {
+    const { site, a } = loaded()
+    site.crash('a')
+    a.folder.mark = undefined
+    expect(site.boot('a').exits).toEqual([expect.stringContaining('belongs to another data directory')])
+  })
+
+  test('refuses a folder that is older than the copy', () => {
+    const { site } = loaded()
+    const putBack = backUp(site)
+    site.load(10)
+    putBack()
+    expect(site.boot('a').exits).toEqual([expect.stringContaining('is newer than the data directory')])
+  })
+
+  test('without the database does not mix an older folder with the copy', () => {
+    const { site, database } = loaded(continues)
+    site.run(500)
+    const putBack = backUp(site)
+    site.publish(site.client('a', 'p'), 't/p', ['given up'.padEnd(9000), 'given up'])
+    site.run(500)
+    putBack()
+    database.cut.add('a')
+    site.boot('a')
+    site.publish(site.client('a', 'p'), 't/p', ['kept'])
+    database.cut.clear()
+    expectCompleteCopy(site)
+    expect(site.devices[0]!.received).toContain('kept')
+  })
+})
+
+describe('without the database', () => {
+  test('reject: acknowledgements wait, then messages are refused, and a broker does not start', () => {
+    const { site, database } = loaded()
+    const client = site.client('a', 'p')
+    database.cut.add('a')
+    const id = client.publish('t/p', 'waits')
+    site.run(3000)
+    const late = site.client('a', 'late')
+    site.publish(late, 't/p', ['refused'])
+    expect([client.acked, late.acked]).toEqual([[], [{ id: 1, reason: 0x97 }]])
+    database.cut.clear()
+    site.until(() => client.hasAck(id))
+    expectCompleteCopy(site)
+    site.crash('a')
+    database.cut.add('a')
+    expect(site.boot('a').exits).toEqual([expect.stringContaining('cannot be used')])
+  })
+
+  test('reject: a replaced broker does not serve its outdated sessions', () => {
+    const { site, a, database } = loaded()
+    database.cut.add('a')
+    replace(site)
+    for (const device of site.devices) device.connect(site.machine('b'))
+    site.run(3000)
+    site.devices[0]!.connect(a)
+    site.run(1000)
+    expect(site.devices[0]!.isConnected).toBe(false)
+  })
+
+  test.each([false, true])('continue: acknowledges, and catches up (restart: %s)', (restarts) => {
+    const { site, a, database } = loaded(continues)
+    database.cut.add('a')
+    if (restarts) {
+      site.crash('a', 'power')
+      site.devices[1]!.connect(site.boot('a'))
+    }
+    site.run(3000)
+    const before = site.accepted.length
+    site.load(50)
+    expect([a.replicator.figures.state, site.accepted.length > before + 40]).toEqual(['unreachable', true])
+    database.cut.clear()
+    expectCompleteCopy(site)
+  })
+
+  test('the class os waits only for the disk', () => {
+    const keeping = { durability: 'os', rules: new DurabilityRules([]), overflow: 'reject' } as const
+    const { site, database } = loaded(undefined, new Deployment(['a'], { keeping }))
+    const client = site.client('a', 'p')
+    database.cut.add('a')
+    site.publish(client, 't/p', ['local'])
+    site.crash('a', 'power')
+    database.cut.clear()
+    site.boot('a')
+    site.deliver()
+    expect(site.devices[0]!.received).toContain('local')
+  })
+})
+
+test.each(['commits', 'a restart', 'a restore', 'everything'])('copies again when the database loses %s', (what) => {
+  const { site, a, database } = loaded()
+  const earlier = new Map(what === 'everything' ? [] : database.rows)
+  site.load(10)
+  if (what === 'a restart') site.crash('a')
+  if (what === 'a restore') site.destroy('a')
+  if (!a.isRunning) site.devices[1]!.connect(site.boot('a'))
+  site.load(30)
+  database.rows = earlier
+  site.load(30)
+  expect(a.exits).toEqual([])
+  expectCompleteCopy(site)
+})
+
+test('a rebuild under load repairs a damaged copy', () => {
+  const { site, a, database } = loaded()
+  for (const { bytes } of database.rows.get('a')!.chunks) bytes.fill(0)
+  a.replicator.rebuild()
+  site.load(30)
+  expectCompleteCopy(site)
+})
+
+test('the copy shrinks with the log', () => {
+  const site = new Deployment(['a']).begin()
+  site.load(300)
+  site.run(5000)
+  expect(site.database.bytesOf('a')).toBeLessThan(site.machine('a').replicator.figures.copiedBytes / 5)
+})

@@ -1,0 +1,108 @@
+import { expect, test } from 'vitest'
+import { Deployment } from './deployment.ts'
+
+const nodes = ['a', 'b', 'c']
+
+/** All devices are at the node that has the queue. One is offline, and the others have messages in flight. */
+function loaded(seed = 1) {
+  const site = new Deployment(nodes, {}, seed).begin()
+  const home = [...site.machines.values()].find(({ broker }) => broker.sources.hosted.size > 0)!
+  for (const device of site.devices) device.connect(home)
+  site.deliver()
+  site.devices[0]!.drop()
+  site.load(10)
+  const { name } = home
+  const standIn = () => site.database.rows.get(name)!.standIn
+  return { site, home, name, standIn, others: nodes.filter((node) => node !== name) }
+}
+
+function expectService(site: Deployment): void {
+  site.deliver()
+  const before = site.accepted.length
+  site.load(5)
+  site.deliver()
+  expect(site.accepted.length).toBe(before + 15)
+}
+
+test.each(['old', 'empty'])('takes over within 10 s, and the node returns with an %s disk', (disk) => {
+  const { site, home, name, others, standIn } = loaded()
+  const watcher = site.keeper(others[0]!, 'watcher', 'will')
+  site.client(name, 'w', { will: { topic: 'will', payload: 'gone' } })
+  site.keeper(name, 'offline', 't/#').disconnect()
+  site.load(3)
+  if (disk === 'old') site.crash(name)
+  else site.destroy(name)
+  site.deliver(10_000)
+  expectService(site)
+  site.run(2000)
+  site.boot(name)
+  expect([home.broker.sessions.size, home.folder.hasMovedAside, standIn()]).toEqual([0, disk === 'old', undefined])
+  expectService(site)
+  expect(site.client(name, 'offline', { clean: false }).present).toBe(true)
+  expect(watcher.texts).toEqual(['gone'])
+  site.audit()
+})
+
+test('a node that was cut off exits when it reaches the database, and takes over no other', () => {
+  const { site, home, name, others } = loaded()
+  site.database.cut.add(name)
+  site.part([name], others)
+  site.load(3)
+  home.ready = false
+  for (const device of site.devices) device.drop()
+  expectService(site)
+  site.heal()
+  site.run(3000)
+  expectService(site)
+  site.database.cut.clear()
+  site.until(() => !home.isRunning, 2000)
+  expect(site.boot(name).broker.sessions.size).toBe(0)
+  expectService(site)
+  expect(others.map((node) => site.database.rows.get(node)!.epoch)).toEqual([1, 1])
+})
+
+test('the last node takes over both when the node with the stand-in fails', () => {
+  const { site, name, standIn } = loaded()
+  site.destroy(name)
+  expectService(site)
+  site.run(1000)
+  site.load(3)
+  site.destroy(standIn()!)
+  site.deliver(15_000)
+  expectService(site)
+})
+
+test('a stand-in copies again what the database has lost', () => {
+  const { site, name } = loaded()
+  site.destroy(name)
+  expectService(site)
+  site.run(1000)
+  site.devices[2]!.drop()
+  const earlier = new Map(site.database.rows)
+  site.load(10)
+  site.run(200)
+  site.database.rows = earlier
+  site.run(5000)
+  site.boot(name)
+  expectService(site)
+})
+
+test.each([
+  ['the database', true, false],
+  ['the links', false, true],
+  ['the whole network', true, true],
+])('an outage of %s causes no takeover', (_what, cutsDatabase, cutsLinks) => {
+  const { site } = loaded()
+  if (cutsDatabase) for (const node of nodes) site.database.cut.add(node)
+  if (cutsLinks) site.part(nodes, nodes)
+  site.run(20_000)
+  // The nodes do not reach the database at the same moment.
+  for (const node of nodes) {
+    site.database.cut.delete(node)
+    site.run(1000)
+  }
+  site.heal()
+  site.run(3000)
+  expect([...site.database.rows.values()].map(({ epoch }) => epoch)).toEqual([1, 1, 1])
+  expectService(site)
+})

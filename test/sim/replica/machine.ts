@@ -1,0 +1,161 @@
+import assert from 'node:assert/strict'
+import { alone } from '../../../src/cluster/alone.ts'
+import { ClusterNode } from '../../../src/cluster/cluster.ts'
+import { Failover, type StandInRequest } from '../../../src/cluster/failover/failover.ts'
+import { Tunnels } from '../../../src/cluster/failover/tunnels.ts'
+import type { Disk, Host, Net } from '../../../src/host.ts'
+import { TopicTable } from '../../../src/mqtt/topic.ts'
+import { ReplicaError } from '../../../src/replica/database.ts'
+import { openReplica, type ReplicatedFolder } from '../../../src/replica/open.ts'
+import { run } from '../../../src/replica/procedure.ts'
+import { leaseMs, type Replicator } from '../../../src/replica/replicator.ts'
+import { copiedFolders } from '../../../src/replica/watched-disk.ts'
+import { openDiskStore } from '../../../src/store/disk-store.ts'
+import { Machine } from '../../cluster/support/machine.ts'
+import { SimDisk } from '../disk.ts'
+import { Process } from '../process.ts'
+import type { Deployment } from './deployment.ts'
+
+class Folder implements ReplicatedFolder {
+  mark: string | undefined = undefined
+  hasMovedAside = false
+
+  constructor(
+    public disk: Disk,
+    public storeId: number,
+  ) {}
+
+  setMark(mark: string): void {
+    this.mark = mark
+  }
+
+  reset(storeId: number, keeps: boolean): void {
+    for (const folder of copiedFolders) for (const name of this.disk.list(folder)) this.disk.remove(`${folder}/${name}`)
+    this.storeId = storeId
+    this.hasMovedAside ||= keeps
+  }
+}
+
+/** A broker or a stand-in. */
+interface Instance extends Pick<StandInRequest, 'node' | 'address' | 'join' | 'net'> {
+  readonly host: Host & { readonly clock: Process }
+  readonly folder: Folder
+  readonly standIn: string | undefined
+  readonly failed: (fault: Error) => void
+}
+
+/** A machine with a replica, connected as in src/node/replication.ts. */
+export class ReplicatedMachine extends Machine {
+  folder = new Folder(this.disk, this.name.charCodeAt(0))
+  replicator!: Replicator
+  /** Also while it starts. */
+  isRunning = false
+  /** Why its processes have ended by themselves. */
+  readonly exits: string[] = []
+  readonly #standIns = new Set<Process>()
+
+  /** @param node the name of its copy */
+  constructor(
+    name: string,
+    readonly deployment: Deployment,
+    join: readonly string[],
+    readonly node = name,
+  ) {
+    super(name, deployment, join)
+  }
+
+  override start(): void {
+    const { node, address, folder, process, deployment } = this
+    const host = this.#host(process)
+    const net: Net = { dial: (...call) => this.dial(...call) }
+    const join = this.join.map((name) => `${name}:7001`)
+    const failed = (fault: Error) => {
+      this.exits.push(fault.message)
+      process.endOfTurn(() => deployment.crash(this.name))
+    }
+    const instance = { node, address, join, net, host, folder, failed, standIn: undefined }
+    folder.disk = this.disk
+    this.isRunning = true
+    this.#open(instance, (replicator) => {
+      const { broker, store, cluster, tunnels } = this.#serve(instance, replicator, () => (this.ready = true))
+      Object.assign(this, { broker, store, cluster, replicator, isUp: true })
+      const database = deployment.database.connect(this.name, process)
+      const startStandIn = (request: StandInRequest) => this.#startStandIn(request)
+      cluster?.whenReady(() => new Failover({ host, cluster, address, database, startStandIn, tunnels: tunnels! }))
+    })
+  }
+
+  /** Starts without a replica. */
+  override startAlone(): void {
+    super.startAlone()
+    this.isRunning = this.ready = true
+  }
+
+  override crash(how: 'kill' | 'power'): void {
+    for (const process of this.#standIns) process.kill()
+    this.isRunning = this.ready = false
+    super.crash(how)
+  }
+
+  override replaceDisk(): void {
+    super.replaceDisk()
+    this.folder = new Folder(this.disk, 1000 + this.deployment.starts)
+  }
+
+  #startStandIn(request: StandInRequest): void {
+    const process = new Process(this.deployment.time, 0)
+    const host = this.#host(process)
+    const folder = new Folder(new SimDisk(host.random, this.later(process)), 1)
+    let cluster: ClusterNode | undefined
+    const failed = (fault: Error) =>
+      process.endOfTurn(() => {
+        cluster?.stop()
+        process.kill()
+        request.ended(fault.message)
+      })
+    const instance = { ...request, host, folder, failed, standIn: this.name }
+    this.#standIns.add(process)
+    this.#open(instance, (replicator) => {
+      cluster = this.#serve(instance, replicator, () => request.started(cluster!)).cluster
+    })
+  }
+
+  #host(clock: Process) {
+    return { clock, random: this.deployment.random.fork(1000 + this.deployment.starts++), log: this.logger() }
+  }
+
+  #open(instance: Instance, then: (replicator: Replicator) => void): void {
+    const database = this.deployment.database.connect(this.name, instance.host.clock)
+    run(openReplica({ ...instance, database, settings: this.deployment.settings }), (fault, replicator) =>
+      fault ? instance.failed(expected(fault)) : then(replicator!),
+    )
+  }
+
+  #serve(instance: Instance, replica: Replicator, ready: () => void) {
+    const { host, folder } = instance
+    const topics = new TopicTable()
+    const options = { ...host, ...this.deployment.options.keeps, topics, replica }
+    const { store, ...opened } = openDiskStore({ ...options, disk: replica.disk, storeId: folder.storeId })
+    const recovered = { ...opened.recovered, sessions: [...opened.recovered.sessions] }
+    store.onFailure((fault) => instance.failed(expected(fault)))
+    store.onLoss(() => assert.fail('a part of the log is lost'))
+    const parts = { ...instance, store, recovered, topics, clusterId: 'city' }
+    const cluster = this.join.length > 0 ? new ClusterNode(parts) : undefined
+    const tunnels = cluster && new Tunnels(cluster, host.clock)
+    const broker = this.createBroker(cluster ?? alone, store, topics, host.clock)
+    const serve = () => {
+      replica.leaseMs = leaseMs.serving
+      ready()
+    }
+    broker.restore(recovered)
+    cluster?.start()
+    if (cluster) cluster.whenReady(serve)
+    else serve()
+    return { broker, store, cluster, tunnels }
+  }
+}
+
+function expected(fault: Error): Error {
+  if (fault instanceof ReplicaError) return fault
+  throw fault
+}

@@ -1,0 +1,76 @@
+import assert from 'node:assert/strict'
+import type { TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { Deployment } from './deployment.ts'
+
+/** Runs load with random faults. @returns the number of acknowledged messages @throws when a guarantee is broken */
+export function simulate(seed: number, nodes: readonly string[], print?: (line: string) => void): number {
+  const options: TestClusterOptions = {
+    networkConditions: { latencyMs: [0.5, 3], syncMs: [0.5, seed % 2 === 0 ? 2 : 10], spikeProbability: 0.01 },
+    logged: ({ message, fields }, { name }) => deployment.print?.(`${name}: ${message} ${JSON.stringify(fields)}`),
+  }
+  const deployment: Deployment = new Deployment(nodes, options, seed)
+  const { random, database, time } = deployment.begin()
+  deployment.print = print && ((line) => print(`${Math.floor(time.now())} ${line}`))
+  database.faultProbability = random.pick([0, 0.02, 0.1])
+  for (let step = 0; step < 60; step++) {
+    deployment.reconnect(0.6)
+    deployment.load(random.below(8))
+    act(deployment, nodes)
+    deployment.run(random.below(random.pick([5, 30, 100, 600, 600, 6000])))
+  }
+  settle(deployment)
+  // The copies alone must have everything.
+  deployment.devices[0]!.drop()
+  deployment.load(5)
+  for (const node of nodes) deployment.destroy(node)
+  settle(deployment)
+  for (const node of nodes) {
+    deployment.checkSize(node)
+    for (const why of deployment.machine(node).exits) assert.match(why, /cannot be used|node . has taken over/)
+  }
+  return deployment.accepted.length
+}
+
+function act(deployment: Deployment, nodes: readonly string[]): void {
+  const { random, database } = deployment
+  const machine = deployment.machine(random.pick(nodes))
+  const { name } = machine
+  const others = nodes.filter((node) => node !== name)
+  const isolate = () => {
+    database.cut.add(name)
+    deployment.part([name], others)
+  }
+  const actions = {
+    nothing: [4, () => {}],
+    drop: [5, () => random.pick(deployment.devices).drop()],
+    kill: [2, () => deployment.crash(name)],
+    power: [2, () => deployment.crash(name, 'power', true)],
+    destroy: [3, () => deployment.destroy(name)],
+    rebuild: [1, () => machine.ready && machine.replicator.rebuild()],
+    cut: [1, () => database.cut.add(name)],
+    isolate: [1, isolate],
+    heal: [6, () => heal(deployment)],
+  } as const
+  const [what, run] = random.weighted(Object.entries(actions).map(([key, [weight, run]]) => [weight, [key, run]] as const))
+  deployment.print?.(`* ${machine.isRunning ? what : 'restart'} ${name}`)
+  if (machine.isRunning) run()
+  else deployment.restart(name)
+}
+
+function heal(deployment: Deployment): void {
+  deployment.database.cut.clear()
+  deployment.heal()
+}
+
+function settle(deployment: Deployment): void {
+  const machines = [...deployment.machines.values()]
+  const restart = () => machines.forEach(({ name, isRunning }) => isRunning || deployment.restart(name))
+  deployment.print?.('* settle')
+  deployment.database.faultProbability = 0
+  heal(deployment)
+  deployment.run(2000)
+  restart()
+  deployment.run(3000)
+  deployment.deliver(90_000, restart)
+  deployment.run(1000)
+}
