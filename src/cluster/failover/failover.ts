@@ -1,5 +1,6 @@
 import type { Host, Net } from '../../host.ts'
 import type { CopyState, ReplicaDatabase } from '../../replica/database.ts'
+import { leaseMs } from '../../replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { Tunnels } from './tunnels.ts'
@@ -32,6 +33,8 @@ const tickMs = 250
 const startMs = 30_000
 /** Pause after a stand-in has ended. */
 const retryMs = 2000
+/** All leases end during an outage of the database. The other nodes get this time to renew theirs afterwards. */
+const renewalMs = 5000
 
 /**
  * Takes over nodes that have failed: no node reaches them, and their lease in the database has ended. The database decides
@@ -48,6 +51,8 @@ export class Failover {
   /** When each node may be taken over; for others `#unseenMs`. */
   readonly #earliestMs = new Map<NodeId, number>()
   readonly #unseenMs: number
+  /** An ended lease means nothing before this time. */
+  #trustedMs = 0
   #isAsking = false
   #isStopped = false
 
@@ -64,14 +69,26 @@ export class Failover {
   }
 
   #tick(): void {
-    const { cluster, database } = this.#parts
+    const { cluster } = this.#parts
     for (const node of cluster.reachable()) this.#earliestMs.set(node, 0)
     for (const standIn of this.standIns.values())
       standIn.isDraining ||= standIn.cluster?.drain(1, ({ done }) => (standIn.isDraining = done)) === true
-    if (this.#isAsking || this.#failed().length === 0) return
+    // Asking begins with the suspicion, to notice an outage that ends just before the node counts as dead.
+    const suspects = [...cluster.membership.all()].some(({ state }) => state === 'suspect')
+    if (!this.#isAsking && (suspects || this.#failed().length > 0)) this.#checkLeases()
+  }
+
+  #checkLeases(): void {
+    const { cluster, database, host } = this.#parts
+    const askedMs = host.clock.now()
     this.#isAsking = true
     database.list((_fault, copies = []) => {
       this.#isAsking = false
+      const nowMs = host.clock.now()
+      const own = copies.find(({ node }) => node === cluster.node)
+      const hasLease = own !== undefined && own.leaseLeftMs > 0 && own.standIn === undefined
+      if (!hasLease || nowMs - askedMs > leaseMs.serving) this.#trustedMs = nowMs + renewalMs
+      if (nowMs < this.#trustedMs) return
       for (const copy of copies)
         if (copy.failsOver && copy.isCurrent && copy.leaseLeftMs <= 0 && this.#failed().includes(copy.node))
           this.#takeOver(copy)

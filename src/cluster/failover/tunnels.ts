@@ -17,6 +17,7 @@ export class Tunnels {
   readonly #clock: Clock
   readonly #channel: Channel
   readonly #ends = new Map<string, { readonly node: NodeId; events: StreamEvents | undefined }>()
+  readonly #steps: (() => void)[] = []
   #number = 0
 
   /** Call it before the cluster is restored. */
@@ -68,7 +69,7 @@ export class Tunnels {
     const end = { node, events: undefined as StreamEvents | undefined }
     // In a later step, because a link may write while a frame of the outer link is being encoded.
     const send = (type: number, bytes: Bytes, then: () => void): void =>
-      this.#clock.endOfTurn(() => {
+      this.#later(() => {
         if (this.#ends.get(key) === end) this.#send(node, type, isOpener, number, bytes)
         then()
       })
@@ -77,6 +78,14 @@ export class Tunnels {
     this.#ends.set(key, end)
     // Links have their own flow control, and never pause.
     end.events = connect({ remote: `through node ${node}`, write, pause() {}, end: close, destroy: close })
+  }
+
+  /** Unlike `endOfTurn`, it keeps the order of the steps. */
+  #later(step: () => void): void {
+    if (this.#steps.push(step) > 1) return
+    this.#clock.endOfTurn(() => {
+      for (const next of this.#steps.splice(0)) next()
+    })
   }
 
   #closed(key: string): void {
@@ -95,7 +104,7 @@ export class Tunnels {
     if (node !== this.#channel.self) return void this.#channel.send(node, write)
     const writer = new RecordWriter(bytes.length + 32)
     write(writer)
-    this.#clock.endOfTurn(() => this.#frame(node, new RecordReader().over(writer.buffer, 0, writer.at)))
+    this.#later(() => this.#frame(node, new RecordReader().over(writer.buffer, 0, writer.at)))
   }
 }
 
