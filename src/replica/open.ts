@@ -4,6 +4,7 @@ import { type Copy, type CopyOwner, type Done, ReplicaError } from './database.t
 import { call, pause, type Procedure } from './procedure.ts'
 import { leaseMs, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
 import { type ReadChunks, restoreFiles } from './restore.ts'
+import { Snapshots } from './snapshots.ts'
 import { WatchedDisk } from './watched-disk.ts'
 
 /** A data folder. All changes are durable. */
@@ -61,13 +62,14 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     else folder.setMark(owner.folder)
     const copy = yield* claim(options, owner, found?.epoch ?? 0)
     if (copy === undefined) continue
-    if (!restores)
-      return new Replicator(options, disk, owner, {
-        copy: found?.folder === owner.folder ? copy : { ...copy, synced: 0 },
-        isRestored: false,
-      })
-    const restored = yield* restore(options, copy)
-    return new Replicator(options, new WatchedDisk(folder.disk), owner, { copy: restored, isRestored: true })
+    if (restores) {
+      const restored = { copy: yield* restore(options, copy), isIdentical: true, restoredFrom: found!.folder }
+      return new Replicator(options, new WatchedDisk(folder.disk), owner, restored)
+    }
+    const isIdentical = copy.isCurrent && failsOver
+    const trusted = found?.folder === owner.folder ? copy : { ...copy, synced: 0 }
+    const continued = isIdentical ? yield* update(options, disk, trusted) : trusted
+    if (continued) return new Replicator(options, disk, owner, { copy: continued, isIdentical })
   }
 }
 
@@ -129,6 +131,30 @@ function* restore(options: OpenOptions, copy: Copy): Procedure<Copy> {
   yield* restoreFiles(files, read, folder.disk)
   folder.setMark(copy.folder)
   return { ...copy, commit }
+}
+
+/**
+ * Copies what the last process has only written to the disk, because the broker treats all that it reads at its start as
+ * durable. Undefined: the copy must be claimed again.
+ */
+function* update(options: OpenOptions, disk: WatchedDisk, copy: Copy): Procedure<Copy | undefined> {
+  const { database, node } = options
+  const { epoch, holder, isCurrent, synced } = copy
+  let { commit } = copy
+  const snapshots = new Snapshots(disk)
+  snapshots.continueCopy(copy, false)
+  try {
+    snapshots.take()
+    do {
+      const chunk = yield* snapshots.next()
+      const publish = snapshots.isRead ? { ...snapshots.publish(), synced } : undefined
+      const change = { node, epoch, holder, isCurrent, chunk, publish, commit: ++commit, leaseMs: leaseMs.starting }
+      if (!(yield* ask<boolean>(options, (done) => database.commit(change, done)))) return undefined
+    } while (!snapshots.isRead)
+    return { ...copy, commit, files: snapshots.files }
+  } finally {
+    snapshots.close()
+  }
 }
 
 /** Repeats a call for `timeoutSeconds`. */

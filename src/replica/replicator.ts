@@ -45,6 +45,14 @@ export interface ReplicaFigures {
   readonly lastFault: string | undefined
 }
 
+interface ClaimedCopy {
+  readonly copy: Copy
+  /** It has exactly the files of the disk. */
+  readonly isIdentical: boolean
+  /** The folder that it followed before it was restored to this one. */
+  readonly restoredFrom?: string
+}
+
 /** How long other nodes wait before they take over. A start may block for long, and a stopped node may be restarting. */
 export const leaseMs = { starting: 60_000, serving: 3000, stopped: 30_000 } as const
 export const retryMs = 200
@@ -68,6 +76,9 @@ export class Replicator implements StoreReplica {
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
   readonly #snapshots: Snapshots
+  readonly #restoredFrom: string | undefined
+  /** After a start without the database, until the first snapshot is published: where the log ended at that start. */
+  #uncheckedEnd: Lsn
   #store!: Parameters<StoreReplica['start']>[0]
   /** Undefined: the copy must be claimed. */
   #position: { readonly epoch: number; commit: number } | undefined = undefined
@@ -76,7 +87,7 @@ export class Replicator implements StoreReplica {
   #copied: Lsn = 0
   /** Acknowledgements do not wait for the database. */
   #isLagging = true
-  /** What the database was last told. */
+  /** The copy has all that was acknowledged, and the database was told so. */
   #isCurrent = false
   #isUnreachable = false
   #isFenced = false
@@ -100,13 +111,15 @@ export class Replicator implements StoreReplica {
     context: ReplicaContext,
     readonly disk: WatchedDisk,
     owner: CopyOwner,
-    claimed: { readonly copy: Copy; readonly isRestored: boolean } | undefined,
+    claimed: ClaimedCopy | undefined,
   ) {
     this.#context = context
     this.#owner = owner
     this.#snapshots = new Snapshots(disk)
+    this.#restoredFrom = claimed?.restoredFrom
+    this.#uncheckedEnd = claimed ? Infinity : disk.logEnd
     if (claimed === undefined) return
-    this.#continue(claimed.copy, claimed.isRestored)
+    this.#continue(claimed.copy, claimed.isIdentical)
     this.#isLagging = !claimed.copy.isCurrent
   }
 
@@ -180,6 +193,7 @@ export class Replicator implements StoreReplica {
       const publish = isLast ? { ...snapshots.publish(), synced: durable } : undefined
       if (!(yield* this.#commit({ chunk, publish, isCurrent: !this.#isLagging && (isLast || this.#isCurrent) }))) return
     }
+    this.#uncheckedEnd = Infinity
     if (written <= this.#copied) return
     this.#copied = written
     this.#store.progress()
@@ -210,8 +224,10 @@ export class Replicator implements StoreReplica {
     this.#counts.commits++
     this.#counts.commitSeconds += (host.clock.now() - startMs) / 1000
     this.#counts.copiedBytes += change.chunk?.bytes.length ?? 0
-    if (change.isCurrent && !this.#isCurrent) host.log.info({ node }, 'the replica is current')
-    this.#isCurrent = change.isCurrent
+    // Acknowledgements may have stopped waiting during this commit.
+    const isCurrent = change.isCurrent && !this.#isLagging
+    if (isCurrent && !this.#isCurrent) host.log.info({ node }, 'the replica is current')
+    this.#isCurrent = isCurrent
     this.#reached()
     return true
   }
@@ -219,26 +235,37 @@ export class Replicator implements StoreReplica {
   /** Claims the copy again after the database has lost commits. @throws ReplicaError when another process has it */
   *#claim(): Procedure<void> {
     const { database, node, host } = this.#context
-    const { holder, folder, standIn } = this.#owner
     const found = yield* this.#ask<Copy | undefined>((done) => database.read(node, done))
-    const isEarlierStart = found?.folder === folder && found.epoch < (this.#epoch ?? Infinity)
-    if (standIn !== undefined || (found !== undefined && found.holder !== holder && !isEarlierStart)) {
+    if (!this.#mayClaim(found)) {
       this.#isFenced = true
       const by = found?.standIn === undefined ? 'another process' : `node ${found.standIn}`
       throw new ReplicaError(`${by} has taken over the replica of "${node}"`)
     }
-    if (this.#epoch !== undefined)
-      host.log.warn({ node }, 'the database has lost commits of the replica; they are copied again')
     const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.leaseMs }
     const copy = yield* this.#ask<Copy | undefined>((done) => database.claim(claim, done))
-    if (copy !== undefined) this.#continue({ ...copy, isCurrent: false }, false)
+    // A stand-in has to wait for the end of its own lease.
+    if (copy === undefined) return yield* pause(host.clock, retryMs)
+    const isNewer = copy.synced > this.#uncheckedEnd
+    if (isNewer)
+      host.log.warn({ node }, 'the broker was started from an older data directory, which replaces the replica')
+    else if (this.#epoch !== undefined)
+      host.log.warn({ node }, 'the database has lost commits of the replica; they are copied again')
+    this.#continue({ ...copy, isCurrent: false, synced: isNewer ? 0 : copy.synced }, false)
   }
 
-  #continue(copy: Copy, isRestored: boolean): void {
+  /** The copy is missing, or an earlier state of this store. */
+  #mayClaim(found: Copy | undefined): boolean {
+    const { holder, folder, standIn } = this.#owner
+    if (standIn !== undefined && (found?.isCurrent !== true || this.#stopped)) return false
+    if (found === undefined || found.holder === holder) return true
+    return [folder, this.#restoredFrom].includes(found.folder) && found.epoch < (this.#epoch ?? Infinity)
+  }
+
+  #continue(copy: Copy, isIdentical: boolean): void {
     this.#position = { epoch: copy.epoch, commit: copy.commit }
     this.#epoch = copy.epoch
     this.#isCurrent = copy.isCurrent
-    this.#snapshots.continueCopy(copy, isRestored)
+    this.#snapshots.continueCopy(copy, isIdentical)
   }
 
   /** Repeats a call until the database answers, or the replicator is stopped. */

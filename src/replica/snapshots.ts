@@ -25,7 +25,8 @@ export class Snapshots {
   /** A file stays readable when the store deletes it. */
   readonly #open = new Map<WatchedFile, DiskFile>()
   #rewrites = 0
-  #epoch = 0
+  /** Makes the ids differ from those of all earlier writers. */
+  #idPrefix = ''
   #ids = 0
 
   constructor(disk: WatchedDisk) {
@@ -37,6 +38,11 @@ export class Snapshots {
     let bytes = this.#missing.reduce((sum, { from, to }) => sum + to - from, 0)
     for (const { size, copied } of this.#disk.files.values()) bytes += size - copied
     return bytes
+  }
+
+  /** The files of the snapshot. */
+  get files(): CopyFile[] {
+    return [...this.#files.values()]
   }
 
   /** All chunks of the snapshot were read. */
@@ -51,11 +57,11 @@ export class Snapshots {
 
   /**
    * Continues a copy. Of its files only the synced part of the log is certainly still the same here.
-   * @param isIdentical the files were just restored from it
+   * @param isIdentical it has exactly these files
    */
-  continueCopy({ epoch, files, synced }: Copy, isIdentical: boolean): void {
+  continueCopy({ epoch, commit, files, synced }: Copy, isIdentical: boolean): void {
     this.forget()
-    this.#epoch = epoch
+    this.#idPrefix = `${epoch}-${commit}`
     this.#known = new Map(files.map((file) => [file.id, file]))
     for (const { id, name, size } of files) {
       const file = this.#disk.files.get(name)
@@ -78,7 +84,7 @@ export class Snapshots {
     this.close((file) => file.copied === file.size)
     for (const [name, file] of this.#disk.files) {
       const { size, copied } = file
-      const id = (file.id ??= `${this.#epoch}-${++this.#ids}`)
+      const id = (file.id ??= `${this.#idPrefix}-${++this.#ids}`)
       this.#files.set(id, { id, name, size })
       if (!this.#known.has(id)) this.#known.set(id, undefined)
       if (copied === size) continue

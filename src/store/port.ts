@@ -149,6 +149,14 @@ export function whyFull({ replica }: Pick<Store, 'replica'>): string {
   return replica?.refuses === true ? 'the replica is not reachable' : 'the disk is full'
 }
 
+/**
+ * Steps that help to empty a full disk do not wait for their records. They do wait for an unreachable replica, because
+ * another node may be serving the same sessions from it.
+ */
+export function skipsWaiting({ full, replica }: Pick<Store, 'full' | 'replica'>): boolean {
+  return full && replica?.refuses !== true
+}
+
 /** A session with a higher epoch exists. */
 export class StaleEpochError extends Error {
   override readonly name = 'StaleEpochError'

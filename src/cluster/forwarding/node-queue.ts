@@ -4,7 +4,7 @@ import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import type { OutboxContext } from '../../sessions/outlet.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
 import type { InternalSessions } from '../internal-sessions.ts'
 import { outPrefix } from '../internal-names.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
@@ -305,7 +305,7 @@ export class NodeQueue implements StreamLink {
   #isReached({ notedAt, ends }: PendingFence): boolean {
     const { store } = this.#context
     // A full disk stores no changes, but must not block handovers between other nodes.
-    const isNoted = notedAt < store.durable || notedAt === 0 || store.full
+    const isNoted = notedAt < store.durable || notedAt === 0 || skipsWaiting(store)
     return isNoted && ends.every(([{ outbox }, next]) => outbox.head >= next)
   }
 

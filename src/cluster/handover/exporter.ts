@@ -1,5 +1,5 @@
 import type { Session } from '../../sessions/session.ts'
-import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
 import { resumedEpoch } from './epochs.ts'
 import type { SessionNotes } from './session-notes.ts'
 import { type FenceExtent, type LastReceived, writeSessionSnapshot } from './snapshot-frame.ts'
@@ -258,7 +258,7 @@ export class SessionExporter {
       lsn = sessions.handOver(session, result.completedTo)
     }
     if (exported === undefined || exported.isOffer) return
-    parts.store.whenDurable(parts.store.full ? 0 : lsn, () =>
+    parts.store.whenDurable(skipsWaiting(parts.store) ? 0 : lsn, () =>
       this.#context.send(exported.to, FrameType.released, exported.id),
     )
   }

@@ -85,7 +85,16 @@ export class SimulatedDatabase {
 
   #claim({ leaseMs, ...claim }: Claim): Copy | undefined {
     const nowMs = this.time.now()
-    const none = { epoch: 0, commit: 0, published: 0, synced: 0, leaseEndMs: 0, isCurrent: false, files: [], chunks: [] }
+    const none = {
+      epoch: 0,
+      commit: 0,
+      published: 0,
+      synced: 0,
+      leaseEndMs: 0,
+      isCurrent: false,
+      files: [],
+      chunks: [],
+    }
     const row = this.rows.get(claim.node) ?? none
     if (row.epoch !== claim.epoch) return undefined
     if (claim.standIn !== undefined && (!row.isCurrent || row.leaseEndMs > nowMs)) return undefined

@@ -90,7 +90,10 @@ export class Deployment extends TestCluster {
   /** The database has little more than the files of the node. */
   checkSize(name: string): void {
     const { files, chunks, published } = this.database.rows.get(name)!
-    const localBytes = [...new WatchedDisk(this.machine(name).disk).files.values()].reduce((sum, { size }) => sum + size, 0)
+    const localBytes = [...new WatchedDisk(this.machine(name).disk).files.values()].reduce(
+      (sum, { size }) => sum + size,
+      0,
+    )
     const hasOrphans = chunks.some(({ file, commit }) => commit <= published && !files.some(({ id }) => id === file))
     assert(!hasOrphans && this.database.bytesOf(name) < 2 * localBytes + 65_536, 'the database keeps deleted files')
   }

@@ -16,7 +16,10 @@ export function simulate(seed: number, nodes: readonly string[], print?: (line: 
     deployment.reconnect(0.6)
     deployment.load(random.below(8))
     act(deployment, nodes)
-    deployment.run(random.below(random.pick([5, 30, 100, 600, 600, 6000])))
+    const pauseMs = random.below(random.pick([5, 30, 100, 600, 600, 8000]))
+    deployment.run(pauseMs / 2)
+    deployment.reconnect(0.3)
+    deployment.run(pauseMs / 2)
   }
   settle(deployment)
   // The copies alone must have everything.
@@ -26,6 +29,7 @@ export function simulate(seed: number, nodes: readonly string[], print?: (line: 
   settle(deployment)
   for (const node of nodes) {
     deployment.checkSize(node)
+    assert.doesNotMatch(JSON.stringify(deployment.machine(node).log), /malformed/)
     for (const why of deployment.machine(node).exits) assert.match(why, /cannot be used|node . has taken over/)
   }
   return deployment.accepted.length
@@ -51,10 +55,13 @@ function act(deployment: Deployment, nodes: readonly string[]): void {
     isolate: [1, isolate],
     heal: [6, () => heal(deployment)],
   } as const
-  const [what, run] = random.weighted(Object.entries(actions).map(([key, [weight, run]]) => [weight, [key, run]] as const))
+  const [what, run] = random.weighted(
+    Object.entries(actions).map(([key, [weight, run]]) => [weight, [key, run]] as const),
+  )
   deployment.print?.(`* ${machine.isRunning ? what : 'restart'} ${name}`)
   if (machine.isRunning) run()
-  else deployment.restart(name)
+  // A node of a cluster often stays down until it is taken over.
+  else if (others.length === 0 || random.chance(0.5)) deployment.restart(name)
 }
 
 function heal(deployment: Deployment): void {
