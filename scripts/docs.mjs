@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
 import { nodeMetrics } from '../dist/admin/metrics/node-metrics.js'
+import { replicaMetrics } from '../dist/admin/metrics/replica-metrics.js'
 import { sourceMetrics } from '../dist/admin/metrics/source-metrics.js'
 import { storeMetrics } from '../dist/admin/metrics/store-metrics.js'
 import { exitMeanings } from '../dist/cli/io.js'
@@ -101,6 +102,7 @@ function defaultText(schema, key) {
 }
 
 function valueText({ type, const: only, enum: names, minimum, maximum, items, anyOf }, key) {
+  if (Array.isArray(type)) return type.map((one) => valueText({ type: one }, key)).join(' or ')
   if (anyOf) return anyOf.map((one) => valueText(one, key)).join(' or ')
   if (names ?? only) return (names ?? [only]).map(code).join(', ')
   if (type === 'integer') return `${sizeText(minimum, key)} to ${sizeText(maximum, key)}`
@@ -170,6 +172,7 @@ function metricsPage() {
   const groups = {
     'All nodes': nodeMetrics,
     'Nodes that store data': storeMetrics,
+    'Nodes with a replica': replicaMetrics,
     'Nodes with queues or streams': sourceMetrics,
     'Nodes of a cluster': clusterMetrics,
   }

@@ -48,6 +48,7 @@ export type { Log } from './host.ts'
 export { Reason } from './mqtt/reason.ts'
 export type { QoS } from './mqtt/topic.ts'
 export { ListenError } from './node.ts'
+export { ReplicaError } from './replica/database.ts'
 export { version } from './version.ts'
 
 export interface BrokerOptions extends Hooks {
@@ -55,6 +56,8 @@ export interface BrokerOptions extends Hooks {
   readonly listen?: string | readonly string[]
   /** Data directory. Without it, and without `config`, everything is in memory only. */
   readonly data?: string
+  /** Keeps a copy of `data` in PostgreSQL: `postgres://user:password@host/database`. `config` has further settings. */
+  readonly replica?: string
   /** A configuration file (YAML); `listen`, `limits` and `allowPublic` take precedence over it. */
   readonly config?: string
   readonly limits?: Partial<Limits>
@@ -114,7 +117,8 @@ export interface GodwitBroker extends AdminMethods {
  *
  *     const broker = await createBroker({ listen: 'tcp://127.0.0.1:1883' })
  *
- * @throws ConfigError when an option is wrong, ListenError when a listener cannot be opened; nothing runs then
+ * @throws ConfigError when an option is wrong, ListenError when a listener cannot be opened, ReplicaError when the replica
+ * cannot be used; nothing runs then
  */
 export async function createBroker(options: BrokerOptions = {}): Promise<GodwitBroker> {
   checkOptions(options, optionKinds)
@@ -124,6 +128,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       ...(listen !== undefined && { listen: typeof listen === 'string' ? [listen] : listen }),
       config: file,
       data,
+      replica: options.replica,
       durability: data === undefined && file === undefined ? 'memory' : undefined,
       allowPublic: options.allowPublic ?? (options.authenticate ? true : undefined),
     },
@@ -155,6 +160,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
 const optionKinds = {
   listen: 'texts',
   data: 'text',
+  replica: 'text',
   config: 'text',
   limits: 'limits',
   allowPublic: 'boolean',

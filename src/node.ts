@@ -68,7 +68,7 @@ export interface RunningNode {
     { readonly node: string; readonly address: string; readonly directory: string | undefined } | undefined
   /** The data folder; undefined: nothing is stored. */
   readonly data: string | undefined
-  /** Resolves when the disk has failed. All clients are disconnected then, and the process should end. */
+  /** Resolves when the disk has failed, or with a ReplicaError when the node was replaced. All clients are disconnected then, and the process should end. */
   readonly failed: Promise<DiskFault>
   /** Resolves when the node has left its cluster for good. The process should end then. */
   readonly left: Promise<void>
@@ -285,7 +285,13 @@ class BrokerNode implements RunningNode {
     const { sessions } = broker
     const { data, cluster, access } = this.#parts
     const control = cluster
-      ? clusterControl({ cluster: cluster.node, clusterId: cluster.clusterId, sessions, left: () => this.#leave() })
+      ? clusterControl({
+          cluster: cluster.node,
+          clusterId: cluster.clusterId,
+          sessions,
+          hasSources: () => broker.sources.hosted.size > 0,
+          left: () => this.#leave(),
+        })
       : singleNodeControl({
           incarnation: this.#host.clock.wall(),
           clients: () => sessions.online,
@@ -303,6 +309,7 @@ class BrokerNode implements RunningNode {
       routes: adminRoutes({
         ...{ broker, control, refusals, measured: this.#measured(), version, name: nodes.self },
         ...{ configuration: this.configuration, logLevels: this.#logs },
+        ...{ replica: this.#parts.replication, copy: this.#config.replica?.node },
       }),
       nodes,
       audited: (...change) => access.administered(...change),

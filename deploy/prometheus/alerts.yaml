@@ -36,6 +36,24 @@ groups:
             Messages that must be stored are refused, and so are new persistent sessions. Free space on the volume of the
             data directory; the broker continues by itself within seconds.
 
+      - alert: GodwitReplicaUnreachable
+        expr: godwit_replica_state{state="unreachable"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} does not reach its replica'
+          description: >-
+            Messages that must be stored are refused, or kept on one disk only. Run godwit replica status for the last
+            error of the database; the broker continues by itself when the database answers.
+
+      - alert: GodwitStandInRunning
+        expr: godwit_replica_stand_ins > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has taken over a failed node'
+          description: >-
+            Run godwit replica status for its name. Start or replace that node, or remove it with godwit cluster leave
+            --node NAME.
+
       - alert: GodwitDataLost
         expr: godwit_store_lost_messages_total > 0
         labels: { severity: critical }

@@ -18,12 +18,14 @@ export interface Controlled {
   readonly cluster: ClusterNode
   readonly clusterId: string
   readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
+  /** It stores queues or streams. The others collect messages for them only while it is in the cluster. */
+  readonly hasSources?: () => boolean
   /** Called after the node has left the cluster. */
   readonly left: () => void
 }
 
 /** The cluster API of a node in a cluster. */
-export function clusterControl({ cluster, clusterId, sessions, left }: Controlled): ClusterControl {
+export function clusterControl({ cluster, clusterId, sessions, hasSources, left }: Controlled): ClusterControl {
   let hasLeft = false
   let drained: Promise<DrainReport> | undefined
   const leave = (): Promise<void> => {
@@ -40,7 +42,7 @@ export function clusterControl({ cluster, clusterId, sessions, left }: Controlle
     const started = cluster.drain(clientsPerSecond, ({ done, ...report }) => {
       drained = undefined
       tell(report)
-      if (done) void leave()
+      if (done && !hasSources?.()) void leave()
     })
     if (!started) throw new ControlError('not-possible', 'there is no other node that can take over the sessions')
     return (drained = told)

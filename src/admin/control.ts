@@ -8,8 +8,8 @@ export interface ClusterControl {
   /** Removes this node from the cluster. Its sessions become unavailable. @throws ControlError */
   leave(): Promise<void>
   /**
-   * Disconnects the clients at the given rate, moves the sessions to other nodes, and leaves the cluster when none remains.
-   * A second call returns the result of the drain in progress. @throws ControlError
+   * Disconnects the clients at the given rate, moves the sessions to other nodes, and leaves the cluster when none remains,
+   * and no queue or stream. A second call returns the result of the drain in progress. @throws ControlError
    */
   drain(clientsPerSecond: number): Promise<DrainReport>
   /** Where clients of each other node that accepts clients connect; undefined: not known. @throws ControlError */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
-import type { Lsn } from '../store/port.ts'
+import { type Lsn, type Store, whyFull } from '../store/port.ts'
 import { messageFields, MessageReader, tenantName } from './messages.ts'
 import { AdminProblem, checkedBy } from './problem.ts'
 import { Slices } from './slices.ts'
@@ -63,7 +63,7 @@ export class AdminPublishing {
    */
   publish(message: Message): Lsn {
     const { store, retained } = this.#broker.parts
-    if (store.full) throw diskFull
+    if (store.full) throw storeFull(store)
     const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
     if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
     const { next } = store
@@ -77,7 +77,9 @@ export class AdminPublishing {
   }
 }
 
-export const diskFull = new AdminProblem(503, 'disk-full', 'the disk is full')
+export function storeFull(store: Store): AdminProblem {
+  return new AdminProblem(503, store.replica?.refuses ? 'replica-unreachable' : 'disk-full', whyFull(store))
+}
 
 /** What happens to the messages of a request. Both functions throw an AdminProblem to refuse a message. */
 interface Acceptance<T> {

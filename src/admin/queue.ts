@@ -7,7 +7,7 @@ import type { Session } from '../sessions/session.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { contentOf, messageFields, MessageReader, refusing, type ShownContent } from './messages.ts'
 import { AdminProblem, checkedBy } from './problem.ts'
-import { acceptAll, type Accepted, type AcceptOptions, diskFull } from './publishing.ts'
+import { acceptAll, type Accepted, type AcceptOptions, storeFull } from './publishing.ts'
 import type { SessionAdmin, SessionName } from './sessions.ts'
 import { Slices } from './slices.ts'
 
@@ -143,7 +143,7 @@ export class QueueAdmin {
   #deliver(session: Session, message: Message, subscriptionIds: readonly number[] | undefined): Lsn {
     const { store, sessions } = this.#broker.parts
     if (sessions.get(session.clientId) !== session) throw new AdminProblem(409, 'ended', 'the session has ended')
-    if (store.full) throw diskFull
+    if (store.full) throw storeFull(store)
     const { outbox } = session
     if (outbox?.full) throw new AdminProblem(409, 'queue-full', `the queue is full (limits.${outbox.limitReached})`)
     message.persistent = store.next !== 0

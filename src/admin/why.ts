@@ -2,6 +2,7 @@ import { explain } from '../access/explain.ts'
 import { ClientPermissions } from '../access/permissions.ts'
 import type { Action } from '../access/rules.ts'
 import type { Broker } from '../broker/broker.ts'
+import { durabilityClass } from '../broker/durability.ts'
 import { isReserved, reservedTopic, retaining } from '../broker/publishing.ts'
 import { Message } from '../mqtt/message.ts'
 import { MqttError } from '../mqtt/reason.ts'
@@ -95,12 +96,13 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       result: 'note',
       found: `it would be delivered but not retained: ${refusal.limit} is reached`,
     }
-  const durability = broker.durabilityFor(topic, connection)
+  const durability = durabilityClass(broker.durabilityFor(topic, connection), store.replica !== undefined)
   if (qos > 0 && store.next !== 0)
     yield { check: 'durability', result: 'ok', found: `${durability}: ${acknowledged[durability]}` }
 }
 
 const acknowledged = {
+  replicated: 'the publisher gets its acknowledgement when queued copies are on disk and in the replica',
   fsync: 'the publisher gets its acknowledgement when queued copies are on disk',
   os: 'the publisher gets its acknowledgement when queued copies are written, before a sync',
   memory: 'the publisher gets its acknowledgement at once, and queued copies are lost in a crash',

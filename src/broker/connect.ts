@@ -4,7 +4,7 @@ import type { ConnectPacket, WillPacket } from '../mqtt/packets.ts'
 import { MqttError, Reason, reasonName } from '../mqtt/reason.ts'
 import { sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Lsn } from '../store/port.ts'
+import { type Lsn, whyFull } from '../store/port.ts'
 import type { ClientAuthentication } from './authentication.ts'
 import { type Client, holdUntilAnswered } from './client.ts'
 import type { SessionDecision } from './cluster-port.ts'
@@ -148,7 +148,7 @@ export class ConnectHandshake {
     const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
     const isNew = packet.clean || !sessions.get(sessionId)
     if (store.full && isNew && (expirySeconds > 0 || packet.will))
-      return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', 'the disk is full'))
+      return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', whyFull(store)))
     if (holder) {
       this.#parts.events.takenOver(holder, client.remote)
       this.#takeoverLoops.takenOver(holder, client)

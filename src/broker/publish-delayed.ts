@@ -2,11 +2,10 @@ import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { AddReceipt } from '../queues/receipts.ts'
 import { isTransactional } from '../queues/transactions/topic.ts'
-import type { Lsn } from '../store/port.ts'
+import { type Lsn, whyFull } from '../store/port.ts'
 import type { Client } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import type { PublishOnce } from './publish-once.ts'
-import { diskFull } from './publish-refusals.ts'
 import type { PublishSteps } from './publish-steps.ts'
 
 const nested = new MqttError(Reason.topicNameInvalid, 'godwit', 'a message of a transaction cannot be delayed')
@@ -50,7 +49,7 @@ export class PublishDelayed {
     if (key !== undefined && this.#once.answerDuplicate(from, target, packetId, key)) return
     const durability = key === undefined ? steps.durability(target.topic, from.durability) : 'fsync'
     stored.persistent = store.next !== 0 && durability !== 'memory'
-    if (stored.persistent && store.full) return steps.refusals.reject(from, target, packetId, diskFull)
+    if (stored.persistent && store.full) return steps.refusals.reject(from, target, packetId, whyFull(store))
     if (delayed.full) return steps.refusals.reject(from, target, packetId, 'too many delayed messages')
     const keep = (addReceipt?: AddReceipt): Lsn => {
       if (!delayed.add(stored)) return 0

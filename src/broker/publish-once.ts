@@ -2,11 +2,10 @@ import type { Message } from '../mqtt/message.ts'
 import { Deduplication } from '../queues/deduplication.ts'
 import type { AddReceipt } from '../queues/receipts.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import type { Lsn } from '../store/port.ts'
+import { type Lsn, whyFull } from '../store/port.ts'
 import type { Client } from './client.ts'
 import { RemoteAckCounter } from './cluster-port.ts'
 import type { BrokerParts } from './parts.ts'
-import { diskFull } from './publish-refusals.ts'
 import type { PublishSteps } from './publish-steps.ts'
 
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`. */
@@ -35,7 +34,7 @@ export class PublishOnce {
     if (this.answerDuplicate(from, message, packetId, key)) return
     const { store, observer } = this.#parts
     const session = from.session!
-    const why = store.full ? diskFull : this.#steps.refusal(message, session)
+    const why = store.full ? whyFull(store) : this.#steps.refusal(message, session)
     if (why !== undefined) return this.#steps.refusals.reject(from, message, packetId, why)
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++

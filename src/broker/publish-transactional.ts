@@ -41,13 +41,22 @@ const failures = new Map<Outcome, MqttError>([
     Outcome.needsCount,
     error(Reason.payloadFormatInvalid, 'a message may be repeated: commit with the number of messages'),
   ],
-  [Outcome.noRoom, error(Reason.quotaExceeded, 'a queue or the disk is full: commit again later')],
+  [
+    Outcome.noRoom,
+    error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
+  ],
   [Outcome.tooMany, error(Reason.quotaExceeded, 'aborted: limits.transactions is reached')],
   [
     Outcome.tooLarge,
     error(Reason.quotaExceeded, 'aborted: over limits.transactionMessages or limits.transactionBytes'),
   ],
-  [Outcome.storeFull, error(Reason.quotaExceeded, 'aborted: the disk is full, or limits.queueBytesTotal is reached')],
+  [
+    Outcome.storeFull,
+    error(
+      Reason.quotaExceeded,
+      'aborted: the disk is full, the replica is not reachable, or limits.queueBytesTotal is reached',
+    ),
+  ],
 ])
 const decisions = new Map<string, number>([
   ['$commit', Action.commit],

@@ -11,11 +11,11 @@ import type { Delivery, Match } from '../routing/delivery.ts'
 import type { Overflow, DeliveryOptions } from '../sessions/outlet.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Durability, Lsn } from '../store/port.ts'
+import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Client, clientInfo } from './client.ts'
 import type { ForwardedMessage, Forwarded } from './cluster-port.ts'
 import type { AckSender } from './ack-gate.ts'
-import type { DurabilityRules } from './durability.ts'
+import { type DurabilityClass, durabilityClass, type DurabilityRules } from './durability.ts'
 import { notAllowed } from './authorization.ts'
 import type { BrokerParts } from './parts.ts'
 import { PublishDelayed } from './publish-delayed.ts'
@@ -50,6 +50,7 @@ export class Publishing {
   // These are fields because every PUBLISH reads them.
   #full: boolean
   readonly #clustered: boolean
+  readonly #hasReplica: boolean
   /** For the last routed message: a shared subscription had no member here that may receive it. */
   #unserved = false
   /** `#trace` runs. */
@@ -65,9 +66,10 @@ export class Publishing {
     this.#parts = parts
     this.#stores = parts.store.next !== 0
     this.#full = parts.store.full
+    this.#hasReplica = parts.store.replica !== undefined
     this.#clustered = !parts.cluster.alone
     parts.store.onProgress(() => {
-      if (parts.store.full && !this.#full) parts.events.limitReached('the disk is full')
+      if (parts.store.full && !this.#full) parts.events.limitReached(whyFull(parts.store))
       this.#full = parts.store.full
       if (this.#slowed.length === 0 || parts.store.behind) return
       for (const client of this.#slowed.splice(0)) client.release()
@@ -263,10 +265,11 @@ export class Publishing {
     if (message.qos === 2) from.session!.addIncoming(packetId, lsn)
     const { wait, nodes } = this.#forwarded
     const reason = isDelivered || nodes > 0 ? Reason.success : Reason.noMatchingSubscribers
+    const name = this.#hasReplica ? durabilityClass(durability, true) : durability
     if (wait !== undefined || !gate.open(from, lsn, durability))
-      return gate.hold(from, lsn, ackSenders[durability][message.qos], packetId, reason, durability, wait)
-    if (message.qos === 1) from.puback(packetId, reason, undefined, durability)
-    else from.pubrec(packetId, reason, undefined, durability)
+      return gate.hold(from, lsn, ackSenders[name][message.qos], packetId, reason, durability, wait)
+    if (message.qos === 1) from.puback(packetId, reason, undefined, name)
+    else from.pubrec(packetId, reason, undefined, name)
   }
 
   /** For messages that come through no listener. */
@@ -452,12 +455,12 @@ export class Publishing {
     const why = this.#clustered && isPublished ? cluster.refusal(message, durability, match) : undefined
     if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
     const needsDisk = store.full && durability !== 'memory'
-    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return diskFull
+    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return whyFull(store)
     const { deliveries, groups } = match
     const refusedBy = ({ subscriber, qos }: Match<Session>['deliveries'][number]): string | undefined => {
       const both = Math.min(message.qos, qos)
       // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
-      if ((needsDisk ? both > 0 : store.full && both === 2) && subscriber.persistent) return diskFull
+      if ((needsDisk ? both > 0 : store.full && both === 2) && subscriber.persistent) return whyFull(store)
       if (!subscriber.rejectsOverflow(both)) return undefined
       if (isPublished) warnings.queueFull(subscriber.clientId, message)
       return 'the queue of a subscriber is full'
@@ -507,9 +510,14 @@ const tooFast = new MqttError(
 const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 
 // By durability and QoS, created once: a PUBLISH creates no closure.
-const ackSenders = { fsync: ackSendersOf('fsync'), os: ackSendersOf('os'), memory: ackSendersOf('memory') }
+const ackSenders = {
+  replicated: ackSendersOf('replicated'),
+  fsync: ackSendersOf('fsync'),
+  os: ackSendersOf('os'),
+  memory: ackSendersOf('memory'),
+}
 
-function ackSendersOf(durability: Durability): readonly [never, AckSender, AckSender] {
+function ackSendersOf(durability: DurabilityClass): readonly [never, AckSender, AckSender] {
   return [
     undefined as never,
     Object.assign(

@@ -9,7 +9,7 @@ import { MergedDelivery, type Grant, packGrant, unpackGrant } from '../routing/d
 import { clientIdOf } from '../sessions/client-key.ts'
 import { isPropertyEntry, maxEntryLength, propertyEntry } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Lsn } from '../store/port.ts'
+import { type Lsn, whyFull } from '../store/port.ts'
 import { parseStart, startRule } from '../streams/start.ts'
 import { type Client, clientInfo } from './client.ts'
 import { notAllowed } from './authorization.ts'
@@ -226,7 +226,7 @@ export class Subscribing {
 
   #noRoom(session: Session, filter: string): MqttError | undefined {
     if (session.persistent && this.#parts.store.full)
-      return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'the disk is full')
+      return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(this.#parts.store))
     if (session.subscriptions.has(filter)) return undefined
     if (this.#parts.memory.refusesNew) return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'memory is short')
     const { limits, warnings } = this.#parts

@@ -11,7 +11,10 @@ export function configFlags(command: Command): Command {
       gathered,
     )
     .option('--data <directory>', 'directory for everything that must survive a restart')
-    .option('--durability <class>', 'what an acknowledgement waits for, unless configured otherwise: fsync, os, memory')
+    .option(
+      '--durability <class>',
+      'what an acknowledgement waits for, unless configured otherwise: replicated, fsync, os, memory',
+    )
     .option('-c, --config <file>', 'configuration file (YAML)')
     .option('--cluster <directory>', 'directory of the cluster, made by godwit cluster init')
     .option('--node <name>', 'name of this node in the cluster: unique, and the same at each start')

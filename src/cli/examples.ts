@@ -44,6 +44,10 @@ const examples: Readonly<Record<string, readonly string[]>> = {
   'bench sub': ["godwit bench sub -t 'lamps/#' --seconds 60"],
   'bench conn': ['godwit bench conn -n 5000 --hold 30'],
   'bench latency': ['godwit bench latency --rate 5000 --seconds 30 --json'],
+  'replica status': ['godwit replica status', 'godwit replica status --json'],
+  'replica verify': ['godwit replica verify -c godwit.yaml', 'godwit replica verify -c godwit.yaml --node b --json'],
+  'replica rebuild': ['godwit replica rebuild', 'godwit replica rebuild --node b'],
+  'replica rm': ['godwit replica rm -c godwit.yaml', 'godwit replica rm -c godwit.yaml --node b --yes'],
   'backup create': [
     'godwit backup create ./backups',
     'godwit backup create /mnt/backups --data /var/lib/godwit --json',

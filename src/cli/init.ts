@@ -23,7 +23,10 @@ listeners:
 data: godwit-data
 
 # Stored messages are acknowledged when they are synced to disk.
-durability: fsync
+# durability: fsync
+
+# With a replica they are acknowledged when PostgreSQL has them, too.
+# replica: postgres://godwit@db.example.com/mqtt
 
 # Every client must log in. Add users with "godwit users add".
 auth:

@@ -50,6 +50,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     check: async (io) => (await import('./check.ts')).checkCommand(io),
     doctor: async (io) => (await import('./doctor.ts')).doctorCommand(io),
     store: async (io) => (await import('./store.ts')).storeCommand(io),
+    replica: async (io) => (await import('./replica.ts')).replicaCommand(io),
     backup: async (io) => (await import('./backup.ts')).backupCommand(io),
     restore: async (io) => (await import('./backup.ts')).restoreCommand(io),
   },

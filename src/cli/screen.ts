@@ -7,6 +7,8 @@ export interface Started {
   readonly urls: readonly string[]
   /** Data directory; undefined: in memory only. */
   readonly data: string | undefined
+  /** With the general durability class, which may be one that does not wait for the database. */
+  readonly replica?: { readonly url: string; readonly schema: string; readonly durability: string } | undefined
   /** URL of the admin listener. */
   readonly admin: string | undefined
   readonly cluster: StartedInCluster | undefined
@@ -29,7 +31,8 @@ export interface StartedInCluster {
 }
 
 /** Text after the start of a node: addresses, data directory, and two commands to paste. */
-export function startScreen({ urls, data, admin, cluster, certificate, logIns, rules, invocation }: Started): string {
+export function startScreen(started: Started): string {
+  const { urls, data, replica, admin, cluster, certificate, logIns, rules, invocation } = started
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
   const target = brokerFlags(addresses, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
@@ -37,6 +40,7 @@ export function startScreen({ urls, data, admin, cluster, certificate, logIns, r
     '',
     ...urls.map((url) => `  ${url}`),
     data === undefined ? '  data: in memory, nothing survives a restart' : `  data: ${data}`,
+    ...(replica ? [`  replica: ${replica.url}, schema ${replica.schema}, durability ${replica.durability}`] : []),
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
     '',

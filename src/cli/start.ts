@@ -1,5 +1,6 @@
 import { Command } from 'commander'
 import { inSlices } from '../access/steps.ts'
+import { durabilityClass } from '../broker/durability.ts'
 import type { Config } from '../config/config.ts'
 import { addressUrl } from '../config/listener.ts'
 import type { Flags } from '../config/overrides.ts'
@@ -13,7 +14,7 @@ import { configFlags } from './config-flags.ts'
 import { CliError, Exit, type Io, type Signal } from './io.ts'
 import { readTextFile, readTextPieces } from './read-file.ts'
 import { startScreen } from './screen.ts'
-import { shellWord } from './terminal.ts'
+import { inert, shellWord } from './terminal.ts'
 
 /** `godwit start`: runs a node until a signal ends it. */
 export function startCommand(io: Io): Command {
@@ -25,7 +26,7 @@ export function startCommand(io: Io): Command {
 const startHelp = `
 Options override environment variables, and variables override the configuration file. The variables are GODWIT_LISTEN
 (separate addresses with commas), GODWIT_DATA, GODWIT_CONFIG, GODWIT_LOG_LEVEL, GODWIT_ALLOW_PUBLIC, GODWIT_DURABILITY,
-GODWIT_OVERFLOW, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
+GODWIT_OVERFLOW, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
 
 SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal stops it at once. SIGHUP reads the
 configuration again.`
@@ -47,7 +48,12 @@ async function start(flags: Flags, io: Io): Promise<void> {
   }
   const options = { restored: growYoungGeneration(), configuration, logLevels }
   const node = await startNode(config, log, options).catch((fault: unknown) => {
-    throw dataFault(config.data, fault) ?? identityFault(fault) ?? listenFault(fault, config, io.invocation)
+    throw (
+      dataFault(config.data, fault) ??
+      identityFault(fault) ??
+      replicaFault(fault, config) ??
+      listenFault(fault, config, io.invocation)
+    )
   })
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
@@ -57,7 +63,10 @@ async function start(flags: Flags, io: Io): Promise<void> {
   const { invocation } = io
   const logIns = config.auth !== undefined
   const rules = config.permissions !== undefined || config.auth?.acl !== undefined
-  io.stdout.write(startScreen({ urls, data: node.data, admin, cluster, certificate, logIns, rules, invocation }))
+  const replica = config.replica && { ...config.replica, durability: durabilityClass(config.durability, true) }
+  io.stdout.write(
+    startScreen({ urls, data: node.data, replica, admin, cluster, certificate, logIns, rules, invocation }),
+  )
   await Promise.race([stopped.first, node.failed, node.left])
   const closeFault = await node.drain().then(
     () => undefined,
@@ -69,9 +78,13 @@ async function start(flags: Flags, io: Io): Promise<void> {
   stopped.off()
   // The disk may also have failed during the shutdown.
   const failed = await Promise.race([node.failed, Promise.resolve()])
+  if (failed?.name === 'ReplicaError')
+    throw new CliError(Exit.failure, `this broker was replaced: ${inert(failed.message)}. ${afterReplacement}`)
   if (failed) throw new CliError(Exit.failure, `the disk has failed: ${failed.message}`)
   if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${textOf(closeFault)}`)
 }
+
+const afterReplacement = 'Start it again, unless another broker with the same node name and replica.schema is running'
 
 function textOf(fault: unknown): string {
   return fault instanceof Error ? fault.message : String(fault)
@@ -104,6 +117,12 @@ function identityFault(fault: unknown): CliError | undefined {
   if (name === 'AdminTokenError' || name === 'ClusterIdentityError' || name === 'AuditError')
     return new CliError(Exit.data, message)
   return name === 'JoinError' ? new CliError(Exit.refused, message) : undefined
+}
+
+/** Not `Exit.data`: a service manager should try again, because the database may return. */
+function replicaFault(fault: unknown, { replica }: Config): CliError | undefined {
+  const { name, message } = fault as Error
+  return name === 'ReplicaError' ? new CliError(Exit.failure, inert(`${replica!.url}: ${message}`)) : undefined
 }
 
 const listenCauses = new Map([

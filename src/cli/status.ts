@@ -32,7 +32,10 @@ Examples:
       const answer = await client.get<StatusAnswer>('/v1/status')
       if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
       if (io.stdout.isTTY) io.stdout.write(screenOf(answer, flags, io))
-      else io.stdout.write(rowsText(answer.nodes, [...general, ...messages, alarms], flags, io))
+      else
+        io.stdout.write(
+          rowsText(answer.nodes, [...general, ...messages, alarms, ...replicaColumn(answer.nodes)], flags, io),
+        )
       for (const node of answer.unreachable ?? []) note(io, `node ${inert(node)} does not answer`)
     })
 }
@@ -44,7 +47,7 @@ export function screenOf({ nodes }: StatusAnswer, flags: ShowFlags, io: Io): str
     return reasons.length === 0 ? [] : [`dropped on ${inert(node)}: ${inert(reasons.join(', '))}\n`]
   })
   const parts = [
-    rowsText(nodes, general, flags, io),
+    rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io),
     rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join(''),
     lines.length === 0 ? 'no alarms\n' : lines.join(''),
   ]
@@ -78,6 +81,10 @@ const messages: readonly Column<Overview>[] = [
 const alarms: Column<Overview> = {
   head: 'ALARMS',
   plain: (node) => node.alarms.map(({ alarm }) => alarm).join(','),
+}
+
+function replicaColumn(nodes: readonly Overview[]): readonly Column<Overview>[] {
+  return nodes.some(({ replica }) => replica) ? [{ head: 'REPLICA', plain: ({ replica }) => replica ?? 'none' }] : []
 }
 
 /** `3 d 4 h`, `12 min 5 s`. */

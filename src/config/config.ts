@@ -10,6 +10,7 @@ import type { Durability } from '../store/port.ts'
 import { type AdminConfig, adminListener } from './admin.ts'
 import { authOf, type AuthConfig } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
+import { durabilitiesOf } from './durability.ts'
 import { parseFile, type ParsedFile } from './file.ts'
 import { besideFile, faultText, type ReadFile, type ReadPieces } from './files.ts'
 import type { Listener } from './listener.ts'
@@ -20,7 +21,7 @@ import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, rea
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
-import type { ReplicaConfig } from './replica.ts'
+import { type ReplicaConfig, replicaOf } from './replica.ts'
 import { checkReload, type Running } from './reload.ts'
 import type { DeadLetterPolicy } from '../queues/dead-letters.ts'
 import type { Definitions } from '../queues/definition.ts'
@@ -34,7 +35,7 @@ export interface Config {
   readonly data: string
   /** Undefined when the durability is `memory` for all listeners and topics: nothing is stored on disk. */
   readonly store: StoreConfig | undefined
-  /** Durability of messages that no listener received. Listeners have their own, with this default. */
+  /** Durability of messages that no listener received. Listeners have their own, with this default. See `storeDurability`. */
   readonly durability: Durability
   /** Takes precedence over the listener's durability; the first match applies. */
   readonly durabilityByTopic: readonly DurabilityRule[]
@@ -46,7 +47,7 @@ export interface Config {
   readonly allowPublic: boolean
   /** Undefined without a cluster. */
   readonly cluster: ClusterConfig | undefined
-  /** Undefined: the store has no copy in a database. */
+  /** Undefined: the store has no copy in a database. A reload keeps that of the start. */
   readonly replica?: ReplicaConfig | undefined
   /** Undefined: no admin listener. */
   readonly admin: AdminConfig | undefined
@@ -120,14 +121,23 @@ export function* readConfig(sources: Sources): Steps<Config> {
   const values = file?.values
 
   const wanted = requestedListeners(fromFlags.listeners ?? fromEnv.listeners, file)
-  const durability = fromFlags.durability ?? fromEnv.durability ?? values?.durability ?? 'fsync'
-  const durabilityByTopic = values?.durabilityByTopic ?? []
-  const listeners = wanted.map((listener) => openListener(listener, durability, readFile, problems))
+  const replicaUrl = {
+    url: flags.replica ?? (env['GODWIT_REPLICA'] || undefined),
+    source: flags.replica === undefined ? 'GODWIT_REPLICA' : nameOf('replica'),
+  }
+  const configuresReplica = (replicaUrl.url ?? values?.replica) !== undefined
+  const usesReplica = running ? running.config.replica !== undefined : configuresReplica
+  const override = {
+    name: fromFlags.durability ?? fromEnv.durability,
+    source: fromFlags.durability ? nameOf('durability') : 'GODWIT_DURABILITY',
+  }
+  const classes = { override, file, listeners: wanted, configuresReplica, usesReplica }
+  const { durability, durabilityByTopic, byListener, onDisk } = durabilitiesOf(classes, problems)
+  const listeners = wanted.map((listener, at) => openListener(listener, byListener[at]!, readFile, problems))
   const allowPublic = fromFlags.allowPublic ?? fromEnv.allowPublic ?? values?.allowPublic ?? false
   checkTogether(wanted, { allowPublic, auth: values?.auth !== undefined }, problems)
-  const classes = [durability, ...listeners.map((listener) => listener.durability)]
-  const onDisk = [...classes, ...durabilityByTopic.map((rule) => rule.durability)].some((name) => name !== 'memory')
   const cluster = clusterOf(fromFlags.cluster, fromEnv.cluster, file, problems)
+  const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
   const asked = { flags: fromFlags.admin, env: fromEnv.admin, file, allowPublic, onDisk, byDefault: adminByDefault }
   const admin = adminListener(asked, problems)
   const asksForCertificates = wanted.some(({ tls }) => tls?.requestCert)
@@ -152,6 +162,7 @@ export function* readConfig(sources: Sources): Steps<Config> {
     limits: { ...limits, ...values?.limits, ...fromEnv.limits },
     allowPublic,
     cluster,
+    replica: running ? running.config.replica : replica,
     admin,
     auth,
     audit: file && values?.audit && auditOf(file.source, values.audit.file),

@@ -3,7 +3,7 @@ import { flagOf, type Flags, variables } from './overrides.ts'
 import { fileSchema } from './schema.ts'
 
 export interface JsonSchema {
-  readonly type?: string
+  readonly type?: string | readonly string[]
   readonly description?: string
   readonly default?: unknown
   readonly properties?: Readonly<Record<string, JsonSchema>>
@@ -64,6 +64,7 @@ export function flagFor(key: string): keyof Flags | undefined {
 }
 
 function variableFor(key: string): string | undefined {
+  if (key.startsWith('replica')) return key === 'replica.url' ? 'GODWIT_REPLICA' : undefined
   const name = key === 'listeners' ? 'listen' : key
   const variable = `GODWIT_${name.replaceAll('.', '_').replace(/[A-Z]/g, '_$&').toUpperCase()}`
   return variables.has(variable) ? variable : undefined

@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import type { Durability } from '../store/port.ts'
+import type { DurabilityClass } from '../broker/durability.ts'
 import { parseV4, parseV6 } from '../access/address.ts'
 import { parseAddress } from './listener.ts'
 import { object } from './object.ts'
 import { isOrigin, originShape } from './origins.ts'
 
 // From the strictest on.
-const durabilities: readonly Durability[] = ['fsync', 'os', 'memory']
+const durabilities: readonly DurabilityClass[] = ['replicated', 'fsync', 'os', 'memory']
 
 export const durability = z.enum(durabilities, `must be ${durabilities.join(', ')}`)
 export const fileName = z.string('must be a file name').min(1, 'must be a file name')

@@ -1,3 +1,4 @@
+import type { DurabilityClass } from '../broker/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, faultText, type ReadFile } from './files.ts'
@@ -23,7 +24,7 @@ export interface RequestedListener {
   readonly proxy: FileListener['proxy']
   readonly origins: FileListener['origins']
   readonly allowAnonymous: boolean
-  readonly durability: Durability | undefined
+  readonly durability: DurabilityClass | undefined
   /** Place of the listener, or of a key in it. */
   readonly where: (...path: PropertyKey[]) => ProblemPlace
 }
@@ -58,7 +59,7 @@ function plain(address: ListenAddress, source: string): RequestedListener {
 
 /**
  * Opens the files of a listener. Adds mistakes to `problems`; with any, the listener must not be used.
- * @param durability the default
+ * @param durability see `durabilitiesOf`
  */
 export function openListener(
   wanted: RequestedListener,
@@ -72,7 +73,7 @@ export function openListener(
     ...address,
     url,
     allowAnonymous,
-    durability: wanted.durability ?? durability,
+    durability,
     ...(proxy && { proxy }),
     ...(origins && { origins }),
   }

@@ -1,7 +1,7 @@
 import type { z } from 'zod'
 import type { Limits } from '../broker/limits.ts'
 import type { Overflow } from '../sessions/outlet.ts'
-import type { Durability } from '../store/port.ts'
+import type { DurabilityClass } from '../broker/durability.ts'
 import { issueText } from './file.ts'
 import type { ListenAddress } from './listener.ts'
 import type { LogLevel } from '../admin/log-level.ts'
@@ -33,6 +33,8 @@ export interface Flags {
   readonly join?: readonly string[] | undefined
   readonly joinToken?: string | undefined
   readonly admin?: string | undefined
+  /** Only for `createBroker`: other users can read a command line, and the URL may contain a password. */
+  readonly replica?: string | undefined
 }
 
 /** Checked values of the command line or the environment. Undefined: the file decides. */
@@ -41,7 +43,7 @@ export interface Overrides {
   readonly data: string | undefined
   readonly logLevel: LogLevel | undefined
   readonly allowPublic: boolean | undefined
-  readonly durability: Durability | undefined
+  readonly durability: DurabilityClass | undefined
   readonly overflow: Overflow | undefined
   readonly limits: Partial<Limits>
   readonly store: Partial<StoreConfig>
@@ -58,7 +60,7 @@ export function variableOf(map: 'limits' | 'store' | 'cluster' | 'admin', name: 
 
 export const variables: ReadonlySet<string> = new Set([
   ...['GODWIT_LISTEN', 'GODWIT_DATA', 'GODWIT_CONFIG', 'GODWIT_LOG_LEVEL', 'GODWIT_ALLOW_PUBLIC'],
-  ...['GODWIT_DURABILITY', 'GODWIT_OVERFLOW'],
+  ...['GODWIT_DURABILITY', 'GODWIT_OVERFLOW', 'GODWIT_REPLICA'],
   ...limitNames.map((name) => variableOf('limits', name)),
   ...storeNames.map((name) => variableOf('store', name)),
   ...Object.keys(fields.cluster).map((name) => variableOf('cluster', name)),

@@ -42,5 +42,7 @@ function problemText(problem: Problem): string {
 /** A value for a message: quoted, on one line, and shortened. */
 export function shown(value: unknown): string {
   const text = value === undefined ? 'nothing' : JSON.stringify(value)
+  // It may contain a password.
+  if (/postgres(ql)?:\/\//i.test(text)) return 'a value with the URL of a database'
   return text.length > 80 ? `${text.slice(0, 77)}...` : text
 }

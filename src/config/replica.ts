@@ -1,11 +1,98 @@
+import { z } from 'zod'
 import type { ReplicaSettings } from '../replica/replicator.ts'
+import type { ParsedFile } from './file.ts'
+import { besideFile, faultText, type ReadFile } from './files.ts'
+import { fileName } from './listener-schema.ts'
+import { object } from './object.ts'
+import type { Problem } from './problem.ts'
+import { replicaUrlText, splitPassword } from './replica-url.ts'
 
 export interface ReplicaConfig extends ReplicaSettings {
-  /** `postgres://user@host:port,host:port/database?sslmode=…` */
+  /** `postgres://user@host:port,host:port/database?sslmode=…`, without the password, so it can be shown. */
   readonly url: string
   readonly password: string | undefined
   /** Has the tables. Brokers and clusters that share a database use different ones. */
   readonly schema: string
   /** The name of the copy: that of the node, or `broker` without a cluster. */
   readonly node: string
+}
+
+const defaults = { schema: 'godwit', whenUnreachable: 'reject', timeoutSeconds: 5 } as const
+const schemaText = 'must be a name of up to 63 small letters, digits and _ that starts with neither a digit nor pg_'
+const secondsText = 'must be a whole number from 1 to 3600'
+
+const replicaShape = {
+  url: z
+    .string(replicaUrlText)
+    .optional()
+    .describe(
+      'The database, such as `postgres://godwit@db.example.com/mqtt`. Of several hosts, separated by commas, the primary is used. Required, here or in the variable.',
+    ),
+  passwordFile: fileName.optional().describe('File with the password of the database. It overrides one in the URL.'),
+  schema: z
+    .string(schemaText)
+    .regex(/^(?!pg_)[a-z_][a-z\d_]{0,62}$/, schemaText)
+    .default(defaults.schema)
+    .describe('Schema for the tables. Each broker or cluster needs its own.'),
+  whenUnreachable: z
+    .enum(['reject', 'continue'], 'must be reject, continue')
+    .default(defaults.whenUnreachable)
+    .describe(
+      'While the database does not answer, `reject` refuses what must be stored, and `continue` acknowledges it from the local disk.',
+    ),
+  timeoutSeconds: z
+    .int(secondsText)
+    .min(1, secondsText)
+    .max(3600, secondsText)
+    .default(defaults.timeoutSeconds)
+    .describe('Time that acknowledgements wait for the database before it counts as unreachable.'),
+}
+
+// Not a union, whose errors would not name the wrong key.
+export const replicaSchema = z.preprocess(
+  (value) => (typeof value === 'string' ? { url: value } : value),
+  object(replicaShape, 'a URL, or a map with a url'),
+)
+export const replicaKeys = Object.keys(replicaShape)
+
+interface RequestedReplica {
+  /** Of an option or variable. */
+  readonly override: { readonly url: string | undefined; readonly source: string }
+  readonly file: ParsedFile | undefined
+  readonly node: string | undefined
+  readonly onDisk: boolean
+  readonly readFile: ReadFile
+}
+
+/** Checks the URL, and reads the password. Adds mistakes to `problems`. */
+export function replicaOf(requested: RequestedReplica, problems: Problem[]): ReplicaConfig | undefined {
+  const { override, file, node = 'broker', onDisk, readFile } = requested
+  const values = file?.values.replica
+  if (override.url === undefined && !values) return undefined
+  const place = override.url === undefined ? file!.where(['replica', 'url']) : { source: override.source }
+  const text = override.url ?? values?.url
+  const split = text === undefined ? `is missing: ${replicaUrlText}` : splitPassword(text)
+  if (typeof split === 'string') return void problems.push({ ...place, message: split })
+  if (!onDisk)
+    problems.push({
+      ...place,
+      message: 'a replica needs a store: use a data directory, and a durability other than memory',
+    })
+  const { schema, whenUnreachable, timeoutSeconds } = values ?? defaults
+  const password = values?.passwordFile ? readPassword(file!, values.passwordFile, readFile, problems) : split.password
+  return { url: split.url, password, schema, whenUnreachable, timeoutSeconds, node }
+}
+
+function readPassword(file: ParsedFile, name: string, readFile: ReadFile, problems: Problem[]): string | undefined {
+  const path = besideFile(file.source, name)
+  const wrong = (message: string): undefined =>
+    void problems.push({ ...file.where(['replica', 'passwordFile']), message })
+  try {
+    const lines = readFile(path, true)
+      .split(/[\r\n]/)
+      .filter((line) => line.trim() !== '')
+    return lines.length === 1 ? lines[0] : wrong(`${path} must have one line, with the password`)
+  } catch (fault) {
+    return wrong(`cannot read ${path}: ${faultText(fault)}`)
+  }
 }

@@ -15,6 +15,7 @@ import { object } from './object.ts'
 import { permissionKeysAt, permissionsSchema } from './permissions.ts'
 import { memoryKeys, memorySchema } from './memory.ts'
 import { rateKeysAt, ratesSchema } from './rates.ts'
+import { replicaKeys, replicaSchema } from './replica.ts'
 import { sourcesSchema } from './sources.ts'
 import type { StoreConfig } from './store.ts'
 import { tenantKeysAt, tenantsSchema } from './tenants.ts'
@@ -130,7 +131,7 @@ export const fields = {
     .boolean('must be true or false')
     .describe('Lets a listener accept other machines although clients need no log-in there.'),
   durability: durability.describe(
-    'What an acknowledgement waits for: `fsync` until the message is synced to disk, `os` until it is written, `memory` for nothing.',
+    'What an acknowledgement waits for: `fsync` until the message is synced to disk, `os` until it is written, `memory` for nothing. With a `replica` the default is `replicated`, which also waits for the database.',
   ),
   overflow: z
     .enum(overflows, `must be ${overflows.join(', ')}`)
@@ -233,6 +234,12 @@ export const fileSchema = object(
     overflow: fields.overflow.optional(),
     limits: limits.optional().describe('Limits of the broker. Each refusal by a limit is counted.'),
     store: store.optional().describe('How the store on disk works. Changes need a restart.'),
+    replica: replicaSchema
+      .optional()
+      .meta({
+        type: ['string', 'object'],
+        description: 'Keeps a copy of the store in PostgreSQL: its URL, or a map. Changes need a restart.',
+      }),
     cluster: cluster.optional().describe('Any of these keys makes the node part of a cluster. Changes need a restart.'),
     admin: admin.optional().describe('The HTTP API for administration. Changes need a restart.'),
     auth: authSchema.optional().describe('How clients log in. Without this section no client needs to.'),
@@ -280,6 +287,7 @@ export function keysAt(path: readonly PropertyKey[]): readonly string[] {
   if (path[0] === 'queues') return Object.keys(settingShapes.queue)
   if (path[0] === 'streams') return Object.keys(settingShapes.stream)
   if (path[0] === 'memory') return memoryKeys
+  if (path[0] === 'replica') return replicaKeys
   if (path[0] === 'tracing') return tracingKeys
   if (path[0] === 'deadLetters') return deadLetterKeys
   if (path[0] === 'rates') return rateKeysAt(path)

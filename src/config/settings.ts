@@ -1,8 +1,10 @@
 import type { Change, Setting } from '../admin/configuration.ts'
+import { durabilityClass } from '../broker/durability.ts'
 import type { Config, Sources } from './config.ts'
 import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'
 import { type ConfigKey, flagFor, keysOf } from './keys.ts'
+import { splitPassword } from './replica-url.ts'
 
 /** Text in place of a secret. */
 const hidden = '(hidden)'
@@ -40,7 +42,7 @@ export function settingsOf(
     const override = overrideOf(key, given)
     if (override) return [override]
     const inFile = written.filter((setting) => isWithin(setting.key, key.key))
-    if (inFile.length > 0) return key.schema.type === 'object' && key.schema.properties ? [] : inFile
+    if (inFile.length > 0) return key.schema.properties ? [] : inFile
     const value = defaultOf(key, inUse, written)
     return value === undefined ? [] : [{ key: key.key, value, source: 'default' }]
   })
@@ -62,7 +64,7 @@ export function changesOf(before: readonly Setting[], after: readonly Setting[])
 /** Whether a change of this setting takes effect only at the next start. */
 export function needsRestart(key: string): boolean {
   if (/^listeners\./.test(key)) return !/^listeners\.\d+\.(tls|proxy|origins)\b/.test(key)
-  return /^(listeners|data|store|cluster|admin|audit|durability)(\.|$)/.test(key)
+  return /^(listeners|data|store|replica|cluster|admin|audit|durability)(\.|$)/.test(key)
 }
 
 /** Values of a configuration by the keys of the file, for defaults. */
@@ -70,7 +72,9 @@ export function valuesInUse(config: Config): object {
   return {
     ...config,
     listeners: config.listeners.map(({ url }) => url),
+    durability: durabilityClass(config.durability, config.replica !== undefined),
     durabilityByTopic: undefined,
+    replica: config.replica && { ...config.replica, url: undefined, password: undefined },
     admin: config.admin && { listen: hostPortText(config.admin) },
     cluster: config.cluster?.settings,
     rates: { connections: config.connectionRates },
@@ -87,7 +91,9 @@ function* leavesOf(
 ): Generator<Setting, void, void> {
   const isMap = typeof value === 'object' && value !== null
   const isPlainList = Array.isArray(value) && value.every((one) => typeof one !== 'object')
-  if (!isMap || isPlainList) return yield { key: path.join('.'), value, source: sourceOf(path) }
+  const key = path.join('.')
+  if (!isMap || isPlainList)
+    return yield { key: key === 'replica' ? 'replica.url' : key, value, source: sourceOf(path) }
   for (const [name, inner] of Object.entries(value)) yield* leavesOf(inner, [...path, name], sourceOf)
 }
 
@@ -109,7 +115,7 @@ function overrideOf({ key, schema, flag, variable }: ConfigKey, given: Pick<Sour
   return { key, value: variableValue(text, schema.type), source: variable }
 }
 
-function variableValue(text: string, type: string | undefined): unknown {
+function variableValue(text: string, type: ConfigKey['schema']['type']): unknown {
   if (type === 'integer') return Number(text)
   if (type === 'boolean') return text === 'true' || text === '1'
   return type === 'array' ? text.split(',').map((part) => part.trim()) : text
@@ -131,6 +137,10 @@ function defaultOf({ key, schema }: ConfigKey, inUse: object, written: readonly 
 function withoutSecret(setting: Setting): Setting {
   const { key, value } = setting
   if (key === 'cluster.joinToken') return { ...setting, value: hidden }
+  if (key === 'replica.url') {
+    const split = splitPassword(String(value))
+    return { ...setting, value: typeof split === 'string' ? hidden : split.url }
+  }
   // A query may contain a password.
   if (key === 'auth.http.url') return { ...setting, value: String(value).replace(/\?.*/s, `?${hidden}`) }
   return setting

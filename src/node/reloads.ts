@@ -69,6 +69,8 @@ export class Reloads implements ConfigurationControl {
       const next = await this.#read()
       const report = await reportOf(next)
       await this.#node.reload(next)
+      if (replicaText(next) !== replicaText(this.#first))
+        log.warn({}, 'the replica has changed; that takes effect at the next start')
       this.#current = next
       this.#source.applied(next)
       log.info({}, 'the configuration was reloaded')
@@ -108,6 +110,11 @@ export class Reloads implements ConfigurationControl {
       subscriptions,
     }
   }
+}
+
+/** As in the file, because `Config.replica` stays that of the start. */
+function replicaText({ file }: Config): string | undefined {
+  return JSON.stringify((file?.written as { replica?: unknown } | undefined)?.replica)
 }
 
 function invalid(why: string, problems: readonly string[]): AdminProblem {

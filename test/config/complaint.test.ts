@@ -78,7 +78,7 @@ const fileCases: readonly [file: string, complaint: string][] = [
   ['limits:', `${at('1:8')}limits: must be a map of limits, not null`],
   ['allowPublic: yes', `${at('1:14')}allowPublic: must be true or false, not "yes"`],
   ['data: ""', `${at('1:7')}data: must be a directory name, not ""`],
-  ['durability: disk', `${at('1:13')}durability: must be fsync, os, memory, not "disk"`],
+  ['durability: disk', `${at('1:13')}durability: must be replicated, fsync, os, memory, not "disk"`],
   ['overflow: drop', `${at('1:11')}overflow: must be drop-oldest, drop-newest, reject, not "drop"`],
   [
     'listeners:\n  - url: tcp://127.0.0.1\n    durabilty: os',
@@ -91,7 +91,7 @@ const fileCases: readonly [file: string, complaint: string][] = [
   ],
   [
     'durabilityByTopic:\n  - { filter: a/b#, durability: none }',
-    `${at('2:15')}durabilityByTopic.0.filter: "a/b#": "#" must be the whole last level in "a/b#"\n${at('2:33')}durabilityByTopic.0.durability: must be fsync, os, memory, not "none"`,
+    `${at('2:15')}durabilityByTopic.0.filter: "a/b#": "#" must be the whole last level in "a/b#"\n${at('2:33')}durabilityByTopic.0.durability: must be replicated, fsync, os, memory, not "none"`,
   ],
   [
     'durabilityByTopic: [{ filter: $share/g/a, durability: os }]',
@@ -185,7 +185,7 @@ const environmentCases: readonly [env: Environment, complaint: string][] = [
     { GODWIT_LISTEN: 'tcp://127.0.0.1,' },
     'GODWIT_LISTEN: "": no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883',
   ],
-  [{ GODWIT_DURABILITY: 'sync' }, 'GODWIT_DURABILITY: must be fsync, os, memory, not "sync"'],
+  [{ GODWIT_DURABILITY: 'sync' }, 'GODWIT_DURABILITY: must be replicated, fsync, os, memory, not "sync"'],
   [{ GODWIT_OVERFLOW: 'drop' }, 'GODWIT_OVERFLOW: must be drop-oldest, drop-newest, reject, not "drop"'],
   [
     { GODWIT_STORE_CACHE_BYTES: '16MiB' },
@@ -293,7 +293,9 @@ describe('an invalid variable', () => {
 })
 
 test('an invalid flag', () => {
-  expect(complaint({ flags: { durability: 'disk' } })).toBe('--durability: must be fsync, os, memory, not "disk"')
+  expect(complaint({ flags: { durability: 'disk' } })).toBe(
+    '--durability: must be replicated, fsync, os, memory, not "disk"',
+  )
 })
 
 test('reports all errors at once', () => {

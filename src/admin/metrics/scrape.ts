@@ -4,9 +4,11 @@ import type { ProcessFigures } from '../../platform/process-figures.ts'
 import type { StoreFigures } from '../../store/disk-options.ts'
 import type { ClusterControl } from '../control.ts'
 import type { Refusals } from '../routes/figures.ts'
+import type { ReplicaControl } from '../routes/replica.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
 import type { ClusterFigures, NodeFigures } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
+import { replicaMetrics } from './replica-metrics.ts'
 import { sourceFigures, sourceMetrics } from './source-metrics.ts'
 import { storeMetrics } from './store-metrics.ts'
 
@@ -25,13 +27,14 @@ export interface ScrapedNode {
   readonly control: ClusterControl
   readonly refusals: () => Refusals
   readonly measured: Measured
+  readonly replica?: ReplicaControl | undefined
 }
 
 /** Each tenant has ten time series, and there may be thousands of tenants. */
 export const mostTenants = 100
 
 /** The metrics of this node in the text format of Prometheus. */
-export async function scrape({ broker, control, refusals, measured }: ScrapedNode): Promise<string> {
+export async function scrape({ broker, control, refusals, measured, replica }: ScrapedNode): Promise<string> {
   // Loaded here, because a broker that nobody scrapes does not need it.
   const { MetricsText } = await import('./registry.ts')
   const answer = new MetricsText()
@@ -48,6 +51,7 @@ export async function scrape({ broker, control, refusals, measured }: ScrapedNod
   const { hosted } = broker.sources
   if (hosted.size > 0) answer.add(sourceMetrics, sourceFigures(hosted.values()))
   if (measured.store) answer.add(storeMetrics, measured.store())
+  if (replica) answer.add(replicaMetrics, { ...replica.replicator.figures, standIns: replica.standIns.length })
   if (measured.handovers) answer.add(clusterMetrics, { ...control.status(), handovers: measured.handovers() })
   return answer.text()
 }

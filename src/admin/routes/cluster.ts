@@ -91,7 +91,7 @@ export function clusterRoutes(control: ClusterControl, hosted: () => string[] = 
         moved: z.int().describe('Sessions that were moved.'),
         remaining: z.int().describe('Sessions that could not be moved: the node has not left the cluster.'),
         waiting: z.array(queue),
-        sources,
+        sources: sources.describe('Queues and streams on the node: it has not left the cluster.'),
       }),
       handle: async ({ body }) => {
         const { moved, remaining, waiting } = await control.drain(body.clientsPerSecond)

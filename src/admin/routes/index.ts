@@ -22,6 +22,7 @@ import { healthRoutes } from './health.ts'
 import { messageRoutes } from './messages.ts'
 import { metricsRoute } from './metrics.ts'
 import { queueRoutes } from './queue.ts'
+import { type ReplicaControl, replicaRoutes } from './replica.ts'
 import { retainedRoutes } from './retained.ts'
 import { sessionRoutes } from './sessions.ts'
 import { workQueueRoutes } from './sources.ts'
@@ -35,6 +36,9 @@ export interface Administered {
   readonly control: ClusterControl
   readonly refusals: () => Refusals
   readonly measured: Measured
+  readonly replica?: ReplicaControl | undefined
+  /** The name of its copy in the replica. */
+  readonly copy?: string | undefined
   /** A host program has its own settings and log. */
   readonly configuration?: ConfigurationControl | undefined
   readonly logLevels?: LogLevels | undefined
@@ -52,7 +56,8 @@ export function adminRoutes(node: Administered): readonly Route[] {
     ...healthRoutes(control),
     ...clusterRoutes(control, () => [...broker.sources.hosted.keys()]),
     ...eventRoutes(broker.parts.events, node.name),
-    ...messageRoutes(broker, node.name, version),
+    ...messageRoutes(broker, node.name, version, node.replica),
+    ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
     ...traceRoutes(broker.parts.tracing, node.name),
     ...figureRoutes(() => broker.tenantFigures(), refusals),
     metricsRoute(node),

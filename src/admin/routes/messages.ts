@@ -17,6 +17,7 @@ import { route, type Route } from '../route.ts'
 import { slowClient, slowClients, slowOrders } from '../slow.ts'
 import { nodeOverview, overviewOf } from '../status.ts'
 import { explainDelivery, explainPublish } from '../why.ts'
+import type { ReplicaControl } from './replica.ts'
 
 const topicName = z.string().refine((text) => {
   try {
@@ -53,7 +54,12 @@ const recentMessage = z.object({
 export type RecentMessageRecord = z.infer<typeof recentMessage>
 
 /** What happens to messages: explanations, sums and slow clients. @param node the name of this one */
-export function messageRoutes(broker: Broker, node: string, version: string): readonly Route[] {
+export function messageRoutes(
+  broker: Broker,
+  node: string,
+  version: string,
+  replica?: ReplicaControl,
+): readonly Route[] {
   const { sessions, ledger } = broker
   const sampler = new BusiestSampler(broker)
   const few = z.coerce.number().int().min(1).max(100).default(10)
@@ -124,7 +130,7 @@ export function messageRoutes(broker: Broker, node: string, version: string): re
       scope: 'read',
       nodes: 'all',
       answer: nodeOverview,
-      handle: () => overviewOf(broker, version),
+      handle: () => overviewOf(broker, version, replica),
     }),
     route({
       method: 'GET',

@@ -6,6 +6,7 @@ import type { Source } from '../../queues/source.ts'
 import { type MessageContent, MessageReader, refusing } from '../messages.ts'
 import { type Page, type PageRequest, selectPage } from '../pages.ts'
 import { AdminProblem, missing } from '../problem.ts'
+import { whyFull } from '../../store/port.ts'
 import { detailsOf, type SourceDetails, type SourceSummary, summaryOf } from './figures.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
@@ -121,6 +122,6 @@ export class SourceAdmin<Kind extends Source = Source> {
   }
 
   #refuseFullDisk(): void {
-    if (this.broker.parts.store.full) throw new AdminProblem(409, 'full', 'the disk is full')
+    if (this.broker.parts.store.full) throw new AdminProblem(409, 'full', whyFull(this.broker.parts.store))
   }
 }

@@ -9,7 +9,7 @@ import { SegmentCache } from '../../queues/log/segment.ts'
 import { type SourceContext, sourcePrefix } from '../../queues/source.ts'
 import { StoredMessages } from '../../queues/stored-messages.ts'
 import { Tasks } from '../../queues/tasks.ts'
-import type { RecoveredSession } from '../../store/port.ts'
+import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { BrokerParts } from '../parts.ts'
 import { Directory } from './directory.ts'
 import { type Attach, type Attached, Frame } from './frames.ts'
@@ -151,7 +151,7 @@ export class Sources {
     if (configured !== undefined && this.directory.nodesOf(address).length === 0)
       return this.declare(address, configured, 'configuration')
     if (filter === undefined) throw noSuchSource(address)
-    if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'the disk is full')
+    if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(store))
     if ([...this.hosted.values()].filter(({ state }) => state.origin === 'client').length >= limits.clientQueues)
       throw new MqttError(
         Reason.quotaExceeded,

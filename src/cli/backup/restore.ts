@@ -85,7 +85,10 @@ async function install(backup: string, manifest: Manifest, data: string, replace
   if (replaces) {
     const replaced = join(data, `replaced-${timeName(new Date())}`)
     createFolder(replaced)
-    move(stateEntries.toReversed(), data, replaced)
+    // Without its mark, a start neither continues the copy in the replica nor overwrites the restored store.
+    if (existsSync(join(data, 'replica-id')))
+      note(io, 'the previous store has a replica: delete it with godwit replica rm before you start the broker')
+    move([...stateEntries.toReversed(), 'replica-id'], data, replaced)
     note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
   }
   move(stateEntries, draft, data)

@@ -5,14 +5,15 @@ import { CliError, Exit, interruption, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
 import { inert } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { noteStaying, type Staying } from './staying.ts'
+import type { Staying } from './staying.ts'
 
 const help = `
 The node accepts no new clients, sends its clients to other nodes (MQTT 5: 0x9D with a server reference), moves their
 sessions, leaves the cluster and ends. If something cannot be moved, the command reports it, and the node stays in the
 cluster. The node continues even if this command is interrupted.
 
-Queues and streams stay on the node. Move them first: godwit queues add NAME --node OTHER, or streams add.`
+A node with queues or streams moves its sessions, and stays in the cluster to serve them. Give each another node
+(godwit queues add NAME --node OTHER, or streams add), and drain again when their messages on this node are gone.`
 
 /** `godwit cluster drain`: moves all sessions of a node, and removes it from the cluster. */
 export function drainCommand(io: Io): Command {
@@ -33,7 +34,7 @@ export function drainCommand(io: Io): Command {
         interrupted.stop()
         watch()
       }
-      const { moved, remaining, waiting } = answer
+      const { moved, remaining, waiting, sources = [] } = answer
       if (flags.json) io.stdout.write(`${JSON.stringify(answer)}\n`)
       else note(io, `${many(moved, 'session')} moved`)
       if (remaining > 0)
@@ -46,9 +47,18 @@ export function drainCommand(io: Io): Command {
           Exit.failure,
           `${waiting.map(({ node, messages }) => `${many(messages, 'message')} for ${inert(node)}`).join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`,
         )
+      if (sources.length > 0) throw new CliError(Exit.failure, stayingText(sources))
       if (!flags.json) note(io, 'the node has left the cluster, and stops')
-      noteStaying(answer, io)
     })
+}
+
+function stayingText(sources: readonly string[]): string {
+  const names = inert(sources.slice(0, 10).join(', ')) + (sources.length > 10 ? ', …' : '')
+  return (
+    `the node stays in the cluster without clients, because it stores ${names}. Give each another node ` +
+    '(godwit queues add NAME --node OTHER, or streams add), and drain again when their messages on this node are ' +
+    'consumed or trimmed. To give them up, run godwit cluster leave. For maintenance, the node can be stopped now'
+  )
 }
 
 /** Shows the progress: in place on a terminal, else a line every 5 s. @returns a function that stops it */

@@ -19,12 +19,14 @@ interface Left extends Staying {
 /** `godwit cluster leave`: removes a node without moving its sessions. */
 export function leaveCommand(io: Io): Command {
   return adminCommand('leave', 'take a node out of the cluster at once, without moving its sessions')
+    .option('--node <name>', 'another node of the cluster, or the stand-in of a failed one')
     .option('--yes', 'do not ask for confirmation when sessions, queues or streams stay on the node')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (flags: AdminFlags & { yes?: true; json?: true }) => {
+    .action(async (flags: AdminFlags & { node?: string; yes?: true; json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const leave = (force: boolean) => client.post<Left>('/v1/cluster/leave', { force })
+      const query = flags.node === undefined ? '' : `?node=${encodeURIComponent(flags.node)}`
+      const leave = (force: boolean) => client.post<Left>(`/v1/cluster/leave${query}`, { force })
       const answer = await leave(flags.yes ?? false).catch(async (fault: unknown) => {
         if (!(fault instanceof AdminRefusal) || fault.error !== 'would-lose') throw fault
         await confirm(io, `${fault.message}. Leave anyway?`, false)

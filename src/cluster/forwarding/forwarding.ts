@@ -7,7 +7,7 @@ import type { SharedGroup } from '../../routing/shared.ts'
 import { Ledger } from '../../sessions/ledger.ts'
 import type { Session } from '../../sessions/session.ts'
 import { QueueEntryPages } from '../../store/queue-entry-pages.ts'
-import type { Durability, Lsn, RecoveredSession, Store } from '../../store/port.ts'
+import { type Durability, type Lsn, type RecoveredSession, type Store, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { InternalSessions } from '../internal-sessions.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
@@ -243,7 +243,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   #refusalOf(queue: NodeQueue, message: Message, isPersistent: boolean, isStored: boolean): string | undefined {
     if (queue.gone || (!queue.reachable && !isPersistent)) return undefined
-    if (isStored && this.store.full && (queue.storing || message.qos === 2)) return 'the disk is full'
+    if (isStored && this.store.full && (queue.storing || message.qos === 2)) return whyFull(this.store)
     if (!queue.full) return undefined
     queue.refused++
     return `too much waits for node ${queue.node}`

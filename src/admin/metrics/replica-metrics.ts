@@ -1,0 +1,36 @@
+import type { ReplicaFigures } from '../../replica/replicator.ts'
+import { replicaState } from '../status.ts'
+import { type Metric, metricsFrom } from './metric.ts'
+
+type Figures = ReplicaFigures & { readonly standIns: number }
+
+const { counter, gauge } = metricsFrom<Figures>()
+
+/** Metrics of a node with a replica. */
+export const replicaMetrics: readonly Metric<Figures>[] = [
+  gauge(
+    'godwit_replica_state',
+    '1 for the state of the replica, and 0 for the others: replicating, copying, unreachable, fenced.',
+    (replica) => replicaState.options.map((state) => [state, Number(state === replica.state)] as const),
+    'state',
+  ),
+  gauge(
+    'godwit_replica_missing_bytes',
+    'Part of the store that the database lacks.',
+    (replica) => replica.missingBytes,
+  ),
+  gauge('godwit_replica_epoch', 'Epoch of the copy. Each start and takeover raises it.', (replica) => replica.epoch),
+  gauge('godwit_replica_stand_ins', 'Failed nodes that this node has taken over.', (replica) => replica.standIns),
+  counter('godwit_replica_commits_total', 'Commits to the database.', (replica) => replica.commits),
+  counter(
+    'godwit_replica_commit_seconds_total',
+    'Time of all commits to the database.',
+    (replica) => replica.commitSeconds,
+  ),
+  counter(
+    'godwit_replica_copied_bytes_total',
+    'Data that was written to the database.',
+    (replica) => replica.copiedBytes,
+  ),
+  counter('godwit_replica_errors_total', 'Requests to the database that have failed.', (replica) => replica.faults),
+]

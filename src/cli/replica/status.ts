@@ -1,0 +1,73 @@
+import type { Command } from 'commander'
+import type { ReplicaReport } from '../../admin/routes/replica.ts'
+import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
+import { type Column, rowsText, showFlags, type ShowFlags } from '../admin/table.ts'
+import { CliError, Exit, type Io, note } from '../io.ts'
+import { bytesText, countText } from '../store/text.ts'
+import { inert } from '../terminal.ts'
+
+interface Answer {
+  readonly nodes: readonly { readonly node: string; readonly replica?: ReplicaReport }[]
+  readonly unreachable?: readonly string[]
+}
+
+interface Row extends Partial<Omit<ReplicaReport, 'state'>> {
+  readonly copy: string
+  readonly state: string
+  readonly standInOn?: string | undefined
+}
+
+const help = `
+States:
+  replicating   acknowledgements wait for the database
+  copying       the database gets older data; acknowledgements come from the local disk
+  unreachable   the database does not answer the node
+  fenced        another process has taken over the copy
+  offline       the database has a copy, but its node does not answer
+  none          the node has no replica`
+
+/** `godwit replica status`. */
+export function statusCommand(io: Io): Command {
+  return showFlags(adminCommand('status', 'show the copy of each node, and how far it is behind'))
+    .addHelpText('after', help)
+    .action(async (flags: AdminFlags & ShowFlags) => {
+      const answer = await (await AdminClient.of(flags, io.env)).get<Answer>('/v1/replica')
+      if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${inert(node)} does not answer`)
+      if (!answer.nodes.some(({ replica }) => replica))
+        throw new CliError(
+          Exit.notFound,
+          'there is no replica: set replica in the configuration, and restart the broker',
+        )
+      const rows = rowsOf(answer)
+      io.stdout.write(rowsText(rows, columns, flags, io))
+      for (const { copy, lastFault } of rows) if (lastFault) note(io, inert(`last error of ${copy}: ${lastFault}`))
+    })
+}
+
+function rowsOf({ nodes }: Answer): readonly Row[] {
+  const rows = new Map<string, Row>()
+  const hosts = new Map(
+    nodes.flatMap(({ node, replica }) => replica?.standIns.map((failed) => [failed, node] as const) ?? []),
+  )
+  for (const { node, epoch } of nodes.flatMap(({ replica }) => replica?.copies ?? []))
+    rows.set(node, { copy: node, state: 'offline', epoch })
+  for (const { node, replica = { copy: node, state: 'none' } } of nodes)
+    rows.set(replica.copy, { ...replica, standInOn: hosts.get(node) })
+  return [...rows.keys()].sort().map((name) => rows.get(name)!)
+}
+
+function figure(head: string, read: (row: Row) => number | undefined, text = countText): Column<Row> {
+  const shown = (row: Row): string => (read(row) === undefined ? '-' : text(read(row)!))
+  return { head, plain: (row) => read(row) ?? '-', shown, right: true }
+}
+
+const columns: readonly Column<Row>[] = [
+  { head: 'NODE', plain: ({ copy }) => copy },
+  { head: 'STATE', plain: ({ state }) => state },
+  figure('EPOCH', ({ epoch }) => epoch),
+  figure('BEHIND', ({ missingBytes }) => missingBytes, bytesText),
+  figure('COPIED', ({ copiedBytes }) => copiedBytes, bytesText),
+  figure('ERRORS', ({ faults }) => faults),
+  { head: 'STAND-IN ON', plain: ({ standInOn }) => standInOn ?? '-' },
+]

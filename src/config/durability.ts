@@ -1,0 +1,47 @@
+import { type DurabilityClass, type DurabilityRule, storeDurability } from '../broker/durability.ts'
+import type { Durability } from '../store/port.ts'
+import type { ParsedFile, ProblemPlace } from './file.ts'
+import type { RequestedListener } from './listeners.ts'
+import type { Problem } from './problem.ts'
+
+interface RequestedClasses {
+  /** Of a flag or variable. */
+  readonly override: { readonly name: DurabilityClass | undefined; readonly source: string }
+  readonly file: ParsedFile | undefined
+  readonly listeners: readonly RequestedListener[]
+  readonly configuresReplica: boolean
+  /** The same, except at a reload: the replica of the start determines what the classes mean. */
+  readonly usesReplica: boolean
+}
+
+interface Durabilities {
+  readonly durability: Durability
+  readonly durabilityByTopic: readonly DurabilityRule[]
+  /** In the order of the listeners. */
+  readonly byListener: readonly Durability[]
+  readonly onDisk: boolean
+}
+
+/** Converts the classes of the configuration to those of the store. Adds mistakes to `problems`. */
+export function durabilitiesOf(requested: RequestedClasses, problems: Problem[]): Durabilities {
+  const { override, file, listeners, configuresReplica, usesReplica } = requested
+  const message = configuresReplica
+    ? 'replicated needs a replica, and this broker was started without one: restart it'
+    : 'replicated needs a replica: set replica or GODWIT_REPLICA, or choose fsync'
+  const convert = (name: DurabilityClass, where: () => ProblemPlace): Durability => {
+    if (name === 'replicated' && !(configuresReplica && usesReplica)) problems.push({ ...where(), message })
+    return storeDurability(name, usesReplica)
+  }
+  const general = override.name ?? file?.values.durability
+  const generalPlace = (): ProblemPlace => (override.name ? { source: override.source } : file!.where(['durability']))
+  const durability = general ? convert(general, generalPlace) : 'fsync'
+  const byListener = listeners.map(({ durability: own, where }) =>
+    own ? convert(own, () => where('durability')) : durability,
+  )
+  const durabilityByTopic = (file?.values.durabilityByTopic ?? []).map((rule, at) => ({
+    filter: rule.filter,
+    durability: convert(rule.durability, () => file!.where(['durabilityByTopic', at, 'durability'])),
+  }))
+  const all = [durability, ...byListener, ...durabilityByTopic.map((rule) => rule.durability)]
+  return { durability, durabilityByTopic, byListener, onDisk: all.some((name) => name !== 'memory') }
+}

@@ -1,0 +1,95 @@
+import { expect, test } from 'vitest'
+import { type Config, loadConfig } from '../../src/config/config.ts'
+import { changesOf, needsRestart, settingsOf } from '../../src/config/settings.ts'
+import { complaint, load } from './given.ts'
+
+const replica = 'replica: postgres://db/mqtt\n'
+const settings = (config: Config, env = {}) => settingsOf(config, { flags: {}, env })
+
+test.each([
+  ['postgres://db', 'postgres://db', undefined],
+  [
+    'postgresql://me@a:1,[::1]:2,c/mqtt?sslmode=require',
+    'postgresql://me@a:1,[::1]:2,c/mqtt?sslmode=require',
+    undefined,
+  ],
+  ['POSTGRES://me:secret%2F@a:1,b:2/mqtt', 'postgres://me@a:1,b:2/mqtt', 'secret/'],
+  ['postgres://me:a@b:secret@db/mqtt', 'postgres://me@db/mqtt', 'a@b:secret'],
+])('%s is accepted in each form, and shown without its password', (text, url, password) => {
+  const forms = [
+    { file: `replica: ${text}` },
+    { file: `replica:\n  url: ${text}` },
+    { file: replica, env: { GODWIT_REPLICA: text } },
+  ]
+  for (const given of forms) {
+    const config = load(given)
+    expect(config.replica).toEqual({
+      url,
+      password,
+      schema: 'godwit',
+      whenUnreachable: 'reject',
+      timeoutSeconds: 5,
+      node: 'broker',
+    })
+    const shown = settings(config, given.env)
+    const values = shown.filter(({ key }) => /^(replica|durability)/.test(key)).map(({ value }) => value)
+    expect(values).toEqual(['replicated', url, 'godwit', 'reject', 5])
+    expect(JSON.stringify(shown)).not.toContain('secret')
+  }
+})
+
+test('the variable has the URL, and the file the other settings', () => {
+  const config = load({
+    file: 'replica: { passwordFile: pw, schema: east }\ncluster: { node: a, listen: "127.0.0.1:0" }',
+    files: { 'etc/pw': 'se cret\r\n\r\n' },
+    env: { GODWIT_REPLICA: 'postgres://me:other@db' },
+  })
+  expect(config.replica).toMatchObject({ password: 'se cret', schema: 'east', node: 'a' })
+})
+
+test.each([
+  ['replica: {}', 'replica.url: is missing'],
+  ['replica: mysql://me:secret@db', 'replica.url: must be a URL like'],
+  ['replica: postgres://me:1/secret@db', 'percent-encoding'],
+  ['replica: postgres://me:secret%@db', '%25'],
+  ['replica: postgres://me:secret@db:70000', '65535'],
+  ['replica: postgres://db?password=secret', 'use passwordFile'],
+  ['replica: ["postgres://me:secret@db"]', 'replica: must be a URL, or a map'],
+  ['replica: { password: secret }', 'replica.password: unknown key'],
+  ['replica: { schema: a-b }', 'replica.schema: must be a name'],
+  ['replica: { whenUnreachable: wait }', 'replica.whenUnreachable: must be reject, continue'],
+  ['replica: { timeoutSeconds: 0 }', 'replica.timeoutSeconds: must be a whole number'],
+  ['replica: { url: "postgres://db", passwordFile: none }', 'replica.passwordFile: cannot read etc/none'],
+  ['replica: { url: "postgres://db", passwordFile: two }', 'must have one line'],
+  [`${replica}durability: memory`, 'a replica needs a store'],
+  ['durability: replicated', '1:13: durability: replicated needs a replica'],
+  ['listeners: [{ url: "tcp://127.0.0.1:1", durability: replicated }]', 'listeners.0.durability: replicated needs'],
+  ['durabilityByTopic: [{ filter: a, durability: replicated }]', 'durabilityByTopic.0.durability: replicated needs'],
+])('refuses %j', (file, wanted) => {
+  const text = complaint({ file, files: { 'etc/two': 'me\nsecret' } })
+  expect(text).toContain(wanted)
+  expect(text).not.toContain('secret')
+})
+
+test.each([
+  ['replicated', 'fsync'],
+  ['fsync', 'os'],
+  ['os', 'os'],
+  ['memory', 'memory'],
+])('with a replica, %s is %s of the store', (name, durability) => {
+  const file = `${replica}listeners: [{ url: "tcp://127.0.0.1:1", durability: ${name} }]\ndurabilityByTopic: [{ filter: a, durability: ${name} }]`
+  expect(load({ file })).toMatchObject({ listeners: [{ durability }], durabilityByTopic: [{ durability }] })
+})
+
+test('a reload keeps the replica of the start, and the meaning of the classes', () => {
+  const reload = (config: Config, text: string): Config =>
+    loadConfig({ flags: { config: 'f' }, env: {}, readFile: () => text, running: { config, open: [] } })
+  const fsync = 'durability: fsync'
+  const [plain, replicated] = [load({}), load({ file: replica })]
+  expect(reload(reload(plain, replica), replica + fsync)).toMatchObject({ durability: 'fsync', replica: undefined })
+  expect(() => reload(plain, `${replica}durability: replicated`)).toThrow('restart it')
+  expect(reload(replicated, fsync).durability).toBe('os')
+  expect(reload(replicated, '').durability).toBe('fsync')
+  const changes = changesOf(settings(replicated), settings(reload(replicated, 'replica: postgres://other')))
+  expect(changes.filter(({ key }) => needsRestart(key)).map(({ key }) => key)).toEqual(['replica.url'])
+})
