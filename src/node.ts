@@ -290,6 +290,7 @@ class BrokerNode implements RunningNode {
           clusterId: cluster.clusterId,
           sessions,
           hasSources: () => broker.sources.hosted.size > 0,
+          afterAnswer: (leave) => this.#host.clock.endOfTurn(leave),
           left: () => this.#leave(),
         })
       : singleNodeControl({

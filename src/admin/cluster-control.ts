@@ -20,18 +20,24 @@ export interface Controlled {
   readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
   /** It stores queues or streams. The others collect messages for them only while it is in the cluster. */
   readonly hasSources?: () => boolean
+  /** Delays the leave, which closes the links, until an answer to another node is sent. */
+  readonly afterAnswer?: (leave: () => void) => void
   /** Called after the node has left the cluster. */
   readonly left: () => void
 }
 
 /** The cluster API of a node in a cluster. */
-export function clusterControl({ cluster, clusterId, sessions, hasSources, left }: Controlled): ClusterControl {
+export function clusterControl(controlled: Controlled): ClusterControl {
+  const { cluster, clusterId, sessions, hasSources, afterAnswer = (leave) => leave(), left } = controlled
   let hasLeft = false
   let drained: Promise<DrainReport> | undefined
   const leave = (): Promise<void> => {
-    if (!hasLeft) cluster.leave()
+    if (!hasLeft)
+      afterAnswer(() => {
+        cluster.leave()
+        left()
+      })
     hasLeft = true
-    left()
     return Promise.resolve()
   }
   const drain = (clientsPerSecond: number): Promise<DrainReport> => {

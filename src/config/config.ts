@@ -121,10 +121,7 @@ export function* readConfig(sources: Sources): Steps<Config> {
   const values = file?.values
 
   const wanted = requestedListeners(fromFlags.listeners ?? fromEnv.listeners, file)
-  const replicaUrl = {
-    url: flags.replica ?? (env['GODWIT_REPLICA'] || undefined),
-    source: flags.replica === undefined ? 'GODWIT_REPLICA' : nameOf('replica'),
-  }
+  const replicaUrl = replicaUrlOf(sources)
   const configuresReplica = (replicaUrl.url ?? values?.replica) !== undefined
   const usesReplica = running ? running.config.replica !== undefined : configuresReplica
   const override = {
@@ -152,8 +149,7 @@ export function* readConfig(sources: Sources): Steps<Config> {
 
   return {
     listeners,
-    data:
-      fromFlags.data ?? fromEnv.data ?? (file && values?.data ? besideFile(file.source, values.data) : './godwit-data'),
+    data: fromFlags.data ?? fromEnv.data ?? dataOf(file),
     store: onDisk ? { ...defaultStore, ...values?.store, ...fromEnv.store } : undefined,
     durability,
     durabilityByTopic,
@@ -176,6 +172,31 @@ export function* readConfig(sources: Sources): Steps<Config> {
     connectionRates: connectionRatesOf(values?.rates?.connections),
     file: read && file && { ...read, written: file.written },
   }
+}
+
+/**
+ * Only the replica and the data directory. The rest may need flags of `start`, or files of another machine.
+ * @throws ConfigError
+ */
+export function loadReplica(sources: Sources): Pick<Config, 'replica' | 'data'> {
+  const { flags, env, readFile } = sources
+  const problems: Problem[] = []
+  const fromEnv = readEnvironment(env, problems)
+  const read = openFile(sources, problems)
+  const file = read && parseFile(read.name, read.text, problems)
+  const node = flags.node ?? fromEnv.cluster.node ?? file?.values.cluster?.node
+  const replica = replicaOf({ override: replicaUrlOf(sources), file, node, onDisk: true, readFile }, problems)
+  if (problems.length > 0) throw new ConfigError(problems)
+  return { replica, data: flags.data ?? fromEnv.data ?? dataOf(file) }
+}
+
+function replicaUrlOf({ flags, nameOf = flagOf, env }: Sources): { url: string | undefined; source: string } {
+  if (flags.replica !== undefined) return { url: flags.replica, source: nameOf('replica') }
+  return { url: env['GODWIT_REPLICA'] || undefined, source: 'GODWIT_REPLICA' }
+}
+
+function dataOf(file: ParsedFile | undefined): string {
+  return file?.values.data ? besideFile(file.source, file.values.data) : './godwit-data'
 }
 
 function auditOf(source: string, named: string): AuditConfig {

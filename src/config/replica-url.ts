@@ -13,6 +13,7 @@ export function splitPassword(text: string): { readonly url: string; readonly pa
   if (scheme === undefined) return `${replicaUrlText}, with special characters in percent-encoding`
   const ports = [...hosts.matchAll(/:(\d+)(?:,|$)/g)].map(([, port]) => Number(port))
   if (ports.some((port) => port < 1 || port > 65_535)) return 'must have ports from 1 to 65535'
+  if (!hosts.split(',').every((one) => URL.canParse(`${scheme}${one}`))) return replicaUrlText
   if ([...new URLSearchParams(query).keys()].some((name) => /password/i.test(name)))
     return 'must not have a password as a parameter: use passwordFile'
   try {

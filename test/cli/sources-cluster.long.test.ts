@@ -30,6 +30,8 @@ test('each node of a cluster answers for all queues and streams', { timeout: 120
   expect(await a('queues rm jobs --yes')).toContain('with 3 messages')
   expect(await b('queues ls --no-headers')).toBe('')
 
-  expect(await c('cluster drain')).toContain('$stream/log stays on the node')
-  await expect.poll(() => a('streams show log', 4), patient).toContain('there is no stream')
+  expect(await c('cluster drain', 1)).toContain('stays in the cluster without clients, because it stores $stream/log')
+  await publish(at('a'), 'job/1', 'after the drain')
+  expect(await a('streams rm log --yes')).toContain('with 4 messages')
+  expect(await c('cluster drain')).toContain('has left the cluster')
 })

@@ -22,7 +22,7 @@ test.each([
     { file: replica, env: { GODWIT_REPLICA: text } },
   ]
   for (const given of forms) {
-    const config = load(given)
+    const config = loadConfig({ flags: { config: 'f' }, env: given.env ?? {}, readFile: () => given.file })
     expect(config.replica).toEqual({
       url,
       password,

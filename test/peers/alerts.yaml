@@ -8,6 +8,10 @@ tests:
       - { series: 'up{job="godwit", instance="b"}', values: '0x90' }
       - { series: 'godwit_store_free_bytes{job="godwit", instance="a"}', values: '5e10x90' }
       - { series: 'godwit_store_free_bytes{job="godwit", instance="b"}', values: '2e10-2e8x90' }
+      - { series: 'godwit_replica_state{job="godwit", instance="a", state="unreachable"}', values: '0x90' }
+      - { series: 'godwit_replica_state{job="godwit", instance="b", state="unreachable"}', values: '1x90' }
+      - { series: 'godwit_replica_stand_ins{job="godwit", instance="a"}', values: '0x90' }
+      - { series: 'godwit_replica_stand_ins{job="godwit", instance="b"}', values: '1x90' }
       - { series: 'godwit_store_full{job="godwit", instance="a"}', values: '0x90' }
       - { series: 'godwit_store_full{job="godwit", instance="b"}', values: '1x90' }
       - { series: 'godwit_store_lost_messages_total{job="godwit", instance="a"}', values: '0x90' }
@@ -68,3 +72,5 @@ tests:
           - { labels: '{instance="b", alertname="GodwitCertificateExpires"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClusterLinkDown"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitLogInsFail"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitReplicaUnreachable"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitStandInRunning"}', value: 1 }

@@ -1,9 +1,10 @@
+import { loadReplica } from '../../config/config.ts'
 import { nodeHost } from '../../platform/host.ts'
 import type { Copy, CopyState, Done } from '../../replica/database.ts'
 import { PostgresDatabase } from '../../replica/postgres.ts'
 import { call, type Procedure, promiseOf } from '../../replica/procedure.ts'
-import { load } from '../config/load.ts'
 import { CliError, Exit, type Io } from '../io.ts'
+import { readTextFile } from '../read-file.ts'
 import { inert } from '../terminal.ts'
 
 export interface CopyFlags {
@@ -27,14 +28,13 @@ export interface OpenCopy {
 
 /** Connects to the database of the configuration while `use` runs. @throws ConfigError, CliError */
 export async function withCopy(flags: CopyFlags, io: Io, use: (copy: OpenCopy) => Promise<void>): Promise<void> {
-  // No listener is opened, and `start` may get this permission as a flag.
-  const { replica, data } = load({ config: flags.config, data: flags.data, allowPublic: true }, io.env)
+  const { replica, data } = loadReplica({ flags, env: io.env, readFile: readTextFile })
   if (!replica)
     throw new CliError(
       Exit.config,
       'no replica is configured: name the configuration with --config, or set GODWIT_REPLICA',
     )
-  const node = flags.node ?? replica.node
+  const { node } = replica
   const title = inert(`copy of ${node} in ${replica.url} (schema ${replica.schema})`)
   const database = new PostgresDatabase(replica, nodeHost({ debug() {}, info() {}, warn() {}, error() {} }))
   const read = async (): Promise<Copy> => {
