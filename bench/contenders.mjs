@@ -47,15 +47,16 @@ function node(...args) {
 }
 
 // Default settings, but the disk scenarios have no queue limits, as for the other brokers.
-const unlimited = '{ queueMessages: 1000000000, queueBytes: 1099511627776, queueBytesTotal: 1099511627776 }'
+const unlimited = { queueMessages: 1e9, queueBytes: 2 ** 40, queueBytesTotal: 2 ** 40 }
 
-function godwit(main) {
+/** @param config more configuration for the disk scenarios */
+export function godwit(main, config = {}) {
   const command = ({ port, folder, group }) => {
     const start = node(main, 'start', '--listen', `tcp://127.0.0.1:${port}`, '--log-level', 'warn')
     start.push('--data', path.join(folder, 'data'))
     if (group !== 'disk') return start
     const file = path.join(folder, 'godwit.yaml')
-    writeFileSync(file, `limits: ${unlimited}\n`)
+    writeFileSync(file, JSON.stringify({ limits: unlimited, ...config }))
     return [...start, '--config', file]
   }
   return { command, groups: both, lacks: [], syncs: true }

@@ -1,0 +1,51 @@
+import { rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { onTestFailed } from 'vitest'
+import { godwit, type Program, readListeners, temporary } from '../support/program.ts'
+
+/** Messages that a full queue drops would count as lost. */
+const limits = { queueMessages: 100_000_000, queueBytes: 2 ** 40, sysSeconds: 0 }
+
+/** A broker process with a replica. A failed test shows the end of its log. */
+export class Broker {
+  /** 0: it does not listen. */
+  port = 0
+  readonly #folder = temporary()
+  readonly #runs: Program[] = []
+
+  constructor(
+    readonly name: string,
+    url: string,
+    more: object = {},
+  ) {
+    // A start must outlast a failover of the database.
+    const config = { replica: { url, timeoutSeconds: 30 }, limits, ...more }
+    writeFileSync(join(this.#folder, 'godwit.yaml'), JSON.stringify(config))
+    onTestFailed(() => {
+      const lines = this.#runs.flatMap(({ err }) => err.text.split('\n'))
+      console.error(`log of ${name}:\n${lines.slice(-Number(process.env.REPLICA_LOG_LINES ?? 40)).join('\n')}`)
+    })
+  }
+
+  get program(): Program {
+    return this.#runs.at(-1)!
+  }
+
+  async start(): Promise<void> {
+    const args = ['start', '--listen', 'tcp://127.0.0.1:0', '--data', 'data', '--config', 'godwit.yaml']
+    this.#runs.push(godwit(args, { cwd: this.#folder }))
+    void this.program.code.then(() => (this.port = 0))
+    this.port = (await readListeners(this.program)).port
+  }
+
+  /** Until then, a new broker acknowledges from its local disk. */
+  async startFirst(): Promise<void> {
+    await this.start()
+    await this.program.err.until('the replica is current')
+  }
+
+  async kill(losesDisk: boolean): Promise<void> {
+    await this.program.kill()
+    if (losesDisk) rmSync(join(this.#folder, 'data'), { recursive: true })
+  }
+}
