@@ -18,6 +18,8 @@ export class Deployment extends TestCluster {
   readonly database = new SimulatedDatabase(this.time, this.random.fork(5))
   readonly devices = [new Device('x', 't/#', 2), new Device('y', 't/#', 2), new Device('z', '$queue/q', 1)]
   settings: ReplicaSettings = { whenUnreachable: 'reject', timeoutSeconds: 2 }
+  /** False: each device always connects to the same machine. */
+  roams = true
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {
@@ -32,13 +34,13 @@ export class Deployment extends TestCluster {
     return this.machines.get(name)!
   }
 
-  /** Starts the machines, and subscribes the devices at the first one. */
+  /** Starts the machines, and subscribes the devices. */
   begin(): this {
     const machines = [...this.machines.values()]
     for (const machine of machines) if (!machine.isRunning) machine.start()
     this.until(() => machines.every(({ ready }) => ready))
     this.run(4000)
-    for (const device of this.devices) device.connect(machines[0]!)
+    this.reconnect()
     this.until(() => this.devices.every(({ isSubscribed }) => isSubscribed))
     return this
   }
@@ -58,9 +60,11 @@ export class Deployment extends TestCluster {
   }
 
   reconnect(probability = 1): void {
-    const ready = [...this.machines.values()].filter((machine) => machine.ready)
-    for (const device of this.devices)
+    const machines = [...this.machines.values()]
+    for (const [at, device] of this.devices.entries()) {
+      const ready = (this.roams ? machines : [machines[at % machines.length]!]).filter((machine) => machine.ready)
       if (!device.isOpen && ready.length > 0 && this.random.chance(probability)) device.connect(this.random.pick(ready))
+    }
   }
 
   /** Publishes, and leaves messages in flight. */

@@ -1,0 +1,54 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { Replicator } from '../../../src/replica/replicator.ts'
+import { Snapshots } from '../../../src/replica/snapshots.ts'
+import { patch } from '../patch.ts'
+import { SimulatedDatabase } from './database.ts'
+import { simulate } from './simulation.ts'
+
+function acknowledgeEarly(): () => void {
+  const spy = vi.spyOn(Replicator.prototype, 'copied', 'get').mockReturnValue(Infinity)
+  return () => spy.mockRestore()
+}
+
+const keepFiles = () =>
+  patch(
+    Snapshots.prototype,
+    'publish',
+    (publish) =>
+      function (this: Snapshots) {
+        return { ...publish.call(this), removed: [] }
+      },
+  )
+
+const trustUnsynced = () =>
+  patch(
+    Snapshots.prototype,
+    'continueCopy',
+    (continueCopy) =>
+      function (this: Snapshots, copy) {
+        continueCopy.call(this, copy, true)
+      },
+  )
+
+const confirmFenced = () =>
+  patch(
+    SimulatedDatabase.prototype,
+    'commit',
+    (commit) =>
+      function (this: SimulatedDatabase, change) {
+        commit.call(this, change)
+        return true
+      },
+  )
+
+test.each([
+  ['acknowledgements do not wait for the database', /is lost|twice/, ['a'], acknowledgeEarly],
+  ['deleted files stay in the copy', /keeps deleted|EEXIST/, ['a'], keepFiles],
+  ['a start trusts the unsynced part of the copy', /is lost|twice|cannot be read/, ['a'], trustUnsynced],
+  ['a replaced node is not fenced', /is lost|twice|no answer/, ['a', 'b', 'c'], confirmFenced],
+])('finds an inserted bug: %s', (_name, finding, nodes, insert) => {
+  onTestFinished(insert())
+  expect(() => {
+    for (let seed = 0; seed < 100; seed++) simulate(seed, nodes)
+  }).toThrow(finding)
+})
