@@ -257,6 +257,16 @@ export class SessionImporter {
     if (pending.session && !this.#undurable.has(pending.session)) this.#finish(pending)
   }
 
+  /**
+   * The owner may return with its copy, and relay messages that came here directly. The filter stores which these are. This is
+   * common with a replica, because a stand-in ends in the middle of its handovers when its node returns.
+   */
+  #continueUnreleased(pending: PendingImport, session: Session): void {
+    const { parts, duplicates } = this.#context
+    if (parts.store.replica) duplicates.begin(session, [], pending.imported!.receivedBefore())
+    this.onReleased(pending)
+  }
+
   #finish(pending: PendingImport): void {
     if (!this.#isPending(pending)) return
     this.#imports.delete(pending.clientId)
@@ -307,7 +317,7 @@ export class SessionImporter {
     for (const pending of [...this.#imports.values()]) {
       if (pending.from !== node) continue
       // If the owner returns, it learns from the claim that the session has moved.
-      if (pending.session) this.onReleased(pending)
+      if (pending.session) this.#continueUnreleased(pending, pending.session)
       else this.fail(pending, true)
     }
   }
@@ -316,7 +326,7 @@ export class SessionImporter {
     const { now } = this.#context
     for (const pending of [...this.#imports.values()]) {
       const isStalled = pending.progress.changedMs < now - progressTimeoutMs
-      if (isStalled && pending.session) this.onReleased(pending)
+      if (isStalled && pending.session) this.#continueUnreleased(pending, pending.session)
       else if (isStalled) this.fail(pending)
       else if (pending.waiting && pending.waiting.deadlineMs < now) {
         // The import continues without the client.
