@@ -4,7 +4,7 @@ import type { ConnectPacket, WillPacket } from '../mqtt/packets.ts'
 import { MqttError, Reason, reasonName } from '../mqtt/reason.ts'
 import { sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Lsn, whyFull } from '../store/port.ts'
+import { type Lsn, skipsWaiting, whyFull } from '../store/port.ts'
 import type { ClientAuthentication } from './authentication.ts'
 import { type Client, holdUntilAnswered } from './client.ts'
 import type { SessionDecision } from './cluster-port.ts'
@@ -158,7 +158,7 @@ export class ConnectHandshake {
     else if (!present) session.epoch = epoch
     const recorded = this.#assign(session, client, packet, present)
     // On a full disk a resumed session does not wait for its record, but a new one waits until the end of the old one is on disk.
-    const lsn = store.full && ended === 0 ? 0 : Math.max(recorded, ended)
+    const lsn = skipsWaiting(store) && ended === 0 ? 0 : Math.max(recorded, ended)
     const properties = connackProperties(client, packet, expirySeconds, limits, authenticationData)
     this.#reportConnected(client, present)
     holdUntilAnswered<void>(

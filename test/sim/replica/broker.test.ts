@@ -156,8 +156,7 @@ describe('without the database', () => {
     expect(site.boot('a').exits).toEqual([expect.stringContaining('cannot be used')])
   })
 
-  // Fails until CONNACK waits for an unreachable replica (`skipsWaiting` in src/broker/connect.ts).
-  test.fails('reject: a replaced broker does not serve its outdated sessions', () => {
+  test('reject: a replaced broker does not serve its outdated sessions', () => {
     const { site, a, database } = loaded()
     database.cut.add('a')
     replace(site)
