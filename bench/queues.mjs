@@ -26,7 +26,7 @@ export const queueScenarios = [
   {
     id: 'work-queue',
     run: workQueue,
-    load: { seconds: 5 },
+    load: { seconds: 15 },
     quick: { seconds: 0.5 },
     rows: rateRows('queue, 10 producers -> 10 consumers', { text: '3x the better', isMet: threeTimes }),
   },

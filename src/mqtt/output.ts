@@ -249,19 +249,19 @@ export class Output {
     }
   }
 
+  /** Sends a copy of `count` encoded PUBLISH packets. */
+  publishPackets(bytes: Uint8Array, count: number): void {
+    this.traffic.messagesOut += count
+    for (let start = 0; start < bytes.length; start += largePageBytes) {
+      const end = Math.min(bytes.length, start + largePageBytes)
+      const at = this.#reserve(end - start)
+      copyInto(this.#page!, at, bytes, start, end)
+    }
+  }
+
   /** Sends an encoded packet. */
   frame(bytes: Uint8Array): void {
     this.traffic.othersOut++
-    this.#append(bytes)
-  }
-
-  /** Sends `count` encoded PUBLISH packets. */
-  publishPackets(bytes: Uint8Array, count: number): void {
-    this.traffic.messagesOut += count
-    this.#append(bytes)
-  }
-
-  #append(bytes: Uint8Array): void {
     if (bytes.length > largePageBytes) {
       this.#appendRun()
       this.#markDirty()

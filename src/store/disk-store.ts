@@ -272,6 +272,15 @@ export class DiskStore implements Store {
     return this.#copy(lsn, session, seq)
   }
 
+  peek(lsn: Lsn): Uint8Array | undefined {
+    if (!this.log.read(lsn)) return undefined
+    const { type, bytes, start, end } = this.log.found
+    if (type !== RecordType.message && type !== RecordType.moved) return undefined
+    this.#lastMessage = undefined
+    const { payloadStart, payloadEnd } = this.#reader.over(bytes, start, end)
+    return bytes.subarray(payloadStart, payloadEnd)
+  }
+
   fetch(lsn: Lsn, then: (found: boolean) => void): void {
     this.log.fetch(lsn, then)
   }

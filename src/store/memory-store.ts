@@ -64,6 +64,8 @@ export class MemoryStore implements Store {
     return undefined
   }
 
+  peek(): undefined {}
+
   fetch(_lsn: Lsn, then: (found: boolean) => void): void {
     then(false)
   }

@@ -244,6 +244,8 @@ export interface Store {
    * session: from a shared subscription and from an ordinary one.
    */
   read(lsn: Lsn, session: number, seq: number): StoredCopy | undefined
+  /** The payload of the message at `lsn`, if it is in memory. Never a copy: it is valid until the next read. */
+  peek(lsn: Lsn): Uint8Array | undefined
   /** Reads the record at `lsn` and some of the next ones into memory. `found` is false if it is damaged. */
   fetch(lsn: Lsn, then: (found: boolean) => void): void
   /** Like `read`, but reads from the disk if necessary, and blocks. Undefined: it is damaged. */

@@ -79,6 +79,10 @@ export class RecordingStore implements Store {
     return this.#store.sync()
   }
 
+  peek(lsn: Lsn): Uint8Array | undefined {
+    return this.#store.peek(lsn)
+  }
+
   setStateSource(source: StateSource): void {
     this.#store.setStateSource(source)
   }

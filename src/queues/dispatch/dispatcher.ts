@@ -186,9 +186,9 @@ export class Dispatcher {
     while (lane.cursor < end && (lane.cursor = log.seek(lane.cursor)) < end) {
       if (this.#steps-- <= 0 || this.#open - this.inFlight >= maxHeld) return false
       const member = this.#pick(undefined)
+      if (member?.consumer.takesRuns === true && this.#sendRun(lane, end, member)) continue
       const message = member && log.read(lane.cursor)
       if (message === undefined) return false
-      if (member!.consumer.takesRuns === true && this.#sendRun(lane, end, member!)) continue
       const open = lane.open(sizeOf(message))
       this.#open++
       if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')

@@ -4,7 +4,7 @@ import type { Topic, TopicTable } from '../../mqtt/topic.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../stored-messages.ts'
-import { stepsPerRun, type Tasks } from '../tasks.ts'
+import type { Tasks } from '../tasks.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { Segment, type SegmentCache } from './segment.ts'
 import { Tail } from './tail.ts'
@@ -27,6 +27,8 @@ export interface LogOwner {
   /** Messages were removed because they cannot be read. */
   damaged(messages: number): void
 }
+
+const maxFetches = 32
 
 /** The size of a message for `maxBytes`. */
 export function sizeOf(message: Message): number {
@@ -142,17 +144,17 @@ export class MessageLog {
     return content.message(index, this.#context.topics, this.#store.offsetMs)
   }
 
-  /** Consecutive messages without an expiry, from the one that was read last. Undefined: it is in no such run. */
+  /** Consecutive messages of a segment that is in memory and has no expiries. Valid until the next read. */
   runAt(offset: number, limit: number): PacketRun | undefined {
     const segment = this.segmentAt(offset)
-    if (segment?.content === undefined || segment.summary.nextExpiry !== 0) return undefined
-    const { content, summary } = segment
-    const index = offset - summary.first
+    if (segment?.summary.nextExpiry !== 0) return undefined
     let end = offset + 1
     while (end < limit && segment.contains(end)) end++
+    // A copy of each segment would cause major garbage collections. It is worth it only for one with several runs.
+    const content = segment.content ?? (end === segment.summary.end ? segment.peek() : undefined)
+    if (content === undefined) return undefined
+    const index = offset - segment.summary.first
     const count = end - offset
-    // Buffers that stay in the cache would cause major garbage collections during a replay.
-    if (end === summary.end) this.#context.cache.drop(segment)
     const topicOf = (at: number): Topic => content.topic(index + at, this.#context.topics)
     return { packets: content.packets(index, index + count - 1), count, end, topicOf }
   }
@@ -364,7 +366,8 @@ export class MessageLog {
   #isFetched(lsn: Lsn): boolean {
     const hasEnded = this.#fetches.get(lsn)
     if (hasEnded !== undefined) return hasEnded && this.#fetches.delete(lsn)
-    if (this.#fetches.size >= stepsPerRun) this.#fetches.clear()
+    // Older results would make later reads of the same records block.
+    if (this.#fetches.size >= maxFetches) this.#fetches.delete(this.#fetches.keys().next().value!)
     this.#fetches.set(lsn, false)
     this.#store.fetch(lsn, () => {
       this.#fetches.set(lsn, true)

@@ -74,7 +74,7 @@ export class SegmentEncoder {
   }
 }
 
-/** The messages of a segment in memory. "index" is the offset in the segment. The bytes never change. */
+/** The messages of a segment in memory. "index" is the offset in the segment. */
 export class SegmentContent {
   /** Messages, including those that were removed since. */
   readonly count: number

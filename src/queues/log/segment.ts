@@ -57,6 +57,12 @@ export class Segment extends StoredMessages {
     return message && new SegmentContent(message.keep().payload(), this.summary.end - this.summary.first)
   }
 
+  /** The content without a copy, if the store has it in memory. It is valid until the next read. */
+  peek(): SegmentContent | undefined {
+    const payload = this.number === 0 ? this.read(this.head)?.payload() : this.context.store.peek(this.lsnOf(this.head))
+    return payload && new SegmentContent(payload, this.summary.end - this.summary.first)
+  }
+
   contains(offset: number): boolean {
     const index = offset - this.summary.first
     return index >= 0 && offset < this.summary.end && (this.present[index >> 3]! & (1 << (index & 7))) !== 0
