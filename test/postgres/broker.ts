@@ -15,14 +15,15 @@ export class Broker {
 
   constructor(
     readonly name: string,
-    url: string,
+    replica: object,
     more: object = {},
   ) {
-    // A start must outlast a failover of the database.
-    const config = { replica: { url, timeoutSeconds: 30 }, limits, ...more }
+    const config = { replica, limits, ...more }
     writeFileSync(join(this.#folder, 'godwit.yaml'), JSON.stringify(config))
     onTestFailed(() => {
-      const lines = this.#runs.flatMap(({ err }) => err.text.split('\n'))
+      const lines = this.#runs
+        .flatMap(({ err }) => err.text.split('\n'))
+        .filter((line) => !line.includes('serverUnavailable'))
       console.error(`log of ${name}:\n${lines.slice(-Number(process.env.REPLICA_LOG_LINES ?? 40)).join('\n')}`)
     })
   }

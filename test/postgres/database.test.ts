@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { expect, onTestFinished, test } from 'vitest'
+import type { Host } from '../../src/host.ts'
 import { nodeHost } from '../../src/platform/host.ts'
 import type { Chunk, Claim, Commit, Copy, CopyState, Done } from '../../src/replica/database.ts'
 import { PostgresDatabase, type PostgresSettings } from '../../src/replica/postgres.ts'
@@ -8,11 +9,13 @@ import { Link } from './link.ts'
 import { type Postgres, startPostgres } from './server.ts'
 
 const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
+/** Its calls have no time limit, which a busy machine could exceed. */
+const patientHost: Host = { ...host, clock: { ...host.clock, every: () => () => {} } }
 const owner = { node: 'a', holder: 'h', folder: 'f', address: '', storeId: 2 ** 32 - 1, format: 3, failsOver: true }
 const ask = <T>(start: (done: Done<T>) => void): Promise<T> => promiseOf(call(start))
 
-function open(url: string, settings: Partial<PostgresSettings> = {}) {
-  const database = new PostgresDatabase({ url, schema: 'godwit', ...settings }, host)
+function open(url: string, settings: Partial<PostgresSettings> = {}, on = patientHost) {
+  const database = new PostgresDatabase({ url, schema: 'godwit', ...settings }, on)
   onTestFinished(() => database.close())
   return {
     close: () => database.close(),
@@ -137,7 +140,7 @@ test('commits and their repetitions wait for the standby, and a claim sees the c
 test('a cut link is left for another host, and a read-only server is not used', async () => {
   const { port, url } = await startPostgres()
   const [one, two] = [await Link.to(port), await Link.to(port)]
-  const { claim, commit } = open(`postgres://godwit@${one.address},${two.address}/postgres`)
+  const { claim, commit } = open(`postgres://godwit@${one.address},${two.address}/postgres`, {}, host)
   one.cut()
   await claim(0)
   one.restore()

@@ -94,7 +94,7 @@ async function isolate({ broker, fromNodes, toDatabase, others, load, random }: 
   load.avoid(broker)
   await load.progress()
   for (const link of [fromNodes, ...toDatabase, ...toNodes]) link.restore()
-  await timed('fencing', err.until('this node was replaced'))
+  await timed('fencing', err.until('this node was replaced: all clients'))
   await expect.poll(() => broker.port, patience).toBe(0)
   await broker.start()
   load.avoid(undefined)
@@ -111,7 +111,8 @@ async function startNodes(databasePorts: readonly number[]): Promise<Node[]> {
       const toDatabase = await Promise.all(databasePorts.map((port) => Link.to(port)))
       const url = `postgres://godwit@${toDatabase.map(({ address }) => address).join()}/postgres`
       const cluster = { directory, node, listen: `127.0.0.1:${ports[at]}`, advertise: addresses[at], join: addresses }
-      const broker = new Broker(node, url, { cluster })
+      // A start must outlast a failover of the database.
+      const broker = new Broker(node, { url, timeoutSeconds: 30 }, { cluster })
       await broker.startFirst()
       return { broker, fromNodes: links[at]!, toDatabase }
     }),

@@ -5,7 +5,7 @@ import { History } from '../prove/history.ts'
 import { SeededRandom } from '../support/random.ts'
 import type { Broker } from './broker.ts'
 
-export const patience = { timeout: 90_000, interval: 20 }
+export const patience = { timeout: 90_000, interval: 50 }
 const tickMs = 25
 const window = 20
 /** Correct answers while a node or the database is unavailable. */
@@ -107,7 +107,7 @@ export class Load {
     const random = this.#random
     const usable = this.#brokers.filter((broker) => broker.port !== 0 && broker !== this.#avoided)
     for (const client of this.#clients) {
-      if (!client.isOffline || usable.length === 0 || !random.once(4)) continue
+      if (!client.isOffline || usable.length === 0 || !random.once(8)) continue
       const broker = random.pick(usable)
       this.#places.set(client, broker)
       client.connect(broker.port)

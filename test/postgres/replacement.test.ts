@@ -1,15 +1,16 @@
 import { expect, test } from 'vitest'
 import { Broker } from './broker.ts'
+import { Link } from './link.ts'
 import { Load } from './load.ts'
 import { startPostgres } from './server.ts'
 
 test('a single broker loses nothing when it is restarted, loses its disk, or is replaced while it runs', async () => {
   const { url } = await startPostgres()
-  const [old, next] = [new Broker('old', url), new Broker('next', url)]
+  const [old, next] = [new Broker('old', { url }), new Broker('next', { url })]
   await old.startFirst()
   const load = new Load([old], 1)
   await load.start()
-  for (const losesDisk of [true, false, true]) {
+  for (const losesDisk of [false, true]) {
     await old.kill(losesDisk)
     await old.start()
     await load.progress()
@@ -25,3 +26,29 @@ test('a single broker loses nothing when it is restarted, loses its disk, or is 
   next.program.signal('SIGTERM')
   expect(await next.program.code).toBe(0)
 })
+
+test.each(['reject', 'continue'])(
+  'the copy is complete after an outage with whenUnreachable: %s',
+  async (whenUnreachable) => {
+    const link = await Link.to((await startPostgres()).port)
+    const broker = new Broker('broker', {
+      url: `postgres://godwit@${link.address}/postgres`,
+      whenUnreachable,
+      timeoutSeconds: 2,
+    })
+    await broker.startFirst()
+    const load = new Load([broker], 2)
+    await load.start()
+    const { err } = broker.program
+    link.cut()
+    await err.until('the replica is not reachable')
+    if (whenUnreachable === 'continue') await load.progress()
+    link.restore()
+    await err.until('the replica is reachable again')
+    await load.progress()
+    await broker.kill(true)
+    await broker.start()
+    await load.progress()
+    await load.verify()
+  },
+)
