@@ -6,10 +6,13 @@ import { AdminApi } from './admin/api.ts'
 import { noOtherNodes } from './admin/across-nodes.ts'
 import { clusterControl, otherNodes } from './admin/cluster-control.ts'
 import type { ConfigurationControl } from './admin/configuration.ts'
+import { createDashboard, type Dashboard } from './admin/dashboard/dashboard.ts'
+import { logInLink } from './admin/dashboard/link.ts'
 import { type AdminOptions, openAdmin, type OpenAdmin } from './admin/listener.ts'
 import type { Measured } from './admin/metrics/scrape.ts'
 import type { LogComponent } from './admin/log-level.ts'
 import type { LogLevels } from './admin/log-levels.ts'
+import type { AccessInUse } from './admin/routes/access.ts'
 import { adminRoutes } from './admin/routes/index.ts'
 import type { Refusals } from './admin/routes/figures.ts'
 import { Broker } from './broker/broker.ts'
@@ -24,7 +27,7 @@ import type { Config } from './config/config.ts'
 import { hostPortText } from './config/host-port.ts'
 import type { DiskFault, Host, Log } from './host.ts'
 import { TopicTable } from './mqtt/topic.ts'
-import { NodeAccess, type OpenHasher } from './node/access.ts'
+import { accessInUse, NodeAccess, type OpenHasher } from './node/access.ts'
 import type { ClusterHost, OpenCluster, StandIn } from './node/cluster.ts'
 import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
@@ -61,6 +64,8 @@ export interface RunningNode {
   readonly broker: Broker
   /** URL of the admin listener, if there is one. */
   readonly admin: string | undefined
+  /** Creates a link for one log-in with the scope admin; undefined without an admin listener. */
+  dashboardLink(): string | undefined
   /** The admin API, also without a listener. */
   readonly api: AdminApi
   /** Undefined: the node has no cluster. */
@@ -179,6 +184,8 @@ class BrokerNode implements RunningNode {
   readonly #meter = new ProcessMeter()
   #admin: OpenAdmin | undefined
   #api: AdminApi | undefined
+  #dashboard: Dashboard | undefined
+  #accessInUse: AccessInUse
   #leave = () => {}
   #drained: Promise<void> | undefined
 
@@ -204,6 +211,8 @@ class BrokerNode implements RunningNode {
       maxSockets: maxSockets(),
     }))
     const tracing = parts.tracing?.tracing
+    const rulebook = rulebookOf(config, hooks)
+    this.#accessInUse = accessInUse(config, rulebook.policies)
     const broker = (this.broker = new Broker({
       ...{ host, limits, hooks, version, heapBytes, tracing },
       observer: tracing?.observe(observer) ?? observer,
@@ -216,7 +225,7 @@ class BrokerNode implements RunningNode {
       memory: config.memory && { ...config.memory, gauge: nodeMemory() },
       cluster: parts.cluster?.node ?? alone,
       access: parts.access.access,
-      rulebook: rulebookOf(config, hooks),
+      rulebook,
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
     broker.restore(parts.recovered)
@@ -231,6 +240,10 @@ class BrokerNode implements RunningNode {
 
   get admin(): string | undefined {
     return this.#admin?.url
+  }
+
+  dashboardLink(): string | undefined {
+    return this.#admin && logInLink(this.#admin.url, this.#dashboard!.logIns.codes.create('admin').secret)
   }
 
   get api(): AdminApi {
@@ -305,12 +318,16 @@ class BrokerNode implements RunningNode {
       reasons: Object.fromEntries(broker.ledger.refusals),
     })
     const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
+    const shown = { broker, control, refusals, measured: this.#measured(), version, replica: this.#parts.replication }
+    const listeners = (): readonly string[] => this.#clientListeners.urls
+    const dashboard = (this.#dashboard ??= createDashboard({ ...shown, nodes, listeners, api: () => this.api }))
     return {
       data,
+      dashboard,
       routes: adminRoutes({
-        ...{ broker, control, refusals, measured: this.#measured(), version, name: nodes.self },
+        ...shown,
         ...{ configuration: this.configuration, logLevels: this.#logs },
-        ...{ replica: this.#parts.replication, copy: this.#config.replica?.node },
+        ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),
       nodes,
       audited: (...change) => access.administered(...change),
@@ -352,7 +369,9 @@ class BrokerNode implements RunningNode {
       memoryLimitBytes: next.memory?.limitBytes,
     })
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
-    broker.replacePermissions(rulebookOf(next, this.#hooks))
+    const rulebook = rulebookOf(next, this.#hooks)
+    broker.replacePermissions(rulebook)
+    this.#accessInUse = accessInUse(next, rulebook.policies)
     disconnect()
     await this.#parts.replication?.reload(next)
   }
@@ -407,7 +426,10 @@ class BrokerNode implements RunningNode {
     this.broker.stop()
     await tracing?.close()
     await access.close()
+    // The listener would wait for the event streams.
+    this.#dashboard?.feed.close()
     await this.#admin?.close()
+    this.#dashboard?.close()
     this.#logs?.close()
     this.#meter.close()
     await closeStore()

@@ -17,6 +17,10 @@ export type Action = (typeof actions)[number]
 export const Act = { publish: 1, subscribe: 2, receive: 4, retain: 8, will: 16, shared: 32 } as const
 export const everyAction = 63
 
+export function actionsOf(bits: number): Action[] {
+  return actions.filter((action) => (bits & Act[action]) !== 0)
+}
+
 /** The clients that a rule applies to: those that match at least one field. */
 export interface Who {
   readonly everybody?: true
@@ -69,6 +73,10 @@ export interface Policy {
  */
 export interface Stage {
   readonly statements: readonly Statement[]
+  /** Number of statements. */
+  readonly size: number
+  /** One of `statements`, which may be slow to list. */
+  statementAt(index: number): Statement
   /** Statements with %c or %u, which may have no effect for some clients. */
   readonly withPlaceholders: readonly Statement[]
   /** Statements for this client that match all topics of the filter. May contain duplicates. */
@@ -93,6 +101,14 @@ export class RuleStage implements Stage {
 
   private constructor(statements: readonly Statement[]) {
     this.statements = statements
+  }
+
+  get size(): number {
+    return this.statements.length
+  }
+
+  statementAt(index: number): Statement {
+    return this.statements[index]!
   }
 
   static *of(statements: readonly Statement[]): Steps<Stage> {

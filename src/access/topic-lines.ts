@@ -41,7 +41,15 @@ export class TopicLines implements Stage {
   }
 
   get statements(): readonly Statement[] {
-    return Array.from({ length: this.#count }, (_, at) => new LineView(this.#tables, at + 1))
+    return Array.from({ length: this.#count }, (_, at) => this.statementAt(at))
+  }
+
+  get size(): number {
+    return this.#count
+  }
+
+  statementAt(index: number): Statement {
+    return new LineView(this.#tables, index + 1)
   }
 
   add({ user, allows, actions, topic, text, number }: TopicLine): void {

@@ -73,6 +73,8 @@ export class AcrossNodes {
     const unreachable = answers.filter(({ fault }) => fault !== undefined).map(({ node }) => node)
     const missing = unreachable.length > 0 && { unreachable }
     const answered = answers.filter(({ fault }) => fault === undefined)
+    const values = answered.map(({ value }) => value as never)
+    if (route.combine) return { ...route.combine(values, input), ...missing }
     if (nodes === 'all')
       return { nodes: answered.map(({ node, value }) => ({ node, ...(value as object) })), ...missing }
     const pages = answered.map(({ node, value }) => (node === self ? (value as Page<unknown>) : parsePage(value)))

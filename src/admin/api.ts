@@ -1,9 +1,12 @@
 import findMyWay from 'find-my-way'
 import type { z } from 'zod'
 import type { Bytes, Log } from '../host.ts'
+import type { HttpAnswer } from '../platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
+import { checkOrigin, cookieOf } from './dashboard/cookie.ts'
+import type { Dashboard } from './dashboard/dashboard.ts'
 import { AdminProblem, checkedBy, knownProblem, problemOf } from './problem.ts'
-import { includes, type Route, type Scope } from './route.ts'
+import { type Caller, type Exchange, includes, type Route, type Scope } from './route.ts'
 
 /** Version of the JSON format. Increase it when a field is removed or changes its meaning. */
 const schemaVersion = 1
@@ -21,9 +24,7 @@ export interface RequestHead {
   readonly remote: string
 }
 
-export interface AdminResponse {
-  readonly status: number
-  readonly headers: Readonly<Record<string, string>>
+export interface AdminResponse extends HttpAnswer {
   readonly body: string
 }
 
@@ -50,6 +51,7 @@ export interface ApiOptions {
   /** Called for each administrative change, before it is made. */
   readonly audited: (change: string, remote: string) => void
   readonly nodes: OtherNodes
+  readonly dashboard?: Pick<Dashboard, 'files' | 'logIns'> | undefined
 }
 
 interface FoundRoute {
@@ -59,7 +61,7 @@ interface FoundRoute {
 }
 
 /**
- * The admin API: JSON over HTTP, authenticated by tokens. `routes/` declares its paths.
+ * The admin API: JSON over HTTP, authenticated by tokens or cookies. `routes/` declares its paths.
  *
  *   request ─▶ Host allowed? ─▶ route ─▶ token has its scope? ─▶ schemas ─▶ this node, or others (`across-nodes.ts`)
  */
@@ -75,14 +77,25 @@ export class AdminApi {
     this.#across = new AcrossNodes(options.nodes, (head, body) => this.#answerPeer(head, body))
   }
 
+  /** A file of the dashboard, which needs no token. Undefined: the request is for `open`. */
+  file(head: RequestHead): HttpAnswer | undefined {
+    const { dashboard, host, log } = this.#options
+    try {
+      return isOwnHost(head.header('host'), host) ? dashboard?.files.answer(head) : undefined
+    } catch (err) {
+      log.error({ err }, 'the files of the dashboard cannot be read')
+      return errorAnswer(500, 'failed', 'the files of the dashboard cannot be read; see the log')
+    }
+  }
+
   /** Checks the head of a request, so that only permitted clients can send a large body. */
   open(head: RequestHead): OpenRequest {
     try {
       this.#admitHost(head)
       const found = this.#findFor(head)
-      this.#admit(head, scopeOf(found))
+      const caller = this.#admit(head, scopeOf(found))
       const { bodyBytes = defaultBodyBytes } = found.route
-      return { bodyBytes, answer: (body) => this.#answer(head, () => this.#handle(head, found, body)) }
+      return { bodyBytes, answer: (body) => this.#answer(head, () => this.#handle(head, found, body, caller)) }
     } catch (fault) {
       const refuse = (): never => {
         throw fault
@@ -114,26 +127,42 @@ export class AdminApi {
       throw new AdminProblem(403, 'host', 'the Host header is neither an address of this listener nor localhost')
   }
 
-  #admit({ header }: RequestHead, needed: Scope): void {
-    if (needed === 'public') return
-    const { tokens, sameSecret, log } = this.#options
-    const [scheme, given = ''] = (header('authorization') ?? '').split(' ')
+  #admit(head: RequestHead, needed: Scope): Caller {
+    if (needed === 'public') return { scope: needed }
+    const authorization = head.header('authorization')
+    const caller = authorization === undefined ? this.#byCookie(head) : this.#byToken(authorization)
+    if (caller === undefined) throw this.#unauthorized()
+    if (includes(caller.scope, needed)) return caller
+    throw new AdminProblem(403, 'scope', `this token has the scope ${caller.scope}, and this request needs ${needed}`)
+  }
+
+  #byToken(authorization: string): Caller | undefined {
+    const [scheme, given = ''] = authorization.split(' ')
+    const scope = this.#scopeOfToken(given)
+    return scheme?.toLowerCase() === 'bearer' && scope !== undefined ? { scope } : undefined
+  }
+
+  #scopeOfToken(given: string): Scope | undefined {
+    const { tokens, sameSecret } = this.#options
     // Compares with every token, so that the time does not tell which one is similar.
-    const scope = tokens.filter(({ secret }) => sameSecret(given, secret)).at(0)?.scope
-    if (scheme?.toLowerCase() === 'bearer' && scope !== undefined) {
-      if (includes(scope, needed)) return
-      throw new AdminProblem(403, 'scope', `this token has the scope ${scope}, and this request needs ${needed}`)
-    }
+    return tokens.filter(({ secret }) => sameSecret(given, secret)).at(0)?.scope
+  }
+
+  #byCookie(head: RequestHead): Caller | undefined {
+    const given = cookieOf(head)
+    const cookie = given === undefined ? undefined : this.#options.dashboard?.logIns.cookies.find(given)
+    if (cookie === undefined) return undefined
+    checkOrigin(head, head.method !== 'GET')
+    return { scope: cookie.scope, cookie }
+  }
+
+  #unauthorized(detail = 'the token is missing or wrong; it is in admin-token in the data folder'): AdminProblem {
+    const { log } = this.#options
     this.#unauthorizedRequests++
     // Logs the 1st, 2nd, 4th, 8th … request, so that clients cannot fill the log.
     if ((this.#unauthorizedRequests & (this.#unauthorizedRequests - 1)) === 0)
       log.warn({ times: this.#unauthorizedRequests }, 'an admin request without a valid token was refused')
-    throw new AdminProblem(
-      401,
-      'unauthorized',
-      'the token is missing or wrong; it is in admin-token in the data folder',
-      { 'www-authenticate': 'Bearer' },
-    )
+    return new AdminProblem(401, 'unauthorized', detail, { 'www-authenticate': 'Bearer' })
   }
 
   /** Without a token nobody learns which paths exist. */
@@ -164,13 +193,25 @@ export class AdminApi {
     throw new AdminProblem(405, 'method', `this path accepts ${allow}`, { allow })
   }
 
-  async #handle(head: RequestHead, found: FoundRoute, body: Bytes): Promise<AdminResponse> {
+  async #handle(head: RequestHead, found: FoundRoute, body: Bytes, caller: Caller): Promise<AdminResponse> {
     // Prevents requests by forms of web pages, which cannot send JSON.
     if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
       throw new AdminProblem(415, 'content-type', 'the body must be application/json')
-    const answer = await this.#run(head, found, body)
-    const { type } = found.route
-    return type === undefined ? jsonAnswer(200, answer as object) : textAnswer(type, answer as string)
+    if (found.route.direct) return this.#handleDirect(head, found, body, caller)
+    return answerOf(found.route, await this.#run(head, found, body))
+  }
+
+  async #handleDirect(head: RequestHead, found: FoundRoute, body: Bytes, caller: Caller): Promise<AdminResponse> {
+    const { route, parameters, query } = found
+    const exchange: Exchange = {
+      ...{ head, caller, headers: {} },
+      scopeOfToken: (token) => this.#scopeOfToken(token),
+      unauthorized: (detail) => this.#unauthorized(detail),
+      audited: (change) => this.#options.audited(change, head.remote),
+    }
+    const request = { ...inputOf(route, parameters, query, body, head.remote), exchange }
+    const answer = answerOf(route, await route.handle(request))
+    return { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
   }
 
   /**
@@ -184,6 +225,7 @@ export class AdminApi {
 
   async #run(head: ForwardedRequest, { route, parameters, query }: FoundRoute, body: Bytes): Promise<unknown> {
     const { method, target, remote } = head
+    if (route.direct) throw noSuchPath
     const node = query.get('node') ?? undefined
     query.delete('node')
     const request = inputOf(route, parameters, query, body, remote)
@@ -194,6 +236,7 @@ export class AdminApi {
   /** Answers a request that another node has checked. */
   async #answerPeer(head: Pick<RequestHead, 'method' | 'target' | 'remote'>, body: Bytes): Promise<unknown> {
     const { route, parameters, query } = this.#find(head)
+    if (route.direct) throw noSuchPath
     const { method, target, remote } = head
     if (changes(route)) this.#options.audited(auditText(head, body), remote)
     try {
@@ -287,6 +330,10 @@ export function errorAnswer(
 }
 
 const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' }
+
+function answerOf({ type }: Route, answer: unknown): AdminResponse {
+  return type === undefined ? jsonAnswer(200, answer as object) : textAnswer(type, answer as string)
+}
 
 function jsonAnswer(status: number, fields: object, more: AdminResponse['headers'] = {}): AdminResponse {
   const headers = { 'content-type': 'application/json; charset=utf-8', ...commonHeaders, ...more }

@@ -18,6 +18,7 @@ export interface AdminOptions {
   readonly routes: readonly Route[]
   readonly nodes: OtherNodes
   readonly audited: ApiOptions['audited']
+  readonly dashboard?: ApiOptions['dashboard']
   readonly log: Log
 }
 
@@ -33,12 +34,12 @@ export interface OpenAdmin {
  * @throws AdminTokenError, or the system's error, with `code`, when it cannot listen
  */
 export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
-  const { host, data, routes, nodes, audited, log } = options
+  const { host, data, routes, nodes, audited, dashboard, log } = options
   const tokens = [
     { secret: openToken(options.tokenFile ?? tokenFileOf(data!)), scope: 'admin' as const },
     ...(options.tokens ?? []).map(({ file, scope }) => ({ secret: openToken(file), scope })),
   ]
-  const api = new AdminApi({ routes, nodes, tokens, sameSecret, host, audited, log })
+  const api = new AdminApi({ routes, nodes, tokens, sameSecret, host, audited, dashboard, log })
   const listen = (port: number): Promise<OpenHttp> =>
     openHttp({
       host,
@@ -46,7 +47,10 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       requestSeconds: 10,
       connections: 64,
       log,
-      open: (request) => api.open(request),
+      open(request) {
+        const file = api.file(request)
+        return file ? { bodyBytes: 0, answer: () => Promise.resolve(file) } : api.open(request)
+      },
       malformed: (status, reason) => errorAnswer(status, 'malformed', reason),
     })
   const server = await listen(options.port).catch((fault: unknown) => {

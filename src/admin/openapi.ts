@@ -54,10 +54,13 @@ function operation(route: Route) {
     summary,
     description: `Scope: ${scope}${withPayload}. ${nodesTexts[nodes]}`,
     ...(scope === 'public' ? {} : { security: [{ token: [scope] }] }),
-    parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), node],
+    parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), ...(route.direct ? [] : [node])],
     ...(body && { requestBody: { content: { 'application/json': { schema: jsonSchema(body, 'input') } } } }),
     responses: {
-      200: { description: 'Success', content: { [json]: { schema: answerSchema(answer, nodes) } } },
+      200: {
+        description: 'Success',
+        content: { [json]: { schema: answerSchema(answer, route.combine ? 'this' : nodes) } },
+      },
       default: {
         description: 'Refused',
         content: { 'application/problem+json': { schema: jsonSchema(problemSchema, 'output') } },

@@ -1,4 +1,6 @@
 import type { z } from 'zod'
+import type { HttpAnswer, HttpRequest } from '../platform/http/server.ts'
+import type { Credential } from './dashboard/log-ins.ts'
 
 /** What a token allows. Each scope includes those before it. `public` needs no token. */
 export const tokenScopes = ['metrics', 'read', 'operate', 'admin'] as const
@@ -24,6 +26,28 @@ export interface RouteRequest<Path, Query, Body> {
   readonly body: Body
   /** Address and port of the operator's program. */
   readonly remote: string
+  /** Only for `direct` routes. */
+  readonly exchange?: Exchange
+}
+
+/** Who has sent a request. */
+export interface Caller {
+  readonly scope: Scope
+  /** Absent for a request with a token. */
+  readonly cookie?: Credential
+}
+
+/** The HTTP side of a request. */
+export interface Exchange {
+  readonly head: HttpRequest
+  readonly caller: Caller
+  /** The route may add headers to the answer, and continue it with events. */
+  readonly headers: Record<string, string>
+  events?: HttpAnswer['events']
+  scopeOfToken(token: string): Scope | undefined
+  /** Counts a refusal, and returns its error. */
+  unauthorized(detail?: string): Error
+  audited(change: string): void
 }
 
 export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
@@ -40,6 +64,13 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
   readonly hosts?: (request: NoInfer<RouteRequest<Output<Path>, Output<Query>, Output<Body>>>) => readonly string[]
   /** Combines the answers of `hosts`. Default: the last one counts. */
   readonly merge?: (a: never, b: never) => z.input<Answer>
+  /** With `all`: makes one answer from those of the nodes. */
+  readonly combine?: (
+    answers: readonly never[],
+    request: NoInfer<RouteRequest<Output<Path>, Output<Query>, Output<Body>>>,
+  ) => object
+  /** Only over HTTP, with `exchange`. The request may contain secrets, so it is neither forwarded nor audited. */
+  readonly direct?: true
   readonly parameters?: Path
   readonly query?: Query
   readonly body?: Body
@@ -60,8 +91,9 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
 /** A route whose types are no longer needed. */
 export type Route = Omit<
   RouteOptions<Shape | undefined, Shape | undefined, z.ZodType | undefined, z.ZodType>,
-  'handle' | 'hosts'
+  'handle' | 'hosts' | 'combine'
 > & {
+  readonly combine?: (answers: readonly never[], request: RouteRequest<never, never, never>) => object
   readonly hosts?: (request: RouteRequest<never, never, never>) => readonly string[]
   readonly handle: (request: RouteRequest<never, never, never>) => unknown
 }

@@ -86,6 +86,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /** Queues and streams, and their consumers. */
   readonly sources: Sources
   readonly consuming: Consuming
+  /** Messages of other nodes by node; undefined while nobody needs the counts. */
+  forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
   readonly #authentication: ClientAuthentication
   readonly #handshake: ConnectHandshake
@@ -385,6 +387,11 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   deliverForwarded(arrival: ForwardedMessage, unserved: (group: string) => void): Lsn {
+    const { topic, origin } = arrival.message
+    const { activity } = this.parts
+    // The node of the publisher counts the message. This one lists the topic for its subscribers.
+    if (activity.active) activity.count(topic.name, 0)
+    if (origin !== undefined) this.forwardedFrom?.set(origin, (this.forwardedFrom.get(origin) ?? 0) + 1)
     return this.#publishing.deliverForwarded(arrival, unserved)
   }
 
@@ -426,6 +433,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     events.tick()
     this.#tracing.tick(nowMs)
     this.rates.tick(nowMs)
+    this.parts.activity.tick(nowMs)
     wheel.advance(nowMs)
     this.retained.tick(nowMs)
     this.sources.tick(nowMs)

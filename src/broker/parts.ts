@@ -35,6 +35,7 @@ import type { DurabilityPolicy } from './publishing.ts'
 import { noRates, Throttle } from './rates.ts'
 import { SessionTree } from './session-tree.ts'
 import { noTenants, Tenants } from './tenants.ts'
+import { TopicActivity } from './topic-activity.ts'
 import { Tracing } from './trace.ts'
 import type { Watchdog } from './watchdog.ts'
 
@@ -67,6 +68,7 @@ export interface BrokerParts {
   readonly ledger: Ledger
   readonly events: EventLog
   readonly tracing: Tracing
+  readonly activity: TopicActivity
   /** One for each open connection, before CONNECT and after. */
   readonly watchdogs: Map<Client, Watchdog>
   // Time and output.
@@ -162,6 +164,7 @@ export function createParts(options: BrokerOptions, effects: SessionEffects): Br
     tenants,
     ledger,
     events,
+    activity: new TopicActivity(),
     tracing: new Tracing({ clock, store }),
     watchdogs,
     wheel,

@@ -294,12 +294,13 @@ export class Publishing {
     durability: Durability,
     addReceipt: AddReceipt | undefined,
   ): Lsn {
-    const { tree, ledger, cluster, tracing } = this.#parts
+    const { tree, ledger, cluster, tracing, activity } = this.#parts
     if (tracing.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, addReceipt)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
+    if (activity.active) activity.count(message.topic.name, 1)
     if (this.#clustered) cluster.number(message)
     const kept = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, publisher)

@@ -9,7 +9,8 @@ export interface Rates {
   readonly bytesOut: number
 }
 
-interface Sample extends Rates {
+/** Since the start of the node. */
+export interface TrafficTotals extends Rates {
   readonly atMs: number
 }
 
@@ -20,38 +21,40 @@ const samples = 12
 export class TrafficRates {
   readonly #parts: Pick<BrokerParts, 'now' | 'turn' | 'tenants'>
   /** Totals at earlier times, oldest first. */
-  readonly #samples: Sample[]
+  readonly #samples: TrafficTotals[]
 
   constructor(parts: Pick<BrokerParts, 'now' | 'turn' | 'tenants'>) {
     this.#parts = parts
-    this.#samples = [this.#sample()]
+    this.#samples = [this.totals()]
   }
 
   tick(nowMs: number): void {
     if (nowMs - this.#samples.at(-1)!.atMs < intervalMs) return
-    this.#samples.push(this.#sample())
+    this.#samples.push(this.totals())
     if (this.#samples.length > samples) this.#samples.shift()
   }
 
   read(): Rates {
-    const [before] = this.#samples
-    const now = this.#sample()
-    const seconds = (now.atMs - before!.atMs) / 1000
-    const rate = (total: keyof Rates): number => (seconds > 0 ? (now[total] - before![total]) / seconds : 0)
-    return {
-      messagesIn: rate('messagesIn'),
-      messagesOut: rate('messagesOut'),
-      bytesIn: rate('bytesIn'),
-      bytesOut: rate('bytesOut'),
-    }
+    return ratesBetween(this.#samples[0]!, this.totals())
   }
 
-  #sample(): Sample {
+  totals(): TrafficTotals {
     const { now, turn, tenants } = this.#parts
     const total = new Traffic()
     total.add(turn.traffic)
     tenants.addTraffic(total)
     const { messagesIn, messagesOut, bytesIn, bytesOut } = total
     return { atMs: now(), messagesIn, messagesOut, bytesIn, bytesOut }
+  }
+}
+
+export function ratesBetween(before: TrafficTotals, now: TrafficTotals): Rates {
+  const seconds = (now.atMs - before.atMs) / 1000
+  const rate = (total: keyof Rates): number => (seconds > 0 ? (now[total] - before[total]) / seconds : 0)
+  return {
+    messagesIn: rate('messagesIn'),
+    messagesOut: rate('messagesOut'),
+    bytesIn: rate('bytesIn'),
+    bytesOut: rate('bytesOut'),
   }
 }

@@ -22,6 +22,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     status: async (io) => (await import('./status.ts')).statusCommand(io),
     top: async (io) => (await import('./top.ts')).topCommand(io),
     watch: async (io) => (await import('./watch.ts')).watchCommand(io),
+    dashboard: async (io) => (await import('./dashboard.ts')).dashboardCommand(io),
     metrics: async (io) => (await import('./metrics.ts')).metricsCommand(io),
     events: async (io) => (await import('./events.ts')).eventsCommand(io),
     why: async (io) => (await import('./why.ts')).whyCommand(io),

@@ -11,6 +11,8 @@ export interface Started {
   readonly replica?: { readonly url: string; readonly schema: string; readonly durability: string } | undefined
   /** URL of the admin listener. */
   readonly admin: string | undefined
+  /** Log-in link. */
+  readonly dashboard?: string | undefined
   readonly cluster: StartedInCluster | undefined
   /** Certificate of the first TLS listener, for clients that do not know its authority. */
   readonly certificate: string | undefined
@@ -32,7 +34,7 @@ export interface StartedInCluster {
 
 /** Text after the start of a node: addresses, data directory, and two commands to paste. */
 export function startScreen(started: Started): string {
-  const { urls, data, replica, admin, cluster, certificate, logIns, rules, invocation } = started
+  const { urls, data, replica, admin, dashboard, cluster, certificate, logIns, rules, invocation } = started
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
   const target = brokerFlags(addresses, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
@@ -42,6 +44,7 @@ export function startScreen(started: Started): string {
     data === undefined ? '  data: in memory, nothing survives a restart' : `  data: ${data}`,
     ...(replica ? [`  replica: ${replica.url}, schema ${replica.schema}, durability ${replica.durability}`] : []),
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
+    ...(dashboard === undefined ? [] : [`  dashboard: ${dashboard}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
     '',
     'Try it, in two other terminals:',

@@ -59,13 +59,14 @@ async function start(flags: Flags, io: Io): Promise<void> {
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   const urls = node.listeners.map(({ url }) => url)
   const { admin, cluster } = node
+  const dashboard = node.dashboardLink()
   const certificate = config.listeners.find(({ tls }) => tls)?.tls?.cert.file
   const { invocation } = io
   const logIns = config.auth !== undefined
   const rules = config.permissions !== undefined || config.auth?.acl !== undefined
   const replica = config.replica && { ...config.replica, durability: durabilityClass(config.durability, true) }
   io.stdout.write(
-    startScreen({ urls, data: node.data, replica, admin, cluster, certificate, logIns, rules, invocation }),
+    startScreen({ urls, data: node.data, replica, admin, dashboard, cluster, certificate, logIns, rules, invocation }),
   )
   await Promise.race([stopped.first, node.failed, node.left])
   const closeFault = await node.drain().then(

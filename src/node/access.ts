@@ -1,5 +1,7 @@
 import { Audit } from '../access/audit.ts'
 import { PasswordCheck } from '../access/passwords.ts'
+import type { Policy } from '../access/rules.ts'
+import type { AccessInUse } from '../admin/routes/access.ts'
 import type { Access } from '../broker/authentication.ts'
 import type { Identity } from '../access/identity.ts'
 import type { AuthConfig } from '../config/auth.ts'
@@ -108,6 +110,12 @@ export class NodeAccess {
     this.#auth = auth
     this.#logIns = this.access.logIns = auth && openLogIns(auth, this.#host)
   }
+}
+
+/** @param policies the compiled rules of the configuration */
+export function accessInUse({ auth, permissions }: Config, policies: readonly Policy[]): AccessInUse {
+  const numbered = permissions?.length ?? 0
+  return { methods: auth?.order ?? [], users: auth?.users?.users, mosquitto: auth?.mosquitto, policies, numbered }
 }
 
 /** @param data the data folder, if there is one. @throws AuditError */

@@ -33,6 +33,11 @@ export class OrderedItems<T extends { readonly name: string }> {
     return item?.name === name ? item : undefined
   }
 
+  /** The first name that is `start` or later. */
+  nameFrom(start: string): string | undefined {
+    return this.seek({ version: -1, leaf: 0, index: 0 }, start)?.name
+  }
+
   /** Adds an item whose name is not there yet. */
   insert(item: T): void {
     const at = this.#leafOf(item.name)

@@ -236,6 +236,11 @@ export class RetainedStore {
     this.#watcher?.removed(name, tombstone.stamp, tombstone)
   }
 
+  /** The first topic with a message that is `start` or later. */
+  nameFrom(start: string): string | undefined {
+    return this.#messages.nameFrom(start)
+  }
+
   /** The topic's message, even if it has expired. */
   get(topicName: string): Message | undefined {
     const kept = this.#messages.find(topicName)

@@ -126,7 +126,7 @@ describe('abuse 28: the admin interface', () => {
       `Bearer${one.token}`,
     ]
     for (const authorization of [...given, basic('admin:public'), basic('admin:admin'), basic(`:${one.token}`), ''])
-      for (const path of ['/v1/cluster', '/v1/nothing', '/']) {
+      for (const path of ['/v1/cluster', '/v1/nothing', '/v1/live']) {
         const head = requestHead(one.url, 'x', 'GET', path).replace(
           'authorization: Bearer x',
           `authorization: ${authorization}`,

@@ -92,7 +92,7 @@ describe('each operation of the OpenAPI document', () => {
             // 503 and 504: not ready, or another node did not answer.
             expect([response.status < 500 || response.status > 502, request]).toEqual([true, request])
             if (response.status === 200) succeeded.add(`${method} ${path}`)
-            checkAnswer(await response.text(), response, operation, request)
+            checkAnswer(await bodyOf(response), response, operation, request)
           }
       // Random requests that are always refused would test little.
       const reads = Object.keys(paths).filter((path) => 'get' in paths[path]! && !path.includes('{'))
@@ -117,6 +117,13 @@ function requestOf(path: string, operation: Operation, random: SeededRandom): { 
   if (query.size > 0) target += `?${query.toString()}`
   const body = operation.requestBody?.content['application/json']?.schema
   return body ? { target, body: JSON.stringify(valueOf(body, random)) } : { target }
+}
+
+/** An event stream has no end. */
+async function bodyOf(response: Response): Promise<string> {
+  if (response.headers.get('content-type') !== 'text/event-stream') return response.text()
+  await response.body!.cancel()
+  return ''
 }
 
 const schemas = new WeakMap<Schema, z.ZodType>()

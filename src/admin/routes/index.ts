@@ -1,6 +1,7 @@
 import type { Broker } from '../../broker/broker.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { ClusterControl } from '../control.ts'
+import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
 import type { Measured } from '../metrics/scrape.ts'
 import { openApiRoute } from '../openapi.ts'
@@ -12,6 +13,8 @@ import { SessionDrain } from '../session-drain.ts'
 import { SessionAdmin } from '../sessions.ts'
 import { SourceAdmin } from '../sources/source-admin.ts'
 import { SubscriptionAdmin } from '../subscriptions.ts'
+import { TopicTree } from '../topic-tree.ts'
+import { type AccessInUse, accessRoutes } from './access.ts'
 import { clusterRoutes } from './cluster.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes } from './dead-letters.ts'
@@ -19,6 +22,8 @@ import { delayedRoutes } from './delayed.ts'
 import { eventRoutes } from './events.ts'
 import { figureRoutes, type Refusals } from './figures.ts'
 import { healthRoutes } from './health.ts'
+import { liveRoutes } from './live.ts'
+import { logInRoutes } from './log-in.ts'
 import { messageRoutes } from './messages.ts'
 import { metricsRoute } from './metrics.ts'
 import { queueRoutes } from './queue.ts'
@@ -28,6 +33,7 @@ import { sessionRoutes } from './sessions.ts'
 import { workQueueRoutes } from './sources.ts'
 import { streamRoutes } from './streams.ts'
 import { subscriptionRoutes } from './subscriptions.ts'
+import { topicRoute } from './topics.ts'
 import { traceRoutes } from './traces.ts'
 
 /** The parts of a node that the admin API shows and changes. */
@@ -42,6 +48,8 @@ export interface Administered {
   /** A host program has its own settings and log. */
   readonly configuration?: ConfigurationControl | undefined
   readonly logLevels?: LogLevels | undefined
+  readonly dashboard: Dashboard
+  readonly access: () => AccessInUse
   readonly version: string
   /** The name of this node. */
   readonly name: string
@@ -71,6 +79,10 @@ export function adminRoutes(node: Administered): readonly Route[] {
     ...subscriptionRoutes(new SubscriptionAdmin(broker, node.name)),
     ...workQueueRoutes(new SourceAdmin('queue', broker, node.name)),
     ...streamRoutes(new SourceAdmin('stream', broker, node.name), sessions),
+    topicRoute(new TopicTree(broker)),
+    ...accessRoutes(node.access, broker.parts.clock),
+    ...liveRoutes(node.dashboard),
+    ...logInRoutes({ ...node.dashboard, clock: broker.parts.clock, name: node.name, version }),
   ]
   return [...routes, openApiRoute(routes, version)]
 }

@@ -1,4 +1,4 @@
-import { Act, actions, type Statement, whoText } from '../../access/rules.ts'
+import { actionsOf, type Statement, whoText } from '../../access/rules.ts'
 import type { AclSourceFlags } from '../acl.ts'
 import { type Column, rowsText, type ShowFlags } from '../admin/table.ts'
 import { type Io, note } from '../io.ts'
@@ -22,7 +22,7 @@ function rowOf({ allows, who, actions: bits, patterns, place }: Statement, numbe
     number,
     effect: allows ? 'allow' : 'deny',
     who: who.everybody ? { everybody: who.everybody } : who,
-    actions: actions.filter((action) => (bits & Act[action]) !== 0),
+    actions: actionsOf(bits),
     topics: patterns.map(({ text }) => text),
     source: place!.source,
     line: place!.line!,

@@ -69,6 +69,10 @@ export class AdminClient {
     }
   }
 
+  get origin(): string {
+    return this.#url.origin
+  }
+
   get<T>(path: string): Promise<T> {
     return this.#ask('GET', path, undefined, patienceMs)
   }

@@ -2,6 +2,7 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { Bytes, Log } from '../../host.ts'
+import { eventStream, type EventStream } from './event-stream.ts'
 
 /** A request without its body. */
 export interface HttpRequest {
@@ -25,7 +26,9 @@ export interface OpenHttpRequest {
 export interface HttpAnswer {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
-  readonly body: string
+  readonly body: string | Bytes
+  /** Keeps the answer open after `body`. */
+  readonly events?: ((stream: EventStream) => void) | undefined
 }
 
 export interface HttpOptions {
@@ -40,7 +43,7 @@ export interface HttpOptions {
   /** Called before the body is read. Never throws. */
   readonly open: (request: HttpRequest) => OpenHttpRequest
   /** Creates the answer to an invalid request. */
-  readonly malformed: (status: number, reason: string) => HttpAnswer
+  readonly malformed: (status: number, reason: string) => HttpAnswer & { readonly body: string }
 }
 
 export interface OpenHttp {
@@ -116,10 +119,7 @@ function serve(
   let body: Buffer = Buffer.alloc(0)
   let bytes = 0
   let refused = false
-  const send = ({ status, headers, body }: HttpAnswer) => {
-    response.writeHead(status, { ...headers, 'content-length': Buffer.byteLength(body) })
-    response.end(body)
-  }
+  const send = (answer: HttpAnswer) => sendAnswer(response, answer)
   const tooLarge = `the body of this request has at most ${bodyBytes} bytes`
   const refuse = (status: number, reason: string) => {
     refused = true
@@ -142,6 +142,18 @@ function serve(
   request.on('end', () => {
     if (!refused) void opened.answer(body.subarray(0, bytes)).then(send)
   })
+}
+
+function sendAnswer(response: ServerResponse, answer: HttpAnswer): void {
+  const { status, headers, body, events } = answer
+  if (events === undefined)
+    return void response.writeHead(status, { ...headers, 'content-length': Buffer.byteLength(body) }).end(body)
+  // A pipelined answer has no socket yet, and no `close` event if it never gets one.
+  if (!response.socket) return void response.once('socket', () => queueMicrotask(() => sendAnswer(response, answer)))
+  if (response.socket.destroyed) return
+  // nginx would buffer the events.
+  response.writeHead(status, { ...headers, connection: 'close', 'x-accel-buffering': 'no' }).write(body)
+  events(eventStream(response))
 }
 
 function grown(body: Buffer, needed: number, most: number): Buffer {

@@ -1,0 +1,48 @@
+import { readPageFiles } from '../../platform/http/page-files.ts'
+import type { OtherNodes } from '../across-nodes.ts'
+import type { ScrapedNode } from '../metrics/scrape.ts'
+import { type Api, pathWith } from '../requests.ts'
+import { DashboardFiles } from './files.ts'
+import { LiveFeed } from './live-feed.ts'
+import { type LiveSample, LiveSampler } from './live-sample.ts'
+import { DashboardLogIns } from './log-ins.ts'
+
+interface DashboardNode extends ScrapedNode {
+  readonly version: string
+  readonly nodes: OtherNodes
+  readonly api: Api
+  /** URLs of the listeners for MQTT clients. */
+  readonly listeners: () => readonly string[]
+}
+
+/** What a node keeps for its dashboard. */
+export interface Dashboard extends Pick<DashboardNode, 'listeners'> {
+  readonly files: DashboardFiles
+  readonly logIns: DashboardLogIns
+  readonly sampler: LiveSampler
+  readonly feed: LiveFeed
+  readonly close: () => void
+}
+
+export function createDashboard(node: DashboardNode): Dashboard {
+  const { broker, nodes, api, listeners } = node
+  const { host } = broker.parts
+  const sampler = new LiveSampler(node)
+  const feed = new LiveFeed({
+    clock: host.clock,
+    nodes: () => [nodes.self, ...nodes.names()],
+    async sampleOf(name) {
+      const answer = await api().call('GET', pathWith('/v1/live/sample', { node: name }))
+      return (answer as { readonly nodes: readonly LiveSample[] }).nodes[0]
+    },
+  })
+  return {
+    ...{ listeners, sampler, feed },
+    files: new DashboardFiles(readPageFiles, listeners),
+    logIns: new DashboardLogIns(host),
+    close() {
+      feed.close()
+      sampler.stop()
+    },
+  }
+}

@@ -1,0 +1,124 @@
+import { z } from 'zod'
+import { ratesBetween, type TrafficTotals } from '../../broker/traffic-rates.ts'
+import { type ProcessFigures, ProcessMeter } from '../../platform/process-figures.ts'
+import { durationBounds } from '../../store/duration-histogram.ts'
+import type { ScrapedNode } from '../metrics/scrape.ts'
+import { nodeOverview, overviewOf } from '../status.ts'
+
+const link = z.object({
+  node: z.string(),
+  state: z.string(),
+  up: z.boolean(),
+  messagesIn: z.number().describe('Messages per second that were published on that node and forwarded to this one.'),
+  queueMessages: z.int().describe('Messages that wait here for that node.'),
+  queueBytes: z.int(),
+})
+
+export const liveSample = nodeOverview.extend({
+  rates: nodeOverview.shape.rates.describe('Per second, since the previous sample.'),
+  state: z.string(),
+  connections: z.int(),
+  queuedBytes: z.int(),
+  residentBytes: z.int(),
+  commits: z
+    .object({ perSecond: z.number(), meanMs: z.number(), p99Ms: z.number().describe('Upper bound of its bucket.') })
+    .optional()
+    .describe('Absent if nothing is stored.'),
+  eventLoop: z.object({ utilization: z.number(), delayP99Ms: z.number(), delayMaxMs: z.number() }),
+  links: z.array(link),
+})
+export type LiveSample = z.infer<typeof liveSample>
+
+interface Commits {
+  readonly counts: readonly number[]
+  readonly sumSeconds: number
+}
+
+interface Totals {
+  readonly traffic: TrafficTotals
+  readonly process: ProcessFigures
+  readonly commits: Commits | undefined
+  readonly forwarded: ReadonlyMap<string, number>
+}
+
+/** Requests of several nodes share the sample of this time. */
+const sharedMs = 500
+/** Measuring stops after this time without a request. */
+const idleMs = 5000
+
+/** The figures of this node since the previous sample. It reads counters, and visits no session. */
+export class LiveSampler {
+  readonly #node: ScrapedNode & { readonly version: string }
+  /** Not that of the metrics, because reading resets the delays. */
+  #meter = new ProcessMeter()
+  #latest: { readonly totals: Totals; readonly sample: LiveSample } | undefined
+  #stopTimer: (() => void) | undefined
+
+  constructor(node: ScrapedNode & { readonly version: string }) {
+    this.#node = node
+  }
+
+  read(): LiveSample {
+    if (this.#latest && this.#ageMs < sharedMs) return this.#latest.sample
+    this.#stopTimer ??= this.#node.broker.parts.clock.every(idleMs, () => {
+      if (this.#ageMs >= idleMs) this.stop()
+    })
+    const totals = this.#totals()
+    this.#latest = { totals, sample: this.#sample(this.#latest?.totals ?? totals, totals) }
+    return this.#latest.sample
+  }
+
+  stop(): void {
+    this.#stopTimer?.()
+    this.#meter.close()
+    this.#meter = new ProcessMeter()
+    this.#stopTimer = this.#latest = this.#node.broker.forwardedFrom = undefined
+  }
+
+  get #ageMs(): number {
+    return this.#node.broker.parts.now() - (this.#latest?.totals.traffic.atMs ?? -Infinity)
+  }
+
+  #totals(): Totals {
+    const { broker, measured } = this.#node
+    const latency = measured.store?.().commitLatency
+    return {
+      traffic: broker.rates.totals(),
+      process: this.#meter.read(),
+      commits: latency && { counts: [...latency.counts], sumSeconds: latency.sumSeconds },
+      forwarded: new Map((broker.forwardedFrom ??= new Map<string, number>())),
+    }
+  }
+
+  #sample(before: Totals, now: Totals): LiveSample {
+    const { broker, version, replica, control } = this.#node
+    const { state, nodes } = control.status()
+    const { activeSeconds, delayP99Seconds, delayMaxSeconds, residentBytes } = now.process
+    // The first sample has the message rates of the last minute, and 0 for the other rates.
+    const seconds = (now.traffic.atMs - before.traffic.atMs) / 1000 || Infinity
+    return {
+      ...overviewOf(broker, version, replica),
+      ...(before !== now && { rates: ratesBetween(before.traffic, now.traffic) }),
+      ...{ state, residentBytes, connections: broker.connections, queuedBytes: broker.sessions.queued.bytes },
+      ...(now.commits && { commits: commitsBetween(before.commits!, now.commits, seconds) }),
+      eventLoop: {
+        utilization: Math.min(1, (activeSeconds - before.process.activeSeconds) / seconds),
+        delayP99Ms: delayP99Seconds * 1000,
+        delayMaxMs: delayMaxSeconds * 1000,
+      },
+      links: nodes.slice(1).map(({ node, state, version, queueMessages, queueBytes }) => ({
+        ...{ node, state, up: version > 0, queueMessages, queueBytes },
+        messagesIn: ((now.forwarded.get(node) ?? 0) - (before.forwarded.get(node) ?? 0)) / seconds,
+      })),
+    }
+  }
+}
+
+function commitsBetween(before: Commits, now: Commits, seconds: number): LiveSample['commits'] {
+  let total = 0
+  const cumulative = now.counts.map((count, bucket) => (total += count - before.counts[bucket]!))
+  if (total === 0) return { perSecond: 0, meanMs: 0, p99Ms: 0 }
+  const bound = durationBounds[cumulative.findIndex((count) => count >= 0.99 * total)] ?? durationBounds.at(-1)!
+  const meanMs = (1000 * (now.sumSeconds - before.sumSeconds)) / total
+  return { perSecond: total / seconds, meanMs, p99Ms: 1000 * bound }
+}

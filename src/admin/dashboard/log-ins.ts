@@ -1,0 +1,71 @@
+import type { Clock, Random } from '../../host.ts'
+import { sameSecret } from '../../platform/http/server.ts'
+import type { Scope } from '../route.ts'
+
+/** A log-in code, or the value of a cookie. */
+export interface Credential {
+  readonly secret: string
+  readonly scope: Scope
+  /** Unix time, so that the time in which a computer sleeps counts. */
+  readonly expiresMs: number
+}
+
+interface CredentialHost {
+  readonly clock: Pick<Clock, 'wall'>
+  readonly random: Pick<Random, 'bytes'>
+}
+
+/** For each scope, so that a token with few rights cannot log out administrators. */
+const maxCredentials = 64
+
+/** Secrets that expire. When there are too many, the oldest one is revoked. */
+class Credentials {
+  readonly #all = new Set<Credential>()
+  readonly #host: CredentialHost
+  readonly #lifetimeMs: number
+
+  constructor(host: CredentialHost, lifetimeMs: number) {
+    this.#host = host
+    this.#lifetimeMs = lifetimeMs
+  }
+
+  create(scope: Scope): Credential {
+    const { clock, random } = this.#host
+    const others = [...this.#all].filter((other) => other.scope === scope)
+    if (others.length >= maxCredentials) this.revoke(others[0]!)
+    const secret = Buffer.from(random.bytes(24)).toString('base64url')
+    const credential = { secret, scope, expiresMs: clock.wall() + this.#lifetimeMs }
+    this.#all.add(credential)
+    return credential
+  }
+
+  find(secret: string): Credential | undefined {
+    return [...this.#all].find((one) => this.isValid(one) && sameSecret(secret, one.secret))
+  }
+
+  isValid(credential: Credential): boolean {
+    return this.#all.has(credential) && this.#host.clock.wall() < credential.expiresMs
+  }
+
+  revoke(credential: Credential): void {
+    this.#all.delete(credential)
+  }
+}
+
+/** Who is logged in to the dashboard. A restart logs everybody out. */
+export class DashboardLogIns {
+  readonly codes: Credentials
+  readonly cookies: Credentials
+
+  constructor(host: CredentialHost) {
+    this.codes = new Credentials(host, 10 * 60_000)
+    this.cookies = new Credentials(host, 12 * 3_600_000)
+  }
+
+  /** The scope of a valid code, which cannot be used again. */
+  redeem(code: string): Scope | undefined {
+    const found = this.codes.find(code)
+    if (found) this.codes.revoke(found)
+    return found?.scope
+  }
+}

@@ -1,0 +1,17 @@
+import type { Command } from 'commander'
+import { logInLink } from '../admin/dashboard/link.ts'
+import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import type { Io } from './io.ts'
+import { inert } from './terminal.ts'
+
+/** `godwit dashboard`: prints a new log-in link. */
+export function dashboardCommand(io: Io): Command {
+  return adminCommand('dashboard', 'print a link to the web dashboard, valid for one log-in within 10 minutes')
+    .option('--json', 'print JSON')
+    .action(async (flags: AdminFlags & { readonly json?: boolean }) => {
+      const client = await AdminClient.of(flags, io.env)
+      const { code, ...rest } = await client.post<{ readonly code: string }>('/v1/login/codes', {})
+      const url = logInLink(client.origin, code)
+      io.stdout.write(`${flags.json ? JSON.stringify({ ...rest, url }) : inert(url)}\n`)
+    })
+}
