@@ -55,7 +55,9 @@ async function bench(...args: string[]): Promise<Result> {
     else if (!(fault instanceof CommanderError)) throw fault
     code = fault instanceof CliError ? fault.exit : 2
   }
-  const { stdout, stderr } = texts
+  const { stdout } = texts
+  // A run that takes some seconds reports its progress.
+  const stderr = texts.stderr.replace(/^\d+ connected, \d+ sent, \d+ received\n/gm, '')
   return { code, json: stdout.startsWith('{') ? (JSON.parse(stdout) as Result['json']) : {}, stdout, stderr }
 }
 
