@@ -35,6 +35,13 @@ module.exports = {
   forbidden: [
     ...upward,
     {
+      name: 'dashboard-uses-the-admin-api',
+      comment: 'The dashboard runs in a browser. It shares only the verdict of `why`, which imports nothing',
+      severity: 'error',
+      from: { path: path('dashboard') },
+      to: { path: '^src/', pathNot: [path('dashboard'), path('admin/verdict.ts')] },
+    },
+    {
       name: 'no-circular',
       severity: 'error',
       from: {},

@@ -6,6 +6,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 // installations. `npm run test:all` installs the packages and sets both.
 // NET=1: tests in network namespaces, which need root (`npm run test:net`).
 // test/postgres needs PostgreSQL, Patroni and etcd (`npm run test:replica`).
+// test/ui needs Chromium (`npm run test:ui`, also part of `test:all`).
 // A file that is named on the command line always runs.
 const isNamed = (part: string): boolean => process.argv.some((word) => word.includes(part))
 const excluded = [
@@ -13,10 +14,16 @@ const excluded = [
   ...(process.env.SEARCH === '1' || isNamed('mutants.test') ? [] : ['test/**/*mutants.test.ts']),
   ...(process.env.SEARCH === '1' || isNamed('.long.test') ? [] : ['test/**/*.long.test.ts']),
   ...(process.env.NET === '1' ? [] : ['test/net/**']),
+  ...(process.env.PEERS === '1' || isNamed('test/ui') ? [] : ['test/ui/**']),
   ...(isNamed('test/postgres') ? [] : ['test/postgres/**']),
 ]
 /** Vitest starts with the largest files. These are small but slow, so start them first to keep all cores busy until the end. */
-const longest = ['.long.test.ts', 'test/sim/cluster/cluster.test.ts', 'test/sim/cluster/mutants.test.ts']
+const longest = [
+  'test/ui/appearance.test.ts',
+  '.long.test.ts',
+  'test/sim/cluster/cluster.test.ts',
+  'test/sim/cluster/mutants.test.ts',
+]
 
 /**
  * Files that run in their own process, because they measure its memory, modify classes that other tests use, or start programs.
@@ -26,7 +33,7 @@ const longest = ['.long.test.ts', 'test/sim/cluster/cluster.test.ts', 'test/sim/
 const alone = [
   'test/**/*.long.test.ts',
   'test/**/*mutants.test.ts',
-  'test/{faults,net,peers,postgres,process,sim}/**/*.test.ts',
+  'test/{faults,net,peers,postgres,process,sim,ui}/**/*.test.ts',
   'test/abuse/23-slow.test.ts',
   'test/cluster/transport/random-faults.test.ts',
   'test/mqtt/{connection,frame-decoder}.test.ts',

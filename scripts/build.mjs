@@ -14,9 +14,12 @@ const sources = hashOfSources()
 if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== sources) build()
 
 function build() {
-  const compiler = findCompiler()
-  if (compiler === undefined) {
-    console.error('dist/ is not up to date, and cannot be built without TypeScript: run npm ci, without --omit=dev')
+  const compiler = findProgram('typescript', 'bin/tsc')
+  const bundler = findProgram('vite', 'bin/vite.js')
+  if (compiler === undefined || bundler === undefined) {
+    console.error(
+      'dist/ is not up to date, and cannot be built without TypeScript and Vite: run npm ci, without --omit=dev',
+    )
     // `npm ci --omit=dev` runs this script too, and must not fail because of it.
     if (process.env.npm_lifecycle_event !== 'prepare') process.exitCode = 1
     return
@@ -25,6 +28,9 @@ function build() {
   rmSync(stamp, { force: true })
   try {
     execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json'], { stdio: 'inherit' })
+    // With another NODE_ENV, Vite would include debugging code and the paths of the sources.
+    const env = { ...process.env, NODE_ENV: 'production' }
+    execFileSync(process.execPath, [bundler, 'build', 'src/dashboard'], { stdio: 'inherit', env })
   } catch ({ status }) {
     process.exitCode = status || 1
     return
@@ -43,9 +49,9 @@ function hashOfSources() {
   return hash.digest('hex')
 }
 
-function findCompiler() {
+function findProgram(name, path) {
   try {
-    return createRequire(import.meta.url).resolve('typescript/bin/tsc')
+    return join(createRequire(import.meta.url).resolve(`${name}/package.json`), '..', path)
   } catch {
     return undefined
   }

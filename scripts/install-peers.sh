@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services. Does nothing
-# when all of them are installed. With the argument `replica`: those of test/postgres.
+# when all of them are installed. With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
 set -euo pipefail
 
 packages=(iproute2 mosquitto mosquitto-clients nats-server prometheus python3-paho-mqtt strace)
@@ -12,6 +12,11 @@ if [ "${1:-}" = replica ]; then
   services=(etcd patroni postgresql)
   programs=(etcd patroni)
   module=etcd
+elif [ "${1:-}" = ui ]; then
+  packages=(chromium fonts-liberation)
+  services=()
+  programs=(chromium)
+  module=
 fi
 
 installed() { dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed; }
@@ -54,7 +59,7 @@ done
 for program in "${programs[@]}"; do
   command -v "$program" >/dev/null || { echo "peers: $program was not installed" >&2 && exit 1; }
 done
-/usr/bin/python3 -c "import $module"
+[ -z "$module" ] || /usr/bin/python3 -c "import $module"
 if [ "$before" = free ] && listening 1883; then
   echo 'peers: an installed service listens on port 1883 and could not be stopped' >&2
   exit 1

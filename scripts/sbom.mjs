@@ -3,12 +3,16 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 
+/** Development dependencies whose code is part of dist/dashboard. */
+const bundled = { preact: '*', uplot: '*' }
+
 /** @param lock a parsed package-lock.json of version 3 */
 export function sbomOf({ name, version, packages }) {
   const shipped = Object.entries(packages).filter(
-    ([place, { dev, devOptional }]) => place !== '' && !dev && !devOptional,
+    ([place, { dev, devOptional }]) =>
+      place !== '' && ((!dev && !devOptional) || Object.hasOwn(bundled, nameOf(place))),
   )
-  const root = { ...packages[''], name, version }
+  const root = { ...packages[''], name, version, dependencies: { ...packages[''].dependencies, ...bundled } }
   const purls = new Map([
     ['', purlOf(name, version)],
     ...shipped.map(([place, { version }]) => [place, purlOf(nameOf(place), version)]),

@@ -10,6 +10,7 @@ report=${TEST_REPORT:-$folder/report.json}
 
 npm run -s build
 bash scripts/install-peers.sh
+bash scripts/install-peers.sh ui
 status=0
 PEERS=1 SEARCH=1 npx vitest run --reporter=default --reporter=json --outputFile.json="$report" "$@" || status=$?
 node scripts/counts.mjs "$report" || status=1

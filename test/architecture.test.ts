@@ -16,11 +16,11 @@ test('a folder imports only from lower layers, and only platform and cli import 
   expect(stdout).toMatch(/no dependency violations found \(\d\d+ modules/)
 })
 
-const exempt = /^src[/\\](platform|cli|testing)[/\\]|^src[/\\]main\.ts$/
+const exempt = /^src[/\\](platform|cli|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =
   /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date|Math\.random|crypto\.\w+)\b/
 
-test('only platform, cli, testing and main use clocks, timers, random numbers and the process', () => {
+test('only platform, cli, dashboard, testing and main use clocks, timers, random numbers and the process', () => {
   const files = readdirSync('src', { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts'))
     .map((name) => join('src', name))

@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { root, run, temporary } from './support/program.ts'
@@ -8,10 +8,13 @@ test('builds again when the sources have changed, and says so', async () => {
   for (const name of ['scripts/build.mjs', 'tsconfig.json', 'tsconfig.build.json'])
     cpSync(join(root, name), join(folder, name))
   mkdirSync(join(folder, 'src'))
-  // A fake compiler, to save time.
-  const compiler = join(folder, 'node_modules/typescript/bin')
-  mkdirSync(compiler, { recursive: true })
-  writeFileSync(join(compiler, 'tsc'), `require('node:fs').mkdirSync('dist', { recursive: true })\n`)
+  // A fake compiler and bundler, to save time.
+  for (const [name, program] of Object.entries({ typescript: 'tsc', vite: 'vite.js' })) {
+    const tool = join(folder, 'node_modules', name)
+    mkdirSync(join(tool, 'bin'), { recursive: true })
+    writeFileSync(join(tool, 'package.json'), '{}')
+    writeFileSync(join(tool, 'bin', program), `require('node:fs').mkdirSync('dist/${name}', { recursive: true })\n`)
+  }
   const built = async (): Promise<string> => {
     const { code, err } = await run(process.execPath, ['scripts/build.mjs'], { cwd: folder })
     expect(code).toBe(0)
@@ -19,6 +22,7 @@ test('builds again when the sources have changed, and says so', async () => {
   }
   writeFileSync(join(folder, 'src/a.ts'), 'export const a = 1\n')
   expect(await built()).toBe('Building dist/ …\n')
+  expect(readdirSync(join(folder, 'dist')).sort()).toEqual(['.sources', 'typescript', 'vite'])
   expect(await built()).toBe('')
   writeFileSync(join(folder, 'src/a.ts'), 'export const a = 2\n')
   expect(await built()).toBe('The sources have changed: building dist/ …\n')

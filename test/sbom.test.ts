@@ -20,7 +20,7 @@ interface Package {
 
 const read = <T>(file: string): T => JSON.parse(readFileSync(file, 'utf8')) as T
 
-test('npm run sbom: lists every production package with its hash, and no development packages', async () => {
+test('npm run sbom: lists every production or bundled package with its hash, and no development packages', async () => {
   const make = () => promisify(execFile)(process.execPath, ['scripts/sbom.mjs'], { maxBuffer: 1e8 })
   const [one, again] = await Promise.all([make(), make()])
   expect(again.stdout).toBe(one.stdout)
@@ -30,7 +30,10 @@ test('npm run sbom: lists every production package with its hash, and no develop
   const named = new Set(components.map((one) => `${one.name} ${one.version}`))
   type Locked = { readonly packages: Record<string, { version: string; dev?: boolean }> }
   const { packages } = read<Locked>('package-lock.json')
-  const shipped = Object.entries(packages).filter(([place, { dev }]) => place !== '' && dev !== true)
+  const bundled = ['node_modules/preact', 'node_modules/uplot']
+  const shipped = Object.entries(packages).filter(
+    ([place, { dev }]) => place !== '' && (dev !== true || bundled.includes(place)),
+  )
   expect(named).toEqual(
     new Set(shipped.map(([place, { version }]) => `${place.split('node_modules/').at(-1)} ${version}`)),
   )

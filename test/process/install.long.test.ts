@@ -49,6 +49,7 @@ test('the package works when installed from a tarball', async () => {
   const [{ filename, files }] = JSON.parse(packed) as [{ filename: string; files: { path: string }[] }]
   const paths = files.map(({ path }) => path)
   expect(paths).toEqual(expect.arrayContaining(['LICENSE', 'README.md', 'docs/configuration.md', 'dist/main.js']))
+  expect(paths).toEqual(expect.arrayContaining(['dist/dashboard/index.html', 'dist/dashboard/licenses.txt']))
   expect(paths.filter((path) => /\.map$|^dist\/(prove|fuzz)\/|^(src|test)\//.test(path))).toEqual([])
 
   await expectWorks(await projectWith(join(folder, filename)))
@@ -60,7 +61,9 @@ test('the package works when installed from a git URL, where npm builds it', asy
     cpSync(join(root, name), join(repository, name), { recursive: true })
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest
   // Only the devDependencies that the build needs, because installing all of them is slow.
-  const needed = Object.entries(manifest.devDependencies).filter(([name]) => /^(typescript|@types\/.*)$/.test(name))
+  const needed = Object.entries(manifest.devDependencies).filter(([name]) =>
+    /^(typescript|vite|preact|uplot|@types\/.*)$/.test(name),
+  )
   const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
   writeFileSync(join(repository, 'package.json'), text)
   await succeeds(repository, 'git', 'init', '-q')

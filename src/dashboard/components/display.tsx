@@ -1,0 +1,102 @@
+import type { ComponentChildren, VNode } from 'preact'
+import { number, visible } from '../format.ts'
+import type { Polled } from '../polling.ts'
+import { linkTo } from '../router.ts'
+
+export interface Parent {
+  readonly children?: ComponentChildren
+}
+
+/** Formats numbers, flags, texts of clients and missing values. */
+export function shown(value: ComponentChildren): ComponentChildren {
+  if (value === undefined || value === '') return '–'
+  if (typeof value === 'boolean') return value ? 'yes' : 'no'
+  if (typeof value === 'number') return number(value)
+  return typeof value === 'string' ? visible(value) : value
+}
+
+export function Card({ title, actions, children }: Parent & { title: string; actions?: ComponentChildren }): VNode {
+  return (
+    <section class="card" aria-label={visible(title)}>
+      <div class="card-head">
+        <h2>{visible(title)}</h2>
+        {actions}
+      </div>
+      {children}
+    </section>
+  )
+}
+
+export function Facts({ of, large }: { of: Readonly<Record<string, ComponentChildren>>; large?: boolean }): VNode {
+  return (
+    <dl class={large ? 'figures' : 'facts'}>
+      {Object.entries(of).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{shown(value)}</dd>
+        </div>
+      ))}
+    </dl>
+  )
+}
+
+const tones = {
+  good: 'online ok yes alive serving active connected allow allowed replicating accepted'.split(' '),
+  warn: 'waits queued suspect draining copying taken-over limit'.split(' '),
+  bad: 'no dead evicted full refused dropped deny denied unreachable fenced'.split(' '),
+}
+
+export function Badge({ state }: { state: string }): VNode {
+  const [tone = ''] = Object.entries(tones).find(([, states]) => states.includes(state)) ?? []
+  return <span class={`badge ${tone}`}>{state}</span>
+}
+
+export function Code({ text }: { text: string | undefined }): VNode {
+  return <code>{shown(text)}</code>
+}
+
+export function ClientLink({ client, tenant, user }: { client: string; tenant?: string; user?: string }): VNode {
+  return client === '' ? <>–</> : <a href={linkTo('client', { id: client, tenant, user })}>{visible(client, 120)}</a>
+}
+
+export function Problem({ text }: { text: string | undefined }): VNode | null {
+  return text === undefined ? null : (
+    <p class="notice bad" role="alert">
+      {visible(text, 2000)}
+    </p>
+  )
+}
+
+export function Unreachable({ nodes = [] }: { nodes?: readonly string[] }): VNode | null {
+  return nodes.length === 0 ? null : (
+    <p class="notice warn">Not included, as they do not answer: nodes {nodes.join(', ')}.</p>
+  )
+}
+
+export function Empty({ children }: Parent): VNode {
+  return <p class="empty">{children}</p>
+}
+
+/** Shows the answer of a request, or why there is none. */
+export function Loaded<Data extends object>({
+  from,
+  children,
+}: {
+  from: Polled<Data>
+  children: (data: Data) => ComponentChildren
+}): VNode {
+  const { data, error } = from
+  if (error !== undefined) return <Problem text={error} />
+  if (data === undefined)
+    return (
+      <p class="empty" aria-busy="true">
+        Loading…
+      </p>
+    )
+  return (
+    <>
+      <Unreachable nodes={(data as { unreachable?: string[] }).unreachable} />
+      {children(data)}
+    </>
+  )
+}

@@ -1,0 +1,46 @@
+const decimal = new Intl.NumberFormat('en', { maximumFractionDigits: 1 })
+
+export function number(value: number): string {
+  return decimal.format(value >= 100 ? Math.round(value) : value)
+}
+
+export function many(count: number, noun: string): string {
+  return `${number(count)} ${noun}${count === 1 ? '' : 's'}`
+}
+
+export function bytes(value: number): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10))
+  return `${number(value / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`
+}
+
+export function duration(seconds: number): string {
+  if (seconds < 120) return `${Math.round(seconds)} s`
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`
+  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`
+}
+
+/** Local time, with the date unless it is today. */
+export function time(at: string | number): string {
+  const date = new Date(at)
+  // The Swedish format is that of ISO 8601.
+  return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString('sv') : date.toLocaleString('sv')
+}
+
+/** Escapes control characters, which could hide or reorder text here, or act in a terminal that it is pasted into. */
+export function visible(text: string, most = 500): string {
+  const start = text.length > most ? `${text.slice(0, most)}…` : text
+  return start.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)
+}
+
+export interface Content {
+  readonly payload?: string
+  readonly encoding?: 'utf8' | 'base64'
+}
+
+export function payloadText({ payload, encoding }: Content): string | undefined {
+  return encoding === 'base64' ? `base64: ${payload}` : payload
+}
+
+export function sum<Item>(items: readonly Item[], value: (item: Item) => number): number {
+  return items.reduce((total, item) => total + value(item), 0)
+}

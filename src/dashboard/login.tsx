@@ -1,0 +1,79 @@
+import { createContext, type VNode } from 'preact'
+import { useContext, useEffect, useState } from 'preact/hooks'
+import { get, loggedOut, post } from './api.ts'
+import { Card, type Parent, Problem } from './components/display.tsx'
+import { Field, Form } from './components/form.tsx'
+
+const scopes = ['read', 'operate', 'admin'] as const
+export type Scope = (typeof scopes)[number]
+
+interface Login {
+  scope: Scope
+  node: string
+  webSockets: string[]
+}
+
+const Current = createContext<Login | undefined>(undefined)
+
+export function useLogin(): Login {
+  return useContext(Current)!
+}
+
+export function useScope(needed: Scope): boolean {
+  return scopes.indexOf(useLogin().scope) >= scopes.indexOf(needed)
+}
+
+/** Shows its children after the log-in. */
+export function LoggedIn({ children }: Parent): VNode | null {
+  const [state, setState] = useState<{ login?: Login; error?: string }>()
+  useEffect(() => {
+    const start = (): void =>
+      void logIn().then(
+        (login) => setState({ login }),
+        ({ message }: Error) => setState({ error: message }),
+      )
+    addEventListener(loggedOut, () => setState((before) => (before?.login ? {} : before)))
+    // A link that is pasted into an open tab does not load the page again.
+    addEventListener('hashchange', () => codeInAddress() !== undefined && start())
+    start()
+  }, [])
+  if (state === undefined) return null
+  if (state.login) return <Current.Provider value={state.login}>{children}</Current.Provider>
+  return (
+    <main class="login">
+      <h1 class="brand">godwit</h1>
+      <Card title="Log in">
+        <Problem text={state.error} />
+        <p class="hint">
+          Run <code>godwit dashboard</code> and open the link that it prints. Or enter a token, such as the one in the
+          file <code>admin-token</code> of the data directory.
+        </p>
+        <Form
+          submit="Log in"
+          run={async ({ token = '' }) => setState({ login: await post<Login>('/v1/login', { token: token.trim() }) })}
+        >
+          <Field label="Token" name="token" type="password" required />
+        </Form>
+      </Card>
+    </main>
+  )
+}
+
+function codeInAddress(): string | undefined {
+  return /^#login=(.*)$/.exec(location.hash)?.[1]
+}
+
+async function logIn(): Promise<Login | undefined> {
+  const code = codeInAddress()
+  const existing = (): Promise<Login | undefined> => get<Login>('/v1/login').catch(() => undefined)
+  if (code === undefined) return existing()
+  location.replace('#/')
+  try {
+    return await post<Login>('/v1/login', { code })
+  } catch (fault) {
+    // This browser may have used the link before.
+    const login = await existing()
+    if (login) return login
+    throw fault
+  }
+}

@@ -1,0 +1,127 @@
+import type { VNode } from 'preact'
+import { type OfNodes, post } from '../api.ts'
+import { Action } from '../components/action.tsx'
+import { Badge, Card, Loaded } from '../components/display.tsx'
+import { Field, type Values } from '../components/form.tsx'
+import { type Column, Table } from '../components/table.tsx'
+import { bytes, duration, many, sum } from '../format.ts'
+import { type Link, type LiveNode, useLive } from '../live.tsx'
+import { useGet } from '../polling.ts'
+
+interface Replica {
+  state: string
+  missingBytes: number
+  commits: number
+  lastFault?: string
+  standIns: string[]
+}
+
+interface DrainReport {
+  moved: number
+  remaining: number
+  waiting: { messages: number }[]
+  sources?: string[]
+}
+
+const nodeColumns: Column<LiveNode>[] = [
+  { head: 'Node', cell: (row) => row.node },
+  { head: 'State', cell: (row) => <Badge state={row.state} /> },
+  { head: 'Version', cell: (row) => row.version },
+  { head: 'Uptime', cell: (row) => duration(row.uptimeSeconds), right: true },
+  { head: 'Clients', cell: (row) => row.clients, right: true },
+  { head: 'Sessions', cell: (row) => row.sessions, right: true },
+  { head: 'In / s', cell: (row) => row.rates.messagesIn, right: true },
+  { head: 'Out / s', cell: (row) => row.rates.messagesOut, right: true },
+  { head: 'Event loop', cell: (row) => `${Math.round(row.eventLoop.utilization * 100)} %`, right: true },
+  { head: 'Memory', cell: (row) => bytes(row.residentBytes), right: true },
+  {
+    head: 'Action',
+    cell: ({ node, links }) => (links.some(({ up }) => up) ? <Drain node={node} /> : undefined),
+    right: true,
+  },
+]
+
+const linkColumns: Column<Link & { from: string }>[] = [
+  { head: 'Link', cell: (row) => `${row.from} → ${row.node}` },
+  { head: 'Other node', cell: (row) => <Badge state={row.state} /> },
+  { head: 'Connected', cell: (row) => row.up },
+  { head: 'Messages / s', cell: (row) => row.messagesOut, right: true },
+  { head: 'Lag, messages', cell: (row) => row.queueMessages, right: true },
+  { head: 'Lag, size', cell: (row) => bytes(row.queueBytes), right: true },
+]
+
+const replicaColumns: Column<Replica & { node: string }>[] = [
+  { head: 'Node', cell: (row) => row.node },
+  { head: 'State', cell: (row) => <Badge state={row.state} /> },
+  { head: 'Stands in for', cell: (row) => row.standIns.join(', ') },
+  { head: 'Last fault', cell: (row) => row.lastFault },
+  { head: 'Commits', cell: (row) => row.commits, right: true },
+  { head: 'Lag', cell: (row) => bytes(row.missingBytes), right: true },
+]
+
+export function Cluster(): VNode {
+  return (
+    <>
+      <Loaded from={{ data: useLive().samples.at(-1) }}>
+        {({ nodes }) => (
+          <>
+            <Card title="Nodes">
+              <Table columns={nodeColumns} rows={nodes} rowKey={(row) => row.node} empty="No node answers." />
+            </Card>
+            <Card title="Links">
+              <Table
+                columns={linkColumns}
+                rows={nodes.flatMap(({ node, links }) => links.map((link) => ({ ...link, from: node })))}
+                empty={
+                  <>
+                    There are no other nodes. To create a cluster, see <code>godwit cluster init --help</code>.
+                  </>
+                }
+              />
+            </Card>
+          </>
+        )}
+      </Loaded>
+      <Card title="Replication">
+        <Loaded from={useGet<OfNodes<{ replica?: Replica }>>('/v1/replica')}>
+          {({ nodes }) => (
+            <Table
+              columns={replicaColumns}
+              rows={nodes.flatMap(({ node, replica }) => (replica ? [{ node, ...replica }] : []))}
+              empty={
+                <>
+                  No node has a replica. Configure <code>replica</code> to keep a copy in PostgreSQL.
+                </>
+              }
+            />
+          )}
+        </Loaded>
+      </Card>
+    </>
+  )
+}
+
+function Drain({ node }: { node: string }): VNode {
+  const run = async ({ rate }: Values): Promise<string> => {
+    const {
+      moved,
+      remaining,
+      waiting,
+      sources = [],
+    } = await post<DrainReport>('/v1/cluster/drain', { clientsPerSecond: Number(rate) }, { node })
+    const messages = sum(waiting, (queue) => queue.messages)
+    if (remaining + messages + sources.length === 0) return `Node ${node} was drained: ${many(moved, 'session')} moved.`
+    const rest = [many(remaining, 'session'), `${many(messages, 'message')} for other nodes`, ...sources]
+    throw new Error(`Node ${node} has not left the cluster. It still has ${rest.join(', ')}.`)
+  }
+  return (
+    <Action
+      label="Drain"
+      scope="admin"
+      question={`Move all clients and sessions of node ${node} to other nodes? It then leaves the cluster and stops.`}
+      run={run}
+    >
+      <Field label="Clients per second" name="rate" type="number" min={1} defaultValue="100" required />
+    </Action>
+  )
+}

@@ -1,0 +1,53 @@
+import { useEffect, useState } from 'preact/hooks'
+import { get, type Query, withQuery } from './api.ts'
+
+export interface Polled<Data> {
+  readonly data?: Data
+  readonly error?: string
+}
+
+const leastPauseMs = 2000
+/** A trace ends after 30 seconds without a reader. */
+const mostPauseMs = 20_000
+/** The pause grows with the time of the request, so that a costly list takes little of the broker's time. */
+const pauseFactor = 20
+
+/** Repeats all requests of the page now. */
+export function refresh(): void {
+  dispatchEvent(new Event('refresh'))
+}
+
+/** Repeats a request while the page is visible. @param key changes when `load` asks for something else */
+export function usePolling<Data>(key: string, load: () => Promise<Data>): Polled<Data> {
+  const [state, setState] = useState<Polled<Data>>({})
+  useEffect(() => {
+    const listening = new AbortController()
+    let timer: number | undefined
+    let latest = 0
+    const poll = async (): Promise<void> => {
+      clearTimeout(timer)
+      if (document.hidden) return
+      const [turn, startMs] = [++latest, performance.now()]
+      const result = await load().then(
+        (data) => ({ data }),
+        ({ message }: Error) => ({ error: message }),
+      )
+      if (turn !== latest || listening.signal.aborted) return
+      setState(result)
+      const pauseMs = Math.max(leastPauseMs, (performance.now() - startMs) * pauseFactor)
+      timer = window.setTimeout(start, Math.min(mostPauseMs, pauseMs))
+    }
+    const start = (): void => void poll()
+    for (const type of ['refresh', 'visibilitychange']) addEventListener(type, start, { signal: listening.signal })
+    start()
+    return () => {
+      listening.abort()
+      clearTimeout(timer)
+    }
+  }, [key])
+  return state
+}
+
+export function useGet<Data>(path: string, query: Query = {}): Polled<Data> {
+  return usePolling(withQuery(path, query), () => get<Data>(path, query))
+}

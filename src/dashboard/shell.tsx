@@ -1,0 +1,123 @@
+import type { VNode } from 'preact'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { loggedOut, request } from './api.ts'
+import { Actions } from './components/action.tsx'
+import { Empty, Problem } from './components/display.tsx'
+import { useLive } from './live.tsx'
+import { type Scope, useLogin, useScope } from './login.tsx'
+import { Access } from './pages/access.tsx'
+import { Client } from './pages/client.tsx'
+import { Clients } from './pages/clients.tsx'
+import { Cluster } from './pages/cluster.tsx'
+import { Configuration } from './pages/configuration.tsx'
+import { Diagnostics } from './pages/diagnostics.tsx'
+import { Overview } from './pages/overview.tsx'
+import { Queues } from './pages/queues.tsx'
+import { SourcePage } from './pages/source.tsx'
+import { TestClient } from './pages/test-client.tsx'
+import { Topic } from './pages/topic.tsx'
+import { Topics } from './pages/topics.tsx'
+import { linkTo, type PageProps, useRoute } from './router.ts'
+import { ThemeButton } from './theme.tsx'
+
+interface Page {
+  readonly path: string
+  readonly title: string
+  readonly View: (props: PageProps) => VNode
+  /** For a page of details: the entry of the menu that it belongs to. */
+  readonly parent?: string
+  readonly scope?: Scope
+}
+
+const pages: readonly Page[] = [
+  { path: '', title: 'Overview', View: Overview },
+  { path: 'clients', title: 'Clients', View: Clients },
+  { path: 'client', title: 'Client', View: Client, parent: 'clients' },
+  { path: 'topics', title: 'Topics', View: Topics },
+  { path: 'topic', title: 'Topic', View: Topic, parent: 'topics' },
+  { path: 'cluster', title: 'Cluster', View: Cluster },
+  { path: 'queues', title: 'Queues and streams', View: Queues },
+  { path: 'queue', title: 'Queue', View: (props) => <SourcePage kind="queue" {...props} />, parent: 'queues' },
+  { path: 'stream', title: 'Stream', View: (props) => <SourcePage kind="stream" {...props} />, parent: 'queues' },
+  { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
+  { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
+  { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },
+  { path: 'test-client', title: 'Test client', View: TestClient },
+]
+
+const notFound: Page = { path: '?', title: 'Page not found', View: () => <Empty>Choose a page from the menu.</Empty> }
+
+export function Shell(): VNode {
+  const { page, query, hash } = useRoute()
+  const { path, title, View, parent = path, scope = 'read' } = pages.find(({ path }) => path === page) ?? notFound
+  const isAllowed = useScope(scope)
+  const heading = useRef<HTMLHeadingElement>(null)
+  useLayoutEffect(() => {
+    document.title = `${title} · godwit`
+    // The keyboard continues in the new page, not in the menu.
+    heading.current!.focus()
+    scrollTo(0, 0)
+  }, [hash])
+  return (
+    <div class="shell">
+      <header>
+        <Sidebar current={parent} />
+      </header>
+      <main>
+        <div class="title">
+          <h1 ref={heading} tabIndex={-1}>
+            {title}
+          </h1>
+          <Connection />
+        </div>
+        <Actions>
+          {isAllowed ? (
+            <View key={hash} query={query} />
+          ) : (
+            <Empty>This page needs a token with the scope {scope}.</Empty>
+          )}
+        </Actions>
+      </main>
+    </div>
+  )
+}
+
+function Sidebar({ current }: { current: string }): VNode {
+  const [error, setError] = useState<string>()
+  const logOut = (): void =>
+    void request('DELETE', '/v1/login').then(
+      () => dispatchEvent(new Event(loggedOut)),
+      ({ message }: Error) => setError(message),
+    )
+  return (
+    <div class="sidebar">
+      <div class="brand">godwit</div>
+      <nav>
+        {pages
+          .filter(({ parent }) => parent === undefined)
+          .map(({ path, title }) => (
+            <a href={linkTo(path)} aria-current={path === current ? 'page' : undefined}>
+              {title}
+            </a>
+          ))}
+      </nav>
+      <Problem text={error} />
+      <div class="account">
+        <ThemeButton />
+        <button onClick={logOut}>Log out</button>
+      </div>
+    </div>
+  )
+}
+
+function Connection(): VNode {
+  const { node } = useLogin()
+  const { isLost, samples } = useLive()
+  const isCluster = samples.at(-1)?.nodes.some(({ links }) => links.length > 0)
+  const live = isCluster ? `Live · node ${node}` : 'Live'
+  return (
+    <span class={`badge ${isLost ? 'bad' : 'good'}`} aria-live="polite">
+      {isLost ? 'Not live: reconnecting' : live}
+    </span>
+  )
+}

@@ -1,0 +1,121 @@
+import axe from 'axe-core'
+import { type Browser, chromium, type Locator, type Page } from 'playwright-core'
+import { afterAll, beforeAll, expect, onTestFinished, vi } from 'vitest'
+import { godwit } from '../support/program.ts'
+
+const flags = [
+  '--no-sandbox',
+  '--disable-gpu',
+  '--disable-quic',
+  '--no-first-run',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+]
+/** Longer than the longest pause between two requests of a page. */
+const timeout = Number(process.env.UI_TIMEOUT_MS ?? 90_000)
+export const wide = { width: 1280, height: 800 }
+
+let browser: Browser
+
+/** Starts one browser for the tests of a file. */
+export function useBrowser(): void {
+  vi.setConfig({ testTimeout: 600_000 })
+  beforeAll(async () => {
+    browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: flags })
+  })
+  afterAll(() => browser.close())
+}
+
+/** The dashboard in a new browser profile. Errors in its console and requests to other servers fail the test. */
+export class Dashboard {
+  /** Console errors that the test causes on purpose. */
+  expectedErrors: RegExp | undefined
+
+  private constructor(
+    readonly page: Page,
+    readonly link: string,
+  ) {}
+
+  /** Logs in with the link of `godwit dashboard`. */
+  static async open(data: string): Promise<Dashboard> {
+    const link = (await godwit(['dashboard', '--data', data]).ended()).out.trim()
+    const page = await browser.newPage({ viewport: wide, locale: 'en-US' })
+    page.setDefaultTimeout(timeout)
+    const errors: string[] = []
+    const dashboard = new Dashboard(page, link)
+    // Violations of the content security policy are console errors too.
+    page.on('console', (line) => line.type() === 'error' && errors.push(`${line.text()} ${line.location().url}`))
+    page.on('pageerror', ({ message }) => errors.push(message))
+    page.on(
+      'request',
+      (request) => new URL(request.url()).origin !== new URL(link).origin && errors.push(request.url()),
+    )
+    onTestFinished(async () => {
+      await page.close()
+      expect(errors.filter((text) => !dashboard.expectedErrors?.test(text))).toEqual([])
+    })
+    await page.goto(link)
+    await shows(dashboard.main, 'Connected clients')
+    return dashboard
+  }
+
+  get main(): Locator {
+    return this.page.locator('main')
+  }
+
+  card(name: string): Locator {
+    return this.page.getByRole('region', { name, exact: true })
+  }
+
+  /** Clicks on links, one after the other. */
+  async follow(...names: string[]): Promise<void> {
+    for (const name of names) {
+      await this.page.getByRole('link', { name, exact: true }).first().click()
+      await this.page.locator('h1:focus').waitFor()
+    }
+  }
+
+  /** Clicks on a button, confirms its dialog, and waits for the outcome. */
+  async act(within: Locator, name: string, outcome: string, fields: Record<string, string> = {}): Promise<void> {
+    await press(within, name)
+    await submit(this.page.getByRole('dialog'), name, fields)
+    await shows(this.page.getByRole('status'), outcome)
+  }
+
+  /** Expands a level of the topic tree, and waits for a child, as new rows move the buttons below them. */
+  async expand(topic: string, child: string): Promise<void> {
+    await press(this.main, `Topics below ${topic}`)
+    await shows(this.main, child)
+  }
+
+  /** Findings of axe-core. */
+  async violations(): Promise<string[]> {
+    if (!(await this.page.evaluate(`'axe' in window`))) await this.page.evaluate(axe.source)
+    // Without `preload`, axe-core does not request the style sheets again.
+    const found = await this.page.evaluate<axe.Result[]>(
+      `axe.run({ preload: false, resultTypes: ['violations'] }).then((all) => all.violations)`,
+    )
+    return found.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`))
+  }
+}
+
+export function press(within: Locator, name: string): Promise<void> {
+  return within.getByRole('button', { name, exact: true }).click()
+}
+
+/** @param fields values by label */
+export async function submit(within: Locator, button: string, fields: Record<string, string>): Promise<void> {
+  for (const [label, value] of Object.entries(fields)) await within.getByLabel(label, { exact: true }).fill(value)
+  await press(within, button)
+}
+
+export function rows(within: Locator, hasText = ''): Locator {
+  return within.locator('tbody tr', { hasText })
+}
+
+/** Waits for a text. Cells and lines are separated by one space. */
+export async function shows(within: Locator, text: string | RegExp): Promise<void> {
+  const read = async (): Promise<string> => (await within.allInnerTexts()).join(' ').replace(/\s+/g, ' ').trim()
+  await expect.poll(read, { timeout, interval: 100 }).toMatch(text)
+}

@@ -1,0 +1,221 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { configuration, device, keepPublishing, populate, startBroker } from './broker.ts'
+import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
+
+useBrowser()
+
+async function start() {
+  const broker = await startBroker()
+  const [gateway, ui] = await Promise.all([populate(broker.url), Dashboard.open(broker.data)])
+  return { ...broker, gateway, ui }
+}
+
+test('overview and clients: figures, alarms, pages, sort, search, disconnect, details and why', async () => {
+  const { ui, url } = await start()
+  await shows(ui.main, /No active alarms\. Connected clients 3 .*Dropped: queue-full 1 /)
+  for (let count = 0; count < 4; count++) await device(url, 'twin')
+  await shows(ui.card('Active alarms'), 'twin was taken over')
+
+  const sensors = []
+  for (let number = 10; number < 35; number++) sensors.push(await device(url, `sensor-${number}`))
+  await ui.follow('Clients')
+  await shows(ui.main, 'Page 1 · 31 in total')
+  await press(ui.main, 'Next')
+  await shows(rows(ui.main), /^sensor-30 /)
+  await press(ui.main, 'Queued')
+  await shows(rows(ui.main), /^billing offline/)
+  await submit(ui.main, 'Search', { 'Client id': 'or-10' })
+  await shows(rows(ui.main).getByRole('link'), /^sensor-10$/)
+  await ui.act(ui.main, 'Disconnect', 'sensor-10 was disconnected.')
+  const [first, second] = sensors
+  await expect.poll(() => [first!.connected, second!.connected]).toEqual([false, true])
+  await ui.follow('sensor-10')
+  await shows(ui.card('Last disconnects'), /admin/i)
+
+  await ui.follow('Clients', 'archiver')
+  await shows(ui.card('Subscriptions'), 'doors/#')
+  await shows(ui.card('In-flight and queued messages'), /in flight doors\/north open .* queued doors\/north closed/)
+  await submit(ui.main, 'Explain', { Topic: 'windows/north' })
+  await shows(ui.main, /no: .* subscriptions no /)
+  await ui.follow('Clients')
+  await submit(ui.card('Sessions'), 'Search', { 'Client id': 'tw*' })
+  await ui.follow('twin')
+  await shows(ui.card('Takeovers and other events'), 'taken-over twin')
+})
+
+test('topics and diagnostics: tree, subscribers, trace, slow subscribers and events', async () => {
+  const { ui, gateway } = await start()
+  await gateway.publishAsync('/rooted', 'below the empty level', { qos: 1, retain: true })
+  for (let number = 10; number <= 60; number++) await gateway.publishAsync(`wide/n${number}`, 'x', { retain: true })
+  keepPublishing(gateway)
+  await ui.follow('Topics')
+  await ui.expand('', 'rooted')
+  await ui.expand('plant', 'line-1')
+  await ui.expand('plant/line-1', 'valve')
+  await ui.expand('wide', 'n59')
+  await press(ui.main, 'Next')
+  await shows(ui.main, /rooted below the empty level.* wide [\d. ]+ n60 x/)
+  await shows(ui.main, /temperature \{"celsius":21.5\} 1 [1-9]/)
+  await ui.follow('valve')
+  await shows(ui.main, /open Subscribers .* control-room online plant\/# allowed/)
+
+  await ui.follow('Diagnostics')
+  await shows(ui.card('Slow subscribers'), /archiver .* 1 of 1 2/)
+  const trace = ui.card('Trace')
+  await trace.getByLabel('Kind').selectOption('topic')
+  await trace.getByLabel('Payloads').check()
+  await submit(trace, 'Start trace', { 'Client id, topic filter or address': 'plant/alarm' })
+  await shows(trace, 'Recording.')
+  await gateway.publishAsync('plant/alarm', 'too hot', { qos: 1 })
+  await shows(trace, /sent control-room .*PUBLISH gateway plant\/alarm .*too hot/)
+  await press(trace, 'Stop')
+  await shows(trace, 'The trace has ended.')
+  await ui.card('Events').getByLabel('Type').selectOption('dropped')
+  await submit(ui.card('Events'), 'Filter', { 'Client id': 'billing' })
+  await shows(rows(ui.card('Events')).last(), 'dropped billing')
+})
+
+test('queues, streams and dead letters: contents, replay and offsets', async () => {
+  const { ui, url } = await start()
+  await ui.follow('Queues and streams')
+  const letters = ui.card('Dead letters')
+  await press(letters, 'Show')
+  await shows(letters, '{"order":6}')
+  // The queue is still full, so the letter must stay.
+  await ui.act(letters, 'Replay', 'The message was not sent')
+  const billing = await device(url, 'billing')
+  await expect.poll(() => billing.payloads).toHaveLength(5)
+  await ui.act(letters, 'Replay', 'The message was sent to billing.')
+  await expect.poll(() => billing.payloads.at(-1)).toBe('{"order":6}')
+  await shows(letters, 'No dead letters.')
+
+  const worker = await device(url, 'worker', '$queue/jobs', {
+    customHandleAcks: (_topic, _payload, _packet, done) => done(0x80),
+  })
+  await shows(letters, '$queue/jobs')
+  await worker.endAsync()
+  await ui.act(letters, 'Replay', 'The message was sent to $queue/jobs.')
+  await ui.follow('jobs')
+  await shows(ui.card('Messages'), 'jobs/resize photo-17.png')
+
+  await ui.follow('Queues and streams', 'history')
+  await shows(ui.card('Messages'), /open .* closed .* locked/)
+  await ui.act(ui.main, 'Set offset', 'audit continues at offset 2.', { Position: '2' })
+  await shows(ui.card('Consumer groups'), 'audit 0 2 1')
+  const late = await device(url, 'late', 'doors/#')
+  await ui.act(ui.main, 'Replay', 'Replayed 3 messages to late.', { 'Client id': 'late' })
+  await expect.poll(() => late.payloads).toEqual(['open', 'closed', 'locked'])
+})
+
+test('users, rule test, configuration and reload', async () => {
+  const { ui, folder } = await start()
+  await ui.follow('Users and permissions')
+  await shows(ui.card('Users'), 'ann guests')
+  await shows(ui.card('Rules'), /deny .*guests/)
+  await submit(ui.card('Rule test'), 'Test', { User: 'ann', 'Topic or filter': 'plant/1/valve' })
+  await shows(ui.card('Rule test'), /Denied\..*plant\/\+\/valve/)
+  await submit(ui.card('Rule test'), 'Test', { 'Topic or filter': 'plant/1/lamp' })
+  await shows(ui.card('Rule test'), 'Allowed.')
+
+  await ui.follow('Configuration')
+  await ui.page.getByLabel('Search keys').fill('limits.queuemessages')
+  await shows(rows(ui.card('Settings in use')), /^limits.queueMessages 5 .*godwit.yaml/)
+  ui.expectedErrors = /status of 4.*config\/reload/
+  writeFileSync(join(folder, 'godwit.yaml'), `${configuration}mistake: 1\n`)
+  await ui.act(ui.main, 'Reload', 'mistake')
+  writeFileSync(join(folder, 'godwit.yaml'), configuration.replace('plant/+/valve', 'plant/+/pump'))
+  await press(ui.main, 'Preview changes')
+  await shows(ui.card('Changes'), 'plant/+/pump')
+  await ui.act(ui.main, 'Reload', 'Reloaded: 1 setting changed')
+  await ui.follow('Users and permissions')
+  await shows(ui.card('Rules'), 'plant/+/pump')
+})
+
+test('test client: log in, publish and receive; markup and terminal codes stay text on all pages', async () => {
+  const { ui, url } = await start()
+  const name = '<img src=x onerror=alert(1)>&?%"\u202e'
+  const text = '<img src=x onerror=alert(1)>&?%"\\u202e'
+  const isHarmless = async (card: string, expected = text): Promise<void> => {
+    await shows(ui.card(card), expected)
+    expect(await ui.page.locator('img').count()).toBe(0)
+    for (const code of '\u001b\u202e') expect(await ui.main.textContent()).not.toContain(code)
+  }
+  // The broker refuses terminal codes in names, so only payloads can have them.
+  await expect(device(url, '\u001b[31m')).rejects.toThrow('refused')
+  const other = await device(url, name, `${name}/#`)
+  await other.subscribeAsync('from/browser')
+  const loaded = () =>
+    ui.page.evaluate(() =>
+      performance
+        .getEntriesByType('resource')
+        .map(({ name }) => name)
+        .join(),
+    )
+  expect(await loaded()).not.toContain('assets/mqtt')
+  await ui.follow('Test client')
+  await submit(ui.main, 'Connect', { User: 'ann', Password: 'wrong' })
+  await shows(ui.page.getByRole('alert'), /refused/)
+  await submit(ui.main, 'Connect', { Password: 'correct horse' })
+  await submit(ui.main, 'Subscribe', { 'Topic filter': '+' })
+  await shows(ui.card('Subscribe'), 'Unsubscribe')
+  expect(await loaded()).toContain('assets/mqtt')
+  await submit(ui.main, 'Publish', { Topic: 'from/browser', Payload: 'héllo' })
+  await expect.poll(() => other.payloads).toEqual(['héllo'])
+  await shows(ui.card('Publish'), 'Published to from/browser')
+  await submit(ui.main, 'Publish', { Topic: 'plant/1/valve' })
+  await shows(ui.page.getByRole('alert'), /not authorized/i)
+  await other.publishAsync('binary', Buffer.from([255, 0]))
+  await other.publishAsync(name, `${name}\u001b[31m`, { qos: 1, retain: true })
+  await isHarmless('Received messages', `${text} ${text}\\u001b[31m`)
+  await shows(ui.main, 'binary base64: /wA=')
+
+  await ui.follow('Topics')
+  await isHarmless('Topic tree', `${text} ${text}\\u001b[31m`)
+  await ui.follow(text)
+  await isHarmless('Subscribers')
+  await ui.follow(text)
+  await isHarmless('Subscriptions')
+  await ui.act(ui.main, 'Disconnect', `${text} was disconnected.`)
+  await ui.follow('Clients')
+  await isHarmless('Sessions')
+  await ui.follow('Diagnostics')
+  await isHarmless('Events')
+  await shows(ui.card('Events'), 'disconnected dashboard-')
+})
+
+test('keyboard, theme, log-out, a used link, a token with the scope read, and a stopped broker', async () => {
+  const { ui, folder, program } = await start()
+  const { page } = ui
+  expect(page.url()).not.toContain('login=')
+  expect(await page.context().cookies()).toMatchObject([{ httpOnly: true, sameSite: 'Strict' }])
+  await page.getByRole('link', { name: 'Clients' }).press('Enter')
+  await shows(page.locator('h1:focus'), 'Clients')
+  for (const key of ['Tab', ...'gate', 'Enter']) await page.keyboard.press(key)
+  await shows(rows(ui.main), /^gateway/)
+  await page.getByRole('button', { name: 'Disconnect' }).press('Enter')
+  await shows(page.locator(':focus'), 'Cancel')
+  await page.keyboard.press('Escape')
+  await shows(page.locator('td :focus'), 'Disconnect')
+  await press(page.getByRole('banner'), 'Theme: auto')
+  await page.reload()
+  await shows(ui.main, 'gateway online')
+  expect(await page.evaluate('getComputedStyle(document.body).colorScheme')).toBe('dark')
+
+  ui.expectedErrors = /status of 401|net::ERR_/
+  await press(page.getByRole('banner'), 'Log out')
+  await shows(ui.main, 'Log in')
+  await page.goto(ui.link)
+  await shows(page.getByRole('alert'), /code|link/)
+  await submit(ui.main, 'Log in', { Token: readFileSync(join(folder, 'read-token'), 'utf8').trim() })
+  await ui.follow('Clients', 'archiver')
+  await shows(ui.card('In-flight and queued messages'), 'doors/north – 1')
+  expect(await page.getByRole('button', { name: 'Disconnect' }).isDisabled()).toBe(true)
+  await ui.follow('Configuration')
+  await shows(ui.main, 'needs a token with the scope admin')
+  await ui.follow('Topics')
+  await shows(ui.main, 'plant')
+  await program.kill()
+  await shows(ui.main, /Not live.*The broker does not answer/)
+})
