@@ -24,7 +24,7 @@ export class Broker {
       const lines = this.#runs
         .flatMap(({ err }) => err.text.split('\n'))
         .filter((line) => !line.includes('serverUnavailable'))
-      console.error(`log of ${name}:\n${lines.slice(-Number(process.env.REPLICA_LOG_LINES ?? 40)).join('\n')}`)
+      process.stderr.write(`log of ${name}:\n${lines.slice(-Number(process.env.REPLICA_LOG_LINES ?? 40)).join('\n')}\n`)
     })
   }
 
