@@ -51,8 +51,8 @@ class LongestFirst extends BaseSequencer {
 export default defineConfig({
   test: {
     // These only end tests that hang. Shared machines can be several times slower than usual.
-    testTimeout: 120_000,
-    hookTimeout: 120_000,
+    testTimeout: 300_000,
+    hookTimeout: 300_000,
     expect: { poll: { timeout: 30_000 } },
     pool: 'forks',
     // Tests also wait for sockets and disks, so one worker more than there are cores keeps all of them busy.

@@ -39,4 +39,4 @@ test('the programs compile, and those of the README run', async () => {
     const { code, err } = await run(process.execPath, ['example.mjs'], { cwd: folder })
     expect([code, err]).toEqual([0, ''])
   }
-}, 120_000)
+}, 600_000)

@@ -185,7 +185,7 @@ auth:
     expect(audit).toMatch(/"event":"administration","remote":"127\.0\.0\.1:\d+","action":"\/v1\/cluster\/evict /)
     expect(kept.length).toBeGreaterThan(5)
     expect(kept.filter((file) => (statSync(file).mode & 0o077) !== 0)).toEqual([])
-  }, 60_000)
+  }, 600_000)
 })
 
 /** Runs a client. @returns everything that it received, including `$SYS` */

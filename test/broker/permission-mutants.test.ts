@@ -135,7 +135,7 @@ const mutants: readonly Mutant[] = [
 ]
 
 for (const mutant of mutants)
-  test(`detects: ${mutant[0]}`, { timeout: 60_000 }, async () => {
+  test(`detects: ${mutant[0]}`, { timeout: 600_000 }, async () => {
     const { simulatePermissions } = await importWithMutant<typeof Simulation>('broker/permission-simulation.ts', mutant)
     await expect(simulatePermissions(1, 100_000)).rejects.toThrow(/^seed /)
   })

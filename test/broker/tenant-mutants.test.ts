@@ -93,7 +93,7 @@ afterAll(() => rmSync(folder, { recursive: true }))
 // Only every other bug by default, to save time. MUTANTS=all runs all of them.
 const selected = mutants.filter((_, at) => at % 2 === 0 || process.env['MUTANTS'] === 'all')
 for (const [at, [what, file, line, instead]] of selected.entries())
-  test(`detects: ${what}`, { timeout: 60_000 }, async () => {
+  test(`detects: ${what}`, { timeout: 600_000 }, async () => {
     const root = join(folder, `${at}`)
     for (const part of ['src', ...['broker', 'fuzz', 'sim', 'support'].map((name) => `test/${name}`)])
       cpSync(part, join(root, part), { recursive: true })

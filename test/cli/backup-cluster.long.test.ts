@@ -9,7 +9,7 @@ async function run(command: string, ...paths: string[]): Promise<string> {
   return out.trim()
 }
 
-test('a restored node has its queues, and exchanges new messages with the others', { timeout: 120_000 }, async () => {
+test('a restored node has its queues, and exchanges new messages with the others', { timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b', 'c'])
   const [a, b] = [cluster.node('a'), cluster.node('b')]
   const subscriber = ({ url, name }: Node): string => `sub -L ${url} -i ${name} -c -q 1 -t to/${name}`

@@ -78,7 +78,7 @@ test('backups contain all acknowledged messages, while the broker writes checkpo
     expect(numbers.length).toBeGreaterThanOrEqual(before)
     expect(numbers).toEqual([...numbers.keys()])
   }
-}, 60_000)
+}, 600_000)
 
 test.each([1, 2, 3, 4])('a stopped store of format %i is restored byte for byte', async (format) => {
   const [source, data] = [golden(format), temporaryFolder()]

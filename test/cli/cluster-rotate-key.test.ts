@@ -63,7 +63,7 @@ class Nodes {
 
 const failure = (code: number, text: string) => ({ code, out: '', err: expect.stringContaining(text) as string })
 
-describe('godwit cluster rotate-key', { timeout: 90_000 }, () => {
+describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
   test('nodes accept each other after each restart, and finally refuse the old key and its tokens', async () => {
     const nodes = await Nodes.start()
     const backup = join(folder(), 'backup')

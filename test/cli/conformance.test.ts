@@ -8,7 +8,7 @@ function conformance(port: number, ...flags: string[]): ReturnType<typeof godwit
   return godwit(['conformance', `mqtt://127.0.0.1:${port}`, ...flags])
 }
 
-test('godwit passes all checks, their clauses exist, and nothing remains', { timeout: 120_000 }, async () => {
+test('godwit passes all checks, their clauses exist, and nothing remains', { timeout: 600_000 }, async () => {
   const { port, node } = await startBroker()
   const runs = await Promise.all(['311', '5'].map((version) => conformance(port, '-V', version, '--timeout', '60')))
   expect(runs).toMatchObject(

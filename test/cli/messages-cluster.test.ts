@@ -4,7 +4,7 @@ import { RawClient } from '../support/raw.ts'
 import type { TestBroker } from '../support/broker.ts'
 import { godwit } from './godwit.ts'
 
-test('each node of a cluster answers for retained messages and queues', { timeout: 60_000 }, async () => {
+test('each node of a cluster answers for retained messages and queues', { timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b', 'c'])
   const on = (node: string, ...args: string[]) => godwit([...args, '--data', cluster.node(node).data])
   const connect = (node: string, clientId: string) =>

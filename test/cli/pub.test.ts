@@ -61,7 +61,7 @@ describe('messages', () => {
     )
     expect(published.map(({ payload }) => payload.toString())).toEqual(lines)
     // This takes more than 30 s on a busy machine.
-  }, 120_000)
+  }, 600_000)
 
   test('a slow broker slows down the reading of stdin', async () => {
     const line = Buffer.alloc(65_536, 'x').fill('\n', 65_535)

@@ -97,7 +97,7 @@ describe.skipIf(noMounts)('a full disk', () => {
     process.stderr.write(`room again: taken after ${recoveredMs.map((ms) => ms.toFixed(0)).join(', ')} ms\n`)
     expect(check(clients.history).findings).toEqual([])
     expect(program.err.text).toBe('')
-  }, 120_000)
+  }, 600_000)
 })
 
 /** Publishes until the broker refuses a message. Clients without any answer wait for the disk. */

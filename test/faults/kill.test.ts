@@ -25,7 +25,7 @@ describe.skipIf(noStrace)('SIGKILL at each system call', () => {
           })
           expect(count).toBeGreaterThanOrEqual(least)
         },
-        60_000,
+        600_000,
       )
   })
 

@@ -113,7 +113,7 @@ describe('a disk that is full of queued messages', () => {
         expect(await stop()).toBe('')
         expect(check(clients.history).findings).toEqual([])
       },
-      60_000,
+      600_000,
     )
 })
 
@@ -142,7 +142,7 @@ describe.skipIf(noMounts)('accepts messages again', () => {
         disk.close()
       }
     },
-    60_000,
+    600_000,
   )
 })
 

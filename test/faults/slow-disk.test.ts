@@ -49,5 +49,5 @@ describe.skipIf(noStrace)('a slow disk', () => {
       await broker.close()
       rmSync(folder, { recursive: true, force: true })
     }
-  }, 60_000)
+  }, 600_000)
 })

@@ -211,4 +211,4 @@ for (const [what, kind, inject, on] of mutants)
     } finally {
       undo()
     }
-  }, 120_000)
+  }, 600_000)

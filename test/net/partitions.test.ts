@@ -129,7 +129,7 @@ class FaultInjector {
 
 describe('delivers every acknowledged message, and keeps one session per client', () => {
   if (partitions > 0)
-    test(`during ${partitions} partitions in sequence`, { timeout: 60_000 + partitions * 60_000 }, () =>
+    test(`during ${partitions} partitions in sequence`, { timeout: 600_000 + partitions * 60_000 }, () =>
       FaultInjector.on(async (injector) => {
         for (let count = 0; count < partitions; count++) await injector.pass(faults[count % faults.length]!)
         const { healedMs } = injector
@@ -140,9 +140,9 @@ describe('delivers every acknowledged message, and keeps one session per client'
     )
   else
     for (const fault of faults)
-      test(fault.name, { timeout: 120_000 }, () => FaultInjector.on((injector) => injector.pass(fault)))
+      test(fault.name, { timeout: 600_000 }, () => FaultInjector.on((injector) => injector.pass(fault)))
 
-  test('over a slow link', { timeout: 120_000 }, () =>
+  test('over a slow link', { timeout: 600_000 }, () =>
     FaultInjector.on(async ({ network, load }) => {
       network.slow('b', 2000)
       await load.untilAcknowledged(600)

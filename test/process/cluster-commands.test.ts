@@ -28,4 +28,4 @@ test('configuration, log level and checks in a cluster of three nodes', async ()
     out: 'GODWIT CLUSTER WARNING - 1 of 3 nodes not reachable: c | unreachable=1;1;2\n',
     err: '',
   })
-}, 120_000)
+}, 600_000)

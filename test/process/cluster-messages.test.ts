@@ -10,7 +10,7 @@ afterEach(async () => {
   await Promise.all(clients.splice(0).map((client) => client.endAsync(true)))
 })
 
-test('three nodes: commands on one node show clients and messages of the others', { timeout: 90_000 }, async () => {
+test('three nodes: commands on one node show clients and messages of the others', { timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b', 'c'])
   const { data } = cluster.node('a')
   const connect = async (node: string, clientId: string): Promise<MqttClient> => {

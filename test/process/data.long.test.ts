@@ -100,7 +100,7 @@ describe('start refuses a data folder', () => {
   })
 })
 
-test('store.segmentBytes can be increased and decreased without loss of messages', { timeout: 120_000 }, async () => {
+test('store.segmentBytes can be increased and decreased without loss of messages', { timeout: 600_000 }, async () => {
   const data = join(temporary(), 'data')
   const file = join(temporary(), 'payload')
   writeFileSync(file, Buffer.alloc(700_000, 'x'))

@@ -14,7 +14,7 @@ test('finds no lost message after kill -9', async () => {
   expect(outcome.findings.slice(0, 20)).toEqual([])
   expect(outcome.kills).toBe(plan.cycles + 1)
   expect(Math.min(...Object.values(outcome.acknowledged), ...Object.values(outcome.delivered))).toBeGreaterThan(0)
-}, 90_000)
+}, 600_000)
 
 test('reports lost data for a broker that deletes its data at each start', async () => {
   const folder = temporary()

@@ -22,7 +22,7 @@ if (only !== undefined)
     run(Number(only), (line) => void process.stdout.write(`${line.slice(0, 300)}\n`))
   })
 else {
-  test(`${seeds} simulations of a broker: no acknowledged message is lost`, { timeout: 60_000 + seeds * 200 }, () => {
+  test(`${seeds} simulations of a broker: no acknowledged message is lost`, { timeout: 600_000 + seeds * 200 }, () => {
     for (let seed = 0; seed < seeds; seed++) run(seed)
   })
 

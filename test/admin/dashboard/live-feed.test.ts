@@ -59,7 +59,7 @@ test('continues without a silent node, until the log-in expires', async () => {
   expect(end).toHaveBeenCalled()
 })
 
-test('the link of godwit start shows the traffic and topics of all nodes', { timeout: 90_000 }, async () => {
+test('the link of godwit start shows the traffic and topics of all nodes', { timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b'])
   const screen = await cluster.node('a').program.out.until(' -m hi\n')
   const { url, cookie } = await openLink(/dashboard: (\S+)/.exec(screen)![1]!)

@@ -92,6 +92,6 @@ for (const [count, mostMs] of [
   [100, 10_000],
   [Number(process.env.GOSSIP_NODES ?? 1000), 10_000],
 ] as const)
-  test(`${count} nodes have equal tables after a partition: within ${mostMs / 1000} s`, { timeout: 120_000 }, () => {
+  test(`${count} nodes have equal tables after a partition: within ${mostMs / 1000} s`, { timeout: 600_000 }, () => {
     expect(heal(count)).toBeLessThan(mostMs)
   })

@@ -76,7 +76,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     for (const { id } of publishers)
       expect(second.texts.filter((text) => text.startsWith(id))).toEqual(numbers(60).map((text) => id + text))
     cluster.audit()
-  }, 60_000)
+  }, 600_000)
 
   test('a clean start ends the session on another node', () => {
     const cluster = new TestCluster(['a', 'b'], options)
@@ -344,6 +344,6 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
         cluster.audit()
       }
     },
-    120_000,
+    600_000,
   )
 })

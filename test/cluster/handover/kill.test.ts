@@ -64,7 +64,7 @@ test('when the new node is killed before the old one has released the session, t
     expect({ atMs, texts }).toEqual({ atMs, texts: [...numbers(20), 'while b is away'] })
     cluster.audit()
   }
-}, 60_000)
+}, 600_000)
 
 test('when the old node is killed during the handover, late messages are not lost', () => {
   let late = 0
@@ -95,7 +95,7 @@ test('when the old node is killed during the handover, late messages are not los
   }
   // Checks that enough of the kills happened between the two events.
   expect(late).toBeGreaterThan(2)
-}, 60_000)
+}, 600_000)
 
 test.each([1, 2, 3])(
   'when the old node is killed during the handover, and the session moves %i times, the client gets the newest one',

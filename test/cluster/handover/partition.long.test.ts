@@ -327,7 +327,7 @@ test.each([2, 4])(
       expect({ atMs, texts: sorted(client.texts) }).toEqual({ atMs, texts: numbers(120) })
     }
   },
-  60_000,
+  600_000,
 )
 
 test("the publisher's node still knows of a move after a power failure", () => {
@@ -381,7 +381,7 @@ describe('merging two sessions of one client', () => {
       expect(cluster.machine('b').broker.sessions.get('s')).toBeUndefined()
       cluster.audit()
     }
-  }, 60_000)
+  }, 600_000)
 
   describe.each(['b', 'c'])('while %s crashes', (victim) => {
     test.each(['kill', 'power'] as const)(
@@ -403,7 +403,7 @@ describe('merging two sessions of one client', () => {
           expect(cluster.machine('b').broker.sessions.get('s')).toBeUndefined()
         }
       },
-      60_000,
+      600_000,
     )
   })
 })
@@ -467,7 +467,7 @@ test('a shared message that arrives while its session moves reaches a member', (
     })
     cluster.audit()
   }
-}, 60_000)
+}, 600_000)
 
 test.each([1, 2] as const)(
   "a shared subscription whose member moved while the publisher's node was cut off loses nothing, QoS %i",

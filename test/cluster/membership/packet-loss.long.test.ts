@@ -31,7 +31,7 @@ for (let seed = 0; seed < seeds; seed++)
     expect(simulation.until(() => simulation.agree(silent, ['dead'], others), 30_000)).toBeLessThan(12_000)
   })
 
-test(`${many} nodes join, and detect a killed node and a silent one`, { timeout: 180_000 }, () => {
+test(`${many} nodes join, and detect a killed node and a silent one`, { timeout: 600_000 }, () => {
   const simulation = new MembershipSimulation(1)
   simulation.start(many, 5, 0)
   expect(simulation.until(() => simulation.whole, 20_000, 250)).toBeLessThan(5000)

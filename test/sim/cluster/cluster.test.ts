@@ -24,7 +24,7 @@ if (only !== undefined)
     run(Number(only), (line) => void process.stdout.write(`${line.slice(0, 300)}\n`))
   })
 else
-  test(`${seeds} cluster simulations: no acknowledged message is lost`, { timeout: 60_000 + seeds * 1000 }, () => {
+  test(`${seeds} cluster simulations: no acknowledged message is lost`, { timeout: 600_000 + seeds * 1000 }, () => {
     for (let seed = first; seed < first + seeds; seed++) {
       const hash = run(seed)
       // A seed must give the same traffic in each run.

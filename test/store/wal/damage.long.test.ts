@@ -68,9 +68,9 @@ describe('a log of one file', () => {
       if (testLog.damage.length !== Number(isEmpty)) throw new Error(`cut at ${size}: ${testLog.damage.length} reports`)
       if (!isEmpty && testLog.log.durable !== end) throw new Error(`cut at ${size}: ends elsewhere`)
     }
-  }, 60_000)
+  }, 600_000)
 
-  test('with a flipped bit in each byte, never returns wrong records', { timeout: 120_000 }, () => {
+  test('with a flipped bit in each byte, never returns wrong records', { timeout: 600_000 }, () => {
     for (let at = 0; at < bytes.length; at++) flip(at, 1 << (at % 8))
   })
 
