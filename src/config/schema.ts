@@ -234,12 +234,10 @@ export const fileSchema = object(
     overflow: fields.overflow.optional(),
     limits: limits.optional().describe('Limits of the broker. Each refusal by a limit is counted.'),
     store: store.optional().describe('How the store on disk works. Changes need a restart.'),
-    replica: replicaSchema
-      .optional()
-      .meta({
-        type: ['string', 'object'],
-        description: 'Keeps a copy of the store in PostgreSQL: its URL, or a map. Changes need a restart.',
-      }),
+    replica: replicaSchema.optional().meta({
+      type: ['string', 'object'],
+      description: 'Keeps a copy of the store in PostgreSQL: its URL, or a map. Changes need a restart.',
+    }),
     cluster: cluster.optional().describe('Any of these keys makes the node part of a cluster. Changes need a restart.'),
     admin: admin.optional().describe('The HTTP API for administration. Changes need a restart.'),
     auth: authSchema.optional().describe('How clients log in. Without this section no client needs to.'),

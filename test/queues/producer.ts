@@ -37,7 +37,7 @@ export function rejoin(cluster: TestCluster): void {
   const machines = [...cluster.machines.values()]
   cluster.until(
     () => machines.every((it) => it.ready && [...it.cluster.reachable()].length === machines.length - 1),
-    600_000,
+    90_000,
   )
   cluster.run(500)
 }

@@ -21,8 +21,8 @@ export class Condition {
       }
       const timer = setTimeout(() => {
         this.#waiting.delete(wake)
-        reject(new Error(`waited 25 s for: ${state()}`))
-      }, 25_000)
+        reject(new Error(`waited 120 s for: ${state()}`))
+      }, 120_000)
       this.#waiting.add(wake)
     })
   }

@@ -76,14 +76,12 @@ function optionsOf(lines: number, width: number): uPlot.Options {
     ],
     series: [
       {},
-      ...colours
-        .slice(0, lines)
-        .map((stroke, at) => ({
-          stroke,
-          fill: at === 0 ? `${stroke}1a` : undefined,
-          width: 2,
-          points: { show: false },
-        })),
+      ...colours.slice(0, lines).map((stroke, at) => ({
+        stroke,
+        fill: at === 0 ? `${stroke}1a` : undefined,
+        width: 2,
+        points: { show: false },
+      })),
     ],
   }
 }
