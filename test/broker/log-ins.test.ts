@@ -253,7 +253,8 @@ test('when a token expires, the client gets a DISCONNECT, and its will is publis
   const broker = await start()
   const watcher = await RawClient.connect(broker, 5, { clientId: 'w', username: 'anna', password: 'right' as never })
   await watcher.subscribe('will/#')
-  const password = (await token({ exp: soon() })) as never
+  // Before the keep alive of 600 s that MQTT 5 clients get, which would disconnect them as well.
+  const password = (await token({ exp: Math.floor(Date.now() / 1000) + 300 })) as never
   const will = (version: number) => ({
     topic: `will/${version}`,
     payload: Buffer.from('x'),
@@ -274,7 +275,7 @@ test('when a token expires, the client gets a DISCONNECT, and its will is publis
         ] as const,
     ),
   )
-  hasten(3500)
+  hasten(200)
   await Promise.all(clients.map(([, client]) => client.expectQuiet()))
   hasten(200)
   await Promise.all(clients.map(([, client]) => client.expectDisconnect(Reason.maximumConnectTime)))

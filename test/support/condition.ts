@@ -7,7 +7,7 @@ export class Condition {
   }
 
   /**
-   * Resolves when `done` returns true. Checks now and at each notification. Rejects after 25 s; `state` gives the
+   * Resolves when `done` returns true. Checks now and at each notification. Rejects after 120 s; `state` gives the
    * message.
    */
   async until(done: () => boolean, state: () => string): Promise<void> {
