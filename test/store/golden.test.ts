@@ -36,7 +36,7 @@ test('a new store has the same content as the stored one', async () => {
   expect(await read(directory)).toEqual(goldenOf(format))
 })
 
-const formats = readdirSync(here, { withFileTypes: true }).flatMap((entry) => (entry.isDirectory() ? [entry.name] : []))
+const formats = readdirSync(here).filter((name) => name.startsWith('format-'))
 describe.each(formats)('%s', (name) => {
   const itsFormat = Number(name.replace('format-', ''))
   const golden = goldenOf(itsFormat)
