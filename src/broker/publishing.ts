@@ -18,6 +18,7 @@ import type { AckSender } from './ack-gate.ts'
 import { type DurabilityClass, durabilityClass, type DurabilityRules } from './durability.ts'
 import { notAllowed } from './authorization.ts'
 import type { BrokerParts } from './parts.ts'
+import { whenMatched } from './slow-match.ts'
 import { PublishDelayed } from './publish-delayed.ts'
 import { PublishOnce } from './publish-once.ts'
 import { diskFull, PublishRefusals } from './publish-refusals.ts'
@@ -122,8 +123,19 @@ export class Publishing {
     }
     const forbidden = notPermitted(from, message)
     if (forbidden !== undefined) return this.#refusals.deny(from, message, packetId, forbidden)
-    if (this.#parts.hooks.authorizePublish) this.#authorize(from, message, packetId)
+    if (this.#parts.tree.mayBeSlow(message.topic)) this.#matchFirst(from, message, packetId)
+    else if (this.#parts.hooks.authorizePublish) this.#authorize(from, message, packetId)
     else this.#accept(from, message, packetId)
+  }
+
+  #matchFirst(from: Client, message: Message, packetId: number): void {
+    whenMatched(this.#parts, from, message.topic, () => {
+      // A reload may have changed the permissions meanwhile.
+      const denied = notPermitted(from, message)
+      if (denied) this.#refusals.deny(from, message, packetId, denied)
+      else if (!this.#parts.hooks.authorizePublish) this.#accept(from, message, packetId)
+      else this.#authorize(from, message, packetId)
+    })
   }
 
   #overRate(from: Client, message: Message, packetId: number): void {

@@ -34,8 +34,8 @@ export class Pace {
   steps = stepsPerClockRead.within
   readonly #clock: Clock
   readonly #flush: () => void
-  /** In the order in which they continue. */
-  readonly #waiting = new Set<PacedClient>()
+  /** In the order in which they continue, with what is released then. */
+  readonly #waiting = new Map<PacedClient, PacedClient>()
   /** Whether a turn has used up its steps or clients are waiting, so that `#serveWaiting` is scheduled. */
   #active = false
   /** No client has to wait before this time. */
@@ -50,9 +50,10 @@ export class Pace {
   /**
    * Call it when `steps` is used up. True: the client must stop. `release` is called when it may continue.
    * @param sinceMs when the client's chunk began to be handled
+   * @param work released in the place of the client, if it stops in the middle of a packet
    */
-  mustWait(client: PacedClient, sinceMs: number): boolean {
-    return this.#isOverdue(client, sinceMs, sliceMs)
+  mustWait(client: PacedClient, sinceMs: number, work = client): boolean {
+    return this.#isOverdue(client, work, sinceMs, sliceMs)
   }
 
   /**
@@ -61,10 +62,10 @@ export class Pace {
    */
   endMustWait(client: PacedClient): boolean {
     this.steps -= stepsPerEnd
-    return this.steps < 0 && this.#isOverdue(client, this.#clock.now(), 0)
+    return this.steps < 0 && this.#isOverdue(client, client, this.#clock.now(), 0)
   }
 
-  #isOverdue(client: PacedClient, sinceMs: number, leastMs: number): boolean {
+  #isOverdue(client: PacedClient, work: PacedClient, sinceMs: number, leastMs: number): boolean {
     if (!this.#active) {
       this.#active = true
       this.#untilMs = sinceMs + readMs.alone
@@ -74,22 +75,24 @@ export class Pace {
     const isOver = nowMs >= this.#untilMs
     this.steps = isOver ? stepsPerClockRead.over : stepsPerClockRead.within
     if (!isOver || nowMs - sinceMs < leastMs) return false
-    this.#waiting.add(client)
+    this.#waiting.set(client, work)
     return true
   }
 
   /** Handles everything that waits for this client now. */
   runNow(client: PacedClient): void {
-    if (!this.#waiting.delete(client)) return
+    const work = this.#waiting.get(client)
+    if (work === undefined) return
+    this.#waiting.delete(client)
     const untilMs = this.#untilMs
     this.#untilMs = Infinity
-    client.release()
+    work.release()
     this.#untilMs = untilMs
   }
 
   /** Handles everything that waits, for all clients, before the broker stops. */
   runAll(): void {
-    for (const client of this.#waiting) this.runNow(client)
+    for (const client of this.#waiting.keys()) this.runNow(client)
   }
 
   readonly #serveWaiting = (): void => {
@@ -97,10 +100,10 @@ export class Pace {
     this.#flush()
     const endMs = this.#clock.now() + waitingMs
     this.#untilMs = 0
-    for (const client of this.#waiting) {
+    for (const [client, work] of this.#waiting) {
       this.#waiting.delete(client)
       // If it is stopped again, it goes to the end of the queue.
-      client.release()
+      work.release()
       if (this.#clock.now() >= endMs) break
     }
     this.#active = this.#waiting.size > 0

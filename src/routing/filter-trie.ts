@@ -1,3 +1,4 @@
+import type { FilterSearch } from './filter-search.ts'
 import type { HashKey, TopicPath } from './path.ts'
 import { firstOwnField, LevelTrie, rootNode } from './level-trie.ts'
 
@@ -33,6 +34,8 @@ export class FilterTrie {
   readonly #levels: number[] = []
   /** Nodes that the last `collect` has visited. */
   visited = 0
+  /** Number of levels at which a filter has `+`. Each can double the nodes that a search visits. */
+  plusLevels = 0
 
   constructor(key: HashKey) {
     this.#trie = new LevelTrie(2, key)
@@ -115,8 +118,7 @@ export class FilterTrie {
   collect(topic: TopicPath, found: number[]): number {
     const { nodes } = this.#trie
     const reach = this.#matchableLevels(topic)
-    // A filter that starts with a wildcard does not match a topic that starts with "$" [MQTT-4.7.2-1].
-    const system = topic.ends[0]! > topic.starts[0]! && topic.bytes[topic.starts[0]!] === dollar
+    const system = isSystemTopic(topic)
     let count = 0
     let width = 1
     this.visited = 0
@@ -151,6 +153,18 @@ export class FilterTrie {
     return count
   }
 
+  /** Does a part of the work of `collect`. True: the search is complete. */
+  collectStep(topic: TopicPath, search: FilterSearch): boolean {
+    const levels = this.#levels.slice(0, this.#matchableLevels(topic))
+    const isSystem = isSystemTopic(topic)
+    const add = (filter: number): unknown => this.head(filter) !== 0 && search.found.push(this.head(filter))
+    const reached = (node: number, depth: number): void => {
+      if (depth > 0 || !isSystem) add(node * 2 + wildcardList)
+      if (depth === topic.length) add(node * 2 + exactList)
+    }
+    return search.step({ trie: this.#trie, levels, isSystem, reached })
+  }
+
   /**
    * How many levels of the topic must be searched. Behind a level that no filter has at this position, only filters
    * with `#` before it can match, unless a filter has `+` there. With many `+` filters, this avoids visiting up to
@@ -169,7 +183,12 @@ export class FilterTrie {
   }
 
   #countWildcards(path: TopicPath, more: number): void {
-    for (let at = 0; at < path.length; at++) if (path.isPlus(at)) this.#plusAt[at] = (this.#plusAt[at] ?? 0) + more
+    for (let at = 0; at < path.length; at++) {
+      if (!path.isPlus(at)) continue
+      const before = this.#plusAt[at] ?? 0
+      this.#plusAt[at] = before + more
+      if (before === 0 || before + more === 0) this.plusLevels += more
+    }
     if (path.endsInHash) this.#hashAt[path.length - 1] = (this.#hashAt[path.length - 1] ?? 0) + more
   }
 
@@ -185,6 +204,11 @@ export class FilterTrie {
       nodes.get(node, firstList + wildcardList) === 0
     )
   }
+}
+
+/** A filter that starts with a wildcard does not match a topic that starts with "$" [MQTT-4.7.2-1]. */
+function isSystemTopic(topic: TopicPath): boolean {
+  return topic.ends[0]! > topic.starts[0]! && topic.bytes[topic.starts[0]!] === dollar
 }
 
 function firstUnknownParent(path: TopicPath, depth: number): number {

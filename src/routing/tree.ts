@@ -1,5 +1,6 @@
 import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
 import { MergedDelivery, type Grant, type Match, type Subscriber, packGrant } from './delivery.ts'
+import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'
 import { SubscriptionLists } from './subscription-lists.ts'
 import { type HashKey, TopicPath } from './path.ts'
@@ -12,6 +13,8 @@ const maxWideRouteEntries = 1_000_000
 
 /** More copies than this count as work for `pace`. */
 const maxUncountedCopies = 16
+/** With `+` at so many levels, a match visits up to 1,024 nodes for each level. */
+const maxFastPlusLevels = 10
 
 export interface TreeOptions<S> {
   /** Called when a subscription is added or removed, but not when its options change. */
@@ -28,8 +31,7 @@ export interface TreeOptions<S> {
  *   filter ──▶ `FilterTrie` ──▶ `SubscriptionLists` ──▶ `SubscriberTable` or `SharedGroup`
  *   topic  ──▶ `CachedMatch` on the topic ──▶ still valid by `SubscriptionChanges`, or computed from the trie
  *
- * Nothing is recursive, and no table is rehashed as a whole, so neither deep topics nor a million subscriptions block
- * the event loop.
+ * No table is rehashed as a whole, so a million subscriptions do not block the event loop.
  */
 export class SubscriptionTree<S extends Subscriber> {
   readonly #filters: FilterTrie
@@ -123,47 +125,74 @@ export class SubscriptionTree<S extends Subscriber> {
     const current =
       route !== undefined && route.version === this.#changes.version && route.owner === this
         ? route
-        : this.#refresh(topic, route)
+        : this.#refresh(topic)
     const { length } = current.deliveries
     if (length > maxUncountedCopies) this.#pace.steps -= length
     return current
   }
 
-  #refresh(topic: Topic, cached: CachedMatch<S> | undefined): CachedMatch<S> {
-    let route = cached
-    while (route !== undefined && route.owner !== this) route = route.next as CachedMatch<S> | undefined
-    if (route?.version === this.#changes.version) return route
-    const path = this.#path.read(topic.bytes)
-    if (route === undefined) {
-      route = new CachedMatch<S>(this)
-      if (cached === undefined) topic.route = route
-      else {
-        route.next = cached.next
-        cached.next = route
-      }
-    } else if (!this.#changes.changedSince(route.version, path)) {
-      route.version = this.#changes.version
-      return route
+  /** Whether `match` could take several milliseconds for this topic. */
+  mayBeSlow(topic: Topic): boolean {
+    return this.#filters.plusLevels > maxFastPlusLevels && !this.#isValid(this.#routeOf(topic), topic)
+  }
+
+  /**
+   * Prepares the result of `match` in short steps. If a matching subscription changes meanwhile, `match` searches again.
+   * @returns a function that runs one step; true: it was the last
+   */
+  matchInSteps(topic: Topic): () => boolean {
+    const search = new FilterSearch()
+    const { version } = this.#changes
+    return () => {
+      const path = this.#path.read(topic.bytes)
+      if (this.#changes.changedSince(version, path)) return true
+      if (!this.#filters.collectStep(path, search)) return false
+      this.#mergeLists(this.#routeOf(topic), search.found, search.found.length)
+      return true
     }
-    this.#mergeLists(route, this.#filters.collect(path, this.#listHeads))
+  }
+
+  #refresh(topic: Topic): CachedMatch<S> {
+    const route = this.#routeOf(topic)
+    if (this.#isValid(route, topic)) return route
+    this.#mergeLists(route, this.#listHeads, this.#filters.collect(this.#path, this.#listHeads))
     this.#pace.steps -= this.#filters.visited >> 6
-    route.version = this.#changes.version
     return route
   }
 
-  /** Merges the first `count` lists of `#listHeads` into the match. */
-  #mergeLists(route: CachedMatch<S>, count: number): void {
+  /** The match that this tree has cached on the topic, or a new one, which is outdated. */
+  #routeOf(topic: Topic): CachedMatch<S> {
+    const first = topic.route as CachedMatch<S> | undefined
+    for (let route = first; route !== undefined; route = route.next as CachedMatch<S> | undefined)
+      if (route.owner === this) return route
+    const route = new CachedMatch<S>(this)
+    if (first === undefined) return (topic.route = route)
+    route.next = first.next
+    return (first.next = route)
+  }
+
+  /** If it is not, `#path` has the topic afterwards. */
+  #isValid(route: CachedMatch<S>, topic: Topic): boolean {
+    if (route.version === this.#changes.version) return true
+    if (this.#changes.changedSince(route.version, this.#path.read(topic.bytes))) return false
+    route.version = this.#changes.version
+    return true
+  }
+
+  /** Merges the first `count` lists into the match. */
+  #mergeLists(route: CachedMatch<S>, heads: readonly number[], count: number): void {
     const deliveries: MergedDelivery<S>[] = []
     const groups: SharedGroup<S>[] = []
     const match = ++this.#matchCount
     for (let i = 0; i < count; i++)
-      for (let entry = this.#listHeads[i]!; entry !== 0; entry = this.#lists.nextOf(entry)) {
+      for (let entry = heads[i]!; entry !== 0; entry = this.#lists.nextOf(entry)) {
         const owner = this.#lists.ownerOf(entry)
         if (owner >= 0) merge(deliveries, this.#subscribers.get(owner), this.#lists.grant(entry), match)
         else groups.push(this.#groups[this.#lists.grant(entry)]!)
       }
     // `slice` allocates the exact length; an array that grew by `push` has room for 16 more.
     this.#wideRoutes.update(route, deliveries.slice(), groups.slice())
+    route.version = this.#changes.version
   }
 
   #add(number: number, subscriber: S, grant: number): boolean {

@@ -104,3 +104,44 @@ test('handles all packets of a client that closes its connection while they wait
   expect(handled).toEqual([...topics, 'burst'])
   expect(server.broker.connections).toBe(0)
 })
+
+/** A broker with 8,192 filters that match `topics`. Each reading of its clock takes a millisecond. */
+function brokerWithManyWildcards() {
+  const { server, handled } = slowBroker(0)
+  const filterOf = (bits: number) => Array.from({ length: 13 }, (_, at) => ((bits >> at) & 1 ? '+/' : 'a/')).join('')
+  const subscribers = Array.from({ length: 16 }, (_, number) => {
+    const subscriptions = Array.from({ length: 512 }, (_, at) => ({
+      topic: `${filterOf(number * 512 + at)}+`,
+      qos: 0 as const,
+    }))
+    const client = server.client(`subscriber-${number}`, {}, 4)
+    client.connection.data(mqttPacket.generate({ cmd: 'subscribe', messageId: 1, subscriptions }))
+    server.runTurns()
+    client.takePackets()
+    return client
+  })
+  let { nowMs } = server
+  Object.defineProperty(server, 'nowMs', { get: () => nowMs++, set: (value: number) => (nowMs = value) })
+  const topics = ['x', 'y', 'z'].map((last) => 'a/'.repeat(13) + last)
+  return { server, handled, subscribers, topics }
+}
+
+test('serves another client in the middle of a long search for subscriptions', () => {
+  const { server, handled, subscribers, topics } = brokerWithManyWildcards()
+  const [burst, regular] = [server.client('burst', {}, 4), server.client('regular', {}, 4)]
+  burst.connection.data(Buffer.concat(topics.map(publish)))
+  regular.connection.data(publish('regular'))
+  server.runTurns()
+  expect(handled).toEqual(['regular', ...topics])
+  for (const client of subscribers) expect(client.takePackets()).toMatchObject(topics.map((topic) => ({ topic })))
+})
+
+test.each(['closes', 'reconnects'])('handles all packets of a client that %s during a long search', (how) => {
+  const { server, handled, topics } = brokerWithManyWildcards()
+  const client = server.client('burst', {}, 4)
+  client.connection.data(Buffer.concat(topics.map(publish)))
+  expect(handled).toEqual([])
+  if (how === 'closes') client.close()
+  else server.open(4).connection.data(mqttPacket.generate({ cmd: 'connect', clientId: 'burst' }))
+  expect(handled).toEqual([...topics, 'burst'])
+})
