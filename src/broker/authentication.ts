@@ -88,7 +88,7 @@ export class ClientAuthentication {
 
   /** Every user name is verified, so a session can belong to a user. */
   get verifiesUsers(): boolean {
-    return this.isRequired || this.#hostAuthenticates
+    return this.isRequired || this.#hostAuthenticates()
   }
 
   get counts(): LogInCounts {
@@ -141,7 +141,7 @@ export class ClientAuthentication {
     const refusal = this.#tenantRefusal(identity)
     if (refusal !== undefined) return this.#deny(client, username, { denied: refusal, by: identity.source })
     // If the host program decides next, only its answer ends the back-off: else guesses that it denies would never wait.
-    if (!this.#hostAuthenticates || client.state === 'connected')
+    if (!this.#hostAuthenticates() || client.state === 'connected')
       this.#backoff.succeeded(addressOf(client), username ?? '')
     this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
     if (client.state === 'closed') return
@@ -250,7 +250,7 @@ export class ClientAuthentication {
 
   // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
 
-  get #hostAuthenticates(): boolean {
+  #hostAuthenticates(): boolean {
     return this.#parts.hooks.authenticate !== undefined
   }
 

@@ -15,10 +15,22 @@ export function sameBytes(own: Uint8Array, bytes: Uint8Array, start: number, end
   return true
 }
 
-/** Copies `from[start, end)` to `to` at `at`. For short ranges, a loop is faster than the call of `set`. */
+/** Copies `from[start, end)` to `to` at `at`. For short ranges, a loop is faster than creating a view. */
 export function copyInto(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
-  if (end - start <= 96) while (start < end) to[at++] = from[start++]!
-  else to.set(from.subarray(start, end), at)
+  // `subarray` of a Buffer is slower than this constructor.
+  if (end - start > 128) return to.set(new Uint8Array(from.buffer, from.byteOffset + start, end - start), at)
+  // V8 checks both arrays again in each round, so eight bytes for each round take half the time.
+  for (; end - start >= 8; start += 8, at += 8) {
+    to[at] = from[start]!
+    to[(at + 1) | 0] = from[(start + 1) | 0]!
+    to[(at + 2) | 0] = from[(start + 2) | 0]!
+    to[(at + 3) | 0] = from[(start + 3) | 0]!
+    to[(at + 4) | 0] = from[(start + 4) | 0]!
+    to[(at + 5) | 0] = from[(start + 5) | 0]!
+    to[(at + 6) | 0] = from[(start + 6) | 0]!
+    to[(at + 7) | 0] = from[(start + 7) | 0]!
+  }
+  while (start < end) to[at++] = from[start++]!
 }
 
 /** The length of `value` as a variable byte integer. */

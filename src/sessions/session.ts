@@ -273,7 +273,7 @@ export class Session implements Timed, SessionState {
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.#context.now())
       return this.#drop('expired', message)
     if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain)
-    const connection = this.#connected
+    const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
     if (connection.sender.congested && !this.#holdPublisher(message)) return this.#drop('congested', message)
     if (!connection.sender.send(message, 0, retain, false, 0, delivery.subscriptionIds))
@@ -290,7 +290,7 @@ export class Session implements Timed, SessionState {
   /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
   #deliverToOutbox(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
-    const connection = this.#connected
+    const connection = this.#connected()
     const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.#context.seconds
@@ -358,7 +358,7 @@ export class Session implements Timed, SessionState {
 
   /** Sends as many messages as the client's receive maximum and its socket allow. */
   pump(): void {
-    const connection = this.#connected
+    const connection = this.#connected()
     if (connection === undefined) return
     const nowMs = this.#context.now()
     const outbox = this.#outbox
@@ -516,7 +516,7 @@ export class Session implements Timed, SessionState {
    * The connection, once CONNACK was sent. CONNACK waits for the store, and nothing may be sent before it
    * [MQTT-3.2.0-1].
    */
-  get #connected(): Connection<Session> | undefined {
+  #connected(): Connection<Session> | undefined {
     return this.connection?.state === 'connected' ? this.connection : undefined
   }
 

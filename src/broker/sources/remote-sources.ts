@@ -87,7 +87,7 @@ class RemoteAttachment implements Attachment {
     { tasks }: SourceContext,
   ) {
     this.wake = tasks.create(() => {
-      while (this.#waiting.length > 0 && this.#isReady) this.#give(...this.#waiting.shift()!)
+      while (this.#waiting.length > 0 && this.#isReady()) this.#give(...this.#waiting.shift()!)
     })
   }
 
@@ -117,7 +117,7 @@ class RemoteAttachment implements Attachment {
 
   deliver(ticket: RemoteTicket, message: Message): void {
     if (this.#isClosed) return
-    if (this.#waiting.length === 0 && this.#isReady) this.#give(ticket, message)
+    if (this.#waiting.length === 0 && this.#isReady()) this.#give(ticket, message)
     else this.#waiting.push([ticket, message.keep()])
   }
 
@@ -136,7 +136,7 @@ class RemoteAttachment implements Attachment {
     for (const tag of this.#confirmations.keys()) this.confirmed(tag, false)
   }
 
-  get #isReady(): boolean {
+  #isReady(): boolean {
     return this.#isCancelled || this.ends.consumer.ready
   }
 

@@ -145,7 +145,7 @@ export class NodeQueue implements StreamLink {
   ): boolean {
     this.lastSerial = message.serial
     const stored = message.persistent && (this.storing || message.qos === 2 || isOnlyHere)
-    return this.#current.push(message, options, stored, this.linked && !this.storing, wait)
+    return this.#current().push(message, options, stored, this.linked && !this.storing, wait)
   }
 
   /** `SubscribeRequests`: the other node checks the rights of its sessions. */
@@ -155,7 +155,7 @@ export class NodeQueue implements StreamLink {
 
   /** Stops reading from a publisher while too much waits in memory. */
   slowDown(publisher: Connection<Session> | undefined): void {
-    if (publisher === undefined || this.storing || this.#waitingBytes < slowBytes) return
+    if (publisher === undefined || this.storing || this.#waitingBytes() < slowBytes) return
     publisher.hold()
     this.#slowed.push(publisher)
   }
@@ -281,12 +281,12 @@ export class NodeQueue implements StreamLink {
     peers.end()
   }
 
-  get #current(): OutgoingStream {
+  #current(): OutgoingStream {
     return this.streams[this.streams.length - 1]!
   }
 
-  get #waitingBytes(): number {
-    const { outbox, inFlightBytes } = this.#current
+  #waitingBytes(): number {
+    const { outbox, inFlightBytes } = this.#current()
     return outbox.bytes - inFlightBytes
   }
 
@@ -299,7 +299,7 @@ export class NodeQueue implements StreamLink {
       store.ended(ended.number)
     }
     while (this.#fences.length > 0 && this.#isReached(this.#fences[0]!)) this.#answer(this.#fences.shift()!)
-    if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes * 2 < slowBytes)) this.#releasePublishers()
+    if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes() * 2 < slowBytes)) this.#releasePublishers()
   }
 
   #isReached({ notedAt, ends }: PendingFence): boolean {
@@ -325,7 +325,7 @@ export class NodeQueue implements StreamLink {
   /** Stores the messages that are in memory, some in each turn, until the node is reachable again. */
   #persistQueued(from: number): void {
     if (this.reachable) return
-    const next = this.#current.persistQueued(from, (message, options, wasSent) =>
+    const next = this.#current().persistQueued(from, (message, options, wasSent) =>
       this.#context.keepsForNode(this, message, options, wasSent),
     )
     if (next < Infinity) this.#context.soon(() => this.#persistQueued(next))

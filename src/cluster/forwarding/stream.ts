@@ -253,10 +253,10 @@ export class OutgoingStream extends InternalSession implements Outlet {
 
   /** Writes a record if sending has to wait for `resendFrom`: without other traffic there would be no commit. */
   #requestCommit(): void {
-    if (this.#isFarAhead && this.#resendFromState !== 'current') this.#context.store.session(this)
+    if (this.#isFarAhead() && this.#resendFromState !== 'current') this.#context.store.session(this)
   }
 
-  get #isFarAhead(): boolean {
+  #isFarAhead(): boolean {
     return this.#lastSent - this.resendFrom >= maxAhead
   }
 
@@ -350,7 +350,7 @@ export class OutgoingStream extends InternalSession implements Outlet {
   // ── outlet of the outbox ───────────────────────────────────────────────────────────────────────────────────────
 
   get congested(): boolean {
-    return this.#inFlight.bytes >= windowBytes || this.#isFarAhead || this.#link.congested
+    return this.#inFlight.bytes >= windowBytes || this.#isFarAhead() || this.#link.congested
   }
 
   send(

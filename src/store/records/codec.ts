@@ -73,7 +73,7 @@ export class RecordWriter {
     this.need(8)
     const { buffer } = this
     while (value > 0x7fff_ffff) {
-      buffer[this.at++] = (value % 128) | 0x80
+      buffer[this.at++] = (value & 0x7f) | 0x80
       value = Math.floor(value / 128)
     }
     while (value > 0x7f) {
@@ -152,7 +152,7 @@ export class RecordReader {
 
   /** Starts to read `bytes[start, end)`. */
   over(bytes: Uint8Array, start: number, end: number): this {
-    this.buffer = Buffer.isBuffer(bytes) ? bytes : bufferOver(bytes)
+    if (bytes !== this.buffer) this.buffer = Buffer.isBuffer(bytes) ? bytes : bufferOver(bytes)
     this.at = start
     this.end = end
     return this
@@ -177,8 +177,12 @@ export class RecordReader {
   }
 
   varint(): number {
-    let value = 0
-    for (let scale = 1; scale < 2 ** 53; scale *= 128) {
+    const first = this.u8()
+    return first < 0x80 ? first : this.#longVarint(first & 0x7f)
+  }
+
+  #longVarint(value: number): number {
+    for (let scale = 128; scale < 2 ** 53; scale *= 128) {
       const byte = this.u8()
       value += (byte & 0x7f) * scale
       if (byte >= 0x80) continue

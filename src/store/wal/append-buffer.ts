@@ -148,7 +148,7 @@ export class WalAppendBuffer {
     this.#end = page.end = lsn + length
     this.#frameRecords++
     this.#sync ||= sync
-    if (this.#end - this.#frameStart >= frameBytes || this.#isFull) this.#sealFrame()
+    if (this.#end - this.#frameStart >= frameBytes || this.#isFull()) this.#sealFrame()
     return lsn
   }
 
@@ -173,7 +173,7 @@ export class WalAppendBuffer {
     return batch
   }
 
-  get #isFull(): boolean {
+  #isFull(): boolean {
     return this.#end - this.#segment.first >= this.#parts.segmentBytes
   }
 
@@ -186,7 +186,7 @@ export class WalAppendBuffer {
     this.#frameStart = this.#end
     this.#frameRecords = 0
     this.#writer.keep = this.#end - base
-    if (this.#isFull) this.roll()
+    if (this.#isFull()) this.roll()
   }
 
   /** Makes a batch of the complete frames. */

@@ -1,0 +1,12 @@
+import { expect, test } from 'vitest'
+import { copyInto } from '../../src/mqtt/bytes.ts'
+
+test('copyInto copies a range of any length out of a view, and changes no other byte', () => {
+  const from = Buffer.from(Array.from({ length: 250 }, (_, at) => at + 1)).subarray(5)
+  for (let length = 0; length <= 200; length++) {
+    const [to, expected] = [Buffer.alloc(220), Buffer.alloc(220)]
+    copyInto(to, 7, from, 3, 3 + length)
+    from.copy(expected, 7, 3, 3 + length)
+    expect(to).toEqual(expected)
+  }
+})
