@@ -1,10 +1,12 @@
 // Time of pages of the admin API out of many sessions.
 //   npm run -s build && node bench/admin.mjs [--sessions 100000] [--rounds 20]
-// Prints the time until the answer and the processor time of the event loop, each of the fastest round, which excludes other
-// load. The clients are real to the
-// broker, but for their sockets: their packets go to `broker.accept` in this process. A worker sends the requests.
+// Prints the time until the answer and the processor time of the event loop: of the fastest round, which excludes other load,
+// the median, and the first request, which builds the index or a column of it. Before each request 100 clients reconnect.
+// The clients are real to the broker, but for their sockets: their packets go to `broker.accept` in this process. Each has
+// one unacknowledged or queued message. A worker sends the requests.
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import packets from 'mqtt-packet'
@@ -52,25 +54,36 @@ async function main() {
     connect(node.broker, at)
     if (at % 500 === 0) await new Promise((resolve) => setImmediate(resolve))
   }
+  for (let site = 0; site < 100; site++) {
+    node.broker.inject({ topic: `site/${site}/state`, payload: Buffer.from('on'), qos: 1, retain: false })
+    await sleep(1)
+  }
+  let reconnects = 0
   const authorization = `Bearer ${readFileSync(path.join(folder, 'admin-token'), 'utf8').trim()}`
   const worker = new Worker(new URL(import.meta.url), { workerData: { url: node.admin, authorization } })
   for (const target of requests) {
     const rounds = []
-    // The first rounds let V8 compile the code.
-    for (let round = -3; round < Number(values.rounds); round++) {
+    for (let round = 0; round <= Number(values.rounds); round++) {
+      for (let count = 0; count < 100; count++) connect(node.broker, (reconnects++ * 7919) % Number(values.sessions))
+      await sleep(20)
       const beganMs = mainThreadMs()
       worker.postMessage(target)
       const answer = await new Promise((resolve) => worker.once('message', resolve))
       const busyMs = mainThreadMs() - beganMs
       if (!answer.ok) throw new Error(`${target} was refused`)
-      if (round >= 0) rounds.push({ ...answer, busyMs })
+      rounds.push({ ...answer, busyMs })
     }
-    const [ms, busyMs] = ['ms', 'busyMs'].map((name) => Math.min(...rounds.map((round) => round[name])).toFixed(1))
-    console.log(`${target}: ${ms} ms, ${busyMs} ms of the event loop; ${rounds[0].total ?? 1} found`)
+    console.log(`${target}: ${report(rounds)}`)
   }
   await worker.terminate()
   await node.close()
   removeFolder(folder)
+}
+
+function report([first, ...rounds]) {
+  const [ms, busyMs] = ['ms', 'busyMs'].map((name) => rounds.map((round) => round[name]).sort((a, b) => a - b))
+  const others = `median ${busyMs[rounds.length >> 1].toFixed(1)}, first request ${first.busyMs.toFixed(1)}`
+  return `${ms[0].toFixed(1)} ms, ${busyMs[0].toFixed(1)} ms of the event loop (${others}); ${first.total ?? 1} found`
 }
 
 /** Connects a client with two subscriptions. Every tenth leaves, and its session stays. */

@@ -5,8 +5,7 @@ import { losses, type LossCounts, totalOf } from '../sessions/losses.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { PrefixAccount } from '../sessions/topic-accounts.ts'
-import { type Page, type PageRequest, selectPage } from './pages.ts'
-import { shortKey } from './sessions.ts'
+import { type Page, type PageRequest, selectPage, shortKey } from './pages.ts'
 
 // Where all messages have gone. These sums hold:
 //

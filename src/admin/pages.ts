@@ -1,10 +1,20 @@
 import { z } from 'zod'
+import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { AdminProblem } from './problem.ts'
 import { route, type Route, type RouteRequest, type Scope } from './route.ts'
 import { type SliceClock, Slices } from './slices.ts'
 
 /** Position in a sorted list: the value that it is sorted by, and an id for items with the same value. */
 export type SortKey = readonly [value: string | number, id: string]
+
+/** A cursor contains two keys of a list, and must fit into a URL. */
+const maxKey = 400
+const hash = new KeyedHash('cursor')
+
+/** The text, or its begin and a hash if it is too long for a cursor. */
+export function shortKey(text: string): string {
+  return text.length <= maxKey ? text : `${text.slice(0, maxKey)}${hash.hash53(text)}`
+}
 
 /** Query parameters of a list. Add them to the schema of the query: `pageQuery.extend({ … })`. */
 export const pageQuery = z.object({
@@ -73,17 +83,9 @@ export interface PageOrder<Source> {
   readonly descending?: boolean
   /** Items that belong to the list. Default: all. */
   readonly where?: ((item: Source) => boolean) | undefined
-  /** Items of the list, if that is known. Then `where` is only called for items that may be on the page. */
-  readonly total?: number | undefined
-  /**
-   * Reads what the other functions will read of these items. A list of all sessions mostly waits for memory, and in a
-   * short loop without calls the CPU loads several items at once.
-   * @returns any number that depends on what was read, so that the compiler keeps the loop
-   */
-  readonly preload?: (items: readonly Source[], start: number, end: number) => number
 }
 
-/** Selects one page of a list that is not sorted. For lists of all sessions see `selectPageInSlices`. */
+/** Selects one page of a list that is not sorted. For lists of all sessions see `SessionIndex`. */
 export function selectPage<Source, Item>(
   source: Iterable<Source>,
   request: PageRequest,
@@ -113,22 +115,24 @@ export async function selectPageInSlices<Source, Item>(
 const blockLength = 64
 
 /**
- * Visits each item once and keeps only those of the page. The blocks of the list are visited in a scattered order:
- * otherwise a list that happens to be in the opposite order would be slow, as each item would be kept for a while.
+ * The numbers below `count` in a scattered order, 0 first. Blocks of a list are visited so: otherwise a list that happens
+ * to be in the opposite order would be slow, as each item would be kept for a while.
  */
+export function* scattered(count: number): Generator<number, void> {
+  // With a power of two, each odd stride leads to all numbers.
+  const range = 2 ** Math.ceil(Math.log2(Math.max(1, count)))
+  const stride = Math.floor(range * 0.618) | 1
+  for (let step = 0, at = 0; step < range; step++, at = (at + stride) % range) if (at < count) yield at
+}
+
+/** Visits each item once and keeps only those of the page. */
 class PageSelection<Source> {
   readonly #items: readonly Source[]
   readonly #request: PageRequest
   readonly #order: PageOrder<Source>
   readonly #sign: 1 | -1
-  /** A power of two, so that each odd `#stride` leads to all blocks. */
-  readonly #blocks: number
-  readonly #stride: number
-  #visited = 0
+  readonly #blocks: Iterator<number, void>
   #total = 0
-  /** Items of the current block that belong to the list, and their values. */
-  readonly #found: Source[] = []
-  readonly #values: SortKey[0][] = []
   /** Invariant: it is sorted and cut to `limit` when it has `2 * limit` entries. */
   #best: { readonly key: SortKey; readonly item: Source }[] = []
   /** The last key of a full page, as far as it is known. */
@@ -140,29 +144,22 @@ class PageSelection<Source> {
     this.#request = request
     this.#order = order
     this.#sign = order.descending ? -1 : 1
-    this.#blocks = 2 ** Math.ceil(Math.log2(Math.max(1, this.#items.length / blockLength)))
-    this.#stride = Math.floor(this.#blocks * 0.618) | 1
+    this.#blocks = scattered(this.#items.length / blockLength)
   }
 
   /** False: all blocks were visited. */
   visitBlock(): boolean {
-    if (this.#visited === this.#blocks) return false
-    const start = ((this.#visited++ * this.#stride) % this.#blocks) * blockLength
+    const block = this.#blocks.next()
+    if (block.done) return false
+    const start = block.value * blockLength
     const end = Math.min(start + blockLength, this.#items.length)
-    const { value, id, descending = false, where, total } = this.#order
+    const { value, id, descending = false, where } = this.#order
     const { cursor } = this.#request
-    this.#order.preload?.(this.#items, start, end)
-    let count = 0
     for (let at = start; at < end; at++) {
       const item = this.#items[at]!
-      if (total === undefined && where !== undefined && !where(item)) continue
-      this.#found[count] = item
-      this.#values[count++] = value(item)
-    }
-    this.#total += count
-    for (let at = 0; at < count; at++) {
-      const item = this.#found[at]!
-      const found = this.#values[at]!
+      if (where !== undefined && !where(item)) continue
+      this.#total++
+      const found = value(item)
       // Most items end here, without an allocation.
       const worst = this.#worst
       if (worst !== undefined) {
@@ -172,7 +169,6 @@ class PageSelection<Source> {
       if (cursor !== undefined && (descending ? found > cursor[0] : found < cursor[0])) continue
       const key = [found, id(item)] as const
       if (cursor !== undefined && this.#sign * compareKeys(key, cursor) <= 0) continue
-      if (total !== undefined && where !== undefined && !where(item)) continue
       this.#best.push({ key, item })
       if (this.#best.length >= 2 * this.#request.limit) this.#cut()
     }
@@ -181,11 +177,11 @@ class PageSelection<Source> {
 
   page<Item>(show: (item: Source) => Item): Page<Item> {
     this.#cut()
-    const { total = this.#total, descending = false } = this.#order
+    const { descending = false } = this.#order
     return {
       items: this.#best.map(({ item }) => show(item)),
       keys: this.#best.map(({ key }) => key),
-      total,
+      total: this.#total,
       descending,
     }
   }

@@ -1,7 +1,8 @@
 import { AddressRange } from '../access/address-range.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { AdminProblem } from './problem.ts'
+import { type Expression, expression } from './session-block.ts'
+import { columns } from './session-columns.ts'
 import { TextPattern } from './text-pattern.ts'
 
 /** Selects sessions. Those that match all given fields are selected. */
@@ -24,40 +25,40 @@ export interface SessionFilter {
   readonly queuedAbove?: number | undefined
 }
 
-/** The test of a filter without conditions. */
-export const anySession = (): boolean => true
-
 /**
- * Creates the test for a filter. It runs for all sessions, so it has only the conditions that are needed, and allocates
- * nothing.
+ * The conditions of a filter. They run for all sessions, so they allocate nothing.
  * @throws AdminProblem when `address` is invalid
  */
-export function sessionTest(filter: SessionFilter, nowMs: number): (session: Session) => boolean {
+export function sessionConditions(filter: SessionFilter, nowMs: number): Expression<boolean>[] {
   const { id, client, user, address, tenant, state, offlineSeconds, subscriptionsAbove, queuedAbove } = filter
-  const tests: ((session: Session) => boolean)[] = []
-  if (state !== undefined) tests.push(({ online }) => online === (state === 'online'))
-  if (id !== undefined) tests.push(({ clientId }) => clientId.length >= id.length && clientIdOf(clientId) === id)
-  if (client !== undefined) {
-    const pattern = new TextPattern(client)
-    tests.push(({ clientId }) => pattern.matches(clientIdOf(clientId)))
-  }
-  if (user !== undefined) {
-    const pattern = new TextPattern(user)
-    tests.push(({ username }) => username !== undefined && pattern.matches(username))
-  }
-  if (tenant !== undefined) tests.push((session) => session.tenant?.name === tenant)
-  if (address !== undefined) {
-    const range = AddressRange.parse(address)
-    if (!range) throw new AdminProblem(400, 'malformed', 'address: it is an address or a network, such as 10.0.0.0/8')
-    tests.push(({ connection }) => connection !== undefined && range.has(connection.remote))
-  }
-  if (offlineSeconds !== undefined) {
-    const latest = nowMs / 1000 - offlineSeconds
-    tests.push(({ online, sinceSeconds }) => !online && sinceSeconds <= latest)
-  }
-  if (subscriptionsAbove !== undefined) tests.push(({ subscriptions }) => subscriptions.size > subscriptionsAbove)
-  if (queuedAbove !== undefined) tests.push(({ outbox }) => outbox !== undefined && outbox.waiting > queuedAbove)
-  const [only, second] = tests
-  if (only === undefined) return anySession
-  return second === undefined ? only : (session) => tests.every((test) => test(session))
+  const isOnline = state === 'online'
+  return [
+    state !== undefined && expression(columns.online, (online) => online === isOnline),
+    offlineSeconds !== undefined && expression(columns.online, (online) => !online),
+    offlineSeconds !== undefined && expression(columns.sinceSeconds, (since) => since <= nowMs / 1000 - offlineSeconds),
+    subscriptionsAbove !== undefined && expression(columns.subscriptions, (count) => count > subscriptionsAbove),
+    tenant !== undefined && expression(columns.tenant, (name) => name === tenant),
+    id !== undefined && expression(columns.client, (text) => text === id),
+    client !== undefined && expression(columns.client, patternTest(client)),
+    user !== undefined && expression(columns.user, patternTest(user)),
+    address !== undefined && expression(columns.address, addressTest(address)),
+    queuedAbove !== undefined && expression(columns.outbox, (outbox) => (outbox?.waiting ?? 0) > queuedAbove),
+  ].filter((condition) => condition !== false)
+}
+
+/** `sessionConditions` for single sessions. */
+export function sessionTest(filter: SessionFilter, nowMs: number): (session: Session) => boolean {
+  const conditions = sessionConditions(filter, nowMs)
+  return (session) => conditions.every(({ column, evaluate }) => evaluate(column.of(session)))
+}
+
+function patternTest(given: string): (text: string | undefined) => boolean {
+  const pattern = new TextPattern(given)
+  return (text) => text !== undefined && pattern.matches(text)
+}
+
+function addressTest(given: string): (remote: string | undefined) => boolean {
+  const range = AddressRange.parse(given)
+  if (!range) throw new AdminProblem(400, 'malformed', 'address: it is an address or a network, such as 10.0.0.0/8')
+  return (remote) => remote !== undefined && range.has(remote)
 }

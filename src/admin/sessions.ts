@@ -1,5 +1,4 @@
 import type { Broker } from '../broker/broker.ts'
-import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { Reason } from '../mqtt/reason.ts'
@@ -9,9 +8,12 @@ import { type Grant, unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf, sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
-import { type Page, type PageOrder, type PageRequest, selectPageInSlices } from './pages.ts'
+import type { Page, PageRequest } from './pages.ts'
 import { AdminProblem } from './problem.ts'
-import { anySession, type SessionFilter, sessionTest } from './session-filter.ts'
+import { type Expression, expression } from './session-block.ts'
+import { columns } from './session-columns.ts'
+import { sessionConditions, type SessionFilter, sessionTest } from './session-filter.ts'
+import { SessionIndex } from './session-index.ts'
 import { Slices } from './slices.ts'
 
 /** Names one session. `tenant` is needed for clients of a tenant, and `user` when each user has client ids of its own. */
@@ -89,31 +91,26 @@ export type SessionOrder = (typeof sessionOrders)[number]
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
+  readonly index: SessionIndex
   readonly #broker: Broker
   readonly #node: string
 
-  constructor(broker: Broker, node: string) {
+  constructor(broker: Broker, node: string, index = new SessionIndex(broker.parts)) {
+    this.index = index
     this.#broker = broker
     this.#node = node
   }
 
-  list(
+  async list(
     request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
   ): Promise<Page<SessionSummary>> {
-    const { sessions, clock } = this.#broker.parts
-    const { sort, descending } = request
+    const { sort, descending, limit, cursor } = request
     const offset = this.#wallSeconds(0)
-    const value = sort === 'since' ? ({ sinceSeconds }: Session) => sinceSeconds + offset : valueOf[sort]
-    const id = (session: Session): string => shortKey(session.clientId)
-    const where = sessionTest(request, clock.now())
-    const preload = preloadSessions({
-      // Most sessions have the same counts, so their ids decide the order.
-      id: request.client !== undefined || (where === anySession && sort !== 'since'),
-      subscriptions: sort === 'subscriptions' || request.subscriptionsAbove !== undefined,
-      address: request.address !== undefined,
-    })
-    const order = { value, id, descending, where, preload, total: where === anySession ? sessions.size : undefined }
-    return selectPageInSlices(sessions.values(), request, order, (session) => this.#summary(session), clock)
+    const value = sort === 'since' ? expression(columns.sinceSeconds, (seconds) => seconds + offset) : valueOf[sort]
+    const where = sessionConditions(request, this.#broker.parts.clock.now())
+    const after = cursor && ([Number(cursor[0]), cursor[1]] as const)
+    const page = await this.index.page({ where, value, descending, limit, after })
+    return { ...page, items: page.items.map((session) => this.#summary(session)) }
   }
 
   /** @throws AdminProblem when there is none */
@@ -285,30 +282,11 @@ export class SessionAdmin {
 
 const protocols = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
-const valueOf: Record<Exclude<SessionOrder, 'since'>, (session: Session) => string | number> = {
-  client: ({ clientId }) => shortKey(clientIdOf(clientId)),
-  queued: ({ outbox }) => outbox?.waiting ?? 0,
-  inflight: ({ outbox }) => outbox?.unacked ?? 0,
-  subscriptions: ({ subscriptions }) => subscriptions.size,
-  bytes: ({ outbox }) => outbox?.bytes ?? 0,
-}
-
-/** `PageOrder.preload` for the named parts of sessions. */
-export function preloadSessions(parts: {
-  readonly id: boolean
-  readonly subscriptions?: boolean
-  readonly address?: boolean
-}): NonNullable<PageOrder<Session>['preload']> {
-  return (sessions, start, end) => {
-    let sum = 0
-    if (parts.id) for (let at = start; at < end; at++) sum += sessions[at]!.clientId.length
-    if (parts.subscriptions) for (let at = start; at < end; at++) sum += sessions[at]!.subscriptions.size
-    if (parts.address) {
-      for (let at = start; at < end; at++) sum += sessions[at]!.connection?.remote.length ?? 0
-      for (let at = start; at < end; at++) sum += sessions[at]!.connection?.remote.charCodeAt(0) ?? 0
-    }
-    return sum
-  }
+const valueOf: Partial<Record<SessionOrder, Expression<number>>> = {
+  queued: expression(columns.outbox, (outbox) => outbox?.waiting ?? 0),
+  inflight: expression(columns.outbox, (outbox) => outbox?.unacked ?? 0),
+  subscriptions: expression(columns.subscriptions, (count) => count),
+  bytes: expression(columns.outbox, (outbox) => outbox?.bytes ?? 0),
 }
 
 function disconnect({ connection }: Session, { reasonCode = Reason.administrativeAction, reason }: Dismissal): void {
@@ -325,15 +303,6 @@ export function subscriptionOptions(subscribed: string, packed: number): Subscri
     ...options,
     ...(subscriptionId > 0 && { subscriptionId }),
   }
-}
-
-/** A cursor contains two keys of a list, and must fit into a URL. */
-const maxKey = 400
-const hash = new KeyedHash('cursor')
-
-/** The text, or its begin and a hash if it is too long for a cursor. */
-export function shortKey(text: string): string {
-  return text.length <= maxKey ? text : `${text.slice(0, maxKey)}${hash.hash53(text)}`
 }
 
 /** Characters of a client id in an error. */

@@ -2,8 +2,7 @@ import { z } from 'zod'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
-import { type Page, type PageRequest, selectPage } from './pages.ts'
-import { shortKey } from './sessions.ts'
+import { type Page, type PageRequest, selectPage, shortKey } from './pages.ts'
 
 export const slowClient = z.object({
   client: z.string(),

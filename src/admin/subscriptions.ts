@@ -2,16 +2,17 @@ import type { Broker } from '../broker/broker.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { MqttError } from '../mqtt/reason.ts'
-import { hasTextAt } from '../mqtt/text.ts'
 import { parseTopicName, Topic, topicMatches, type QoS } from '../mqtt/topic.ts'
 import { isSourceKey } from '../queues/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Page, type PageRequest, selectPageInSlices, type SortKey } from './pages.ts'
+import { type Page, type PageRequest, selectPageInSlices, shortKey, type SortKey } from './pages.ts'
 import { AdminProblem } from './problem.ts'
-import { anySession, type SessionFilter, sessionTest } from './session-filter.ts'
-import { preloadSessions, shortKey, subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
+import { sessionConditions, type SessionFilter } from './session-filter.ts'
+import { positionOf, type SessionIndex } from './session-index.ts'
+import { subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
+import { type SubscriptionSearch, subscriptionSearch } from './subscription-search.ts'
 
 /** The client of a subscription. */
 interface SubscriberSummary {
@@ -45,56 +46,45 @@ export interface Recipient extends SubscriberSummary {
   readonly next?: boolean | undefined
 }
 
-type FilterTest = (text: string, start: number, end: number) => boolean
-
 const shared = '$share/'
 
 /** Lists the subscriptions of this node. */
 export class SubscriptionAdmin {
   readonly #broker: Broker
   readonly #node: string
+  readonly #index: SessionIndex
 
-  constructor(broker: Broker, node: string) {
+  constructor(broker: Broker, node: string, index: SessionIndex) {
     this.#broker = broker
     this.#node = node
+    this.#index = index
   }
 
   /** By client id, then by filter. */
   async list(request: PageRequest & SubscriptionFilter): Promise<Page<SubscriptionSummary>> {
     const { limit, cursor, client, tenant } = request
-    const { sessions, tree, clock } = this.#broker.parts
-    const isSelected = sessionTest({ client, tenant }, clock.now())
-    const test = filterTest(request)
-    // The tree has the filters of queues and streams, but not the subscriptions of their consumers.
-    const isTreeExact = this.#broker.sources.directory.size === 0
-    const all = isTreeExact && isSelected === anySession && test === undefined ? tree.size : undefined
-    let matching = 0
-    const where = (session: Session): boolean => {
-      if (!isSelected(session)) return false
-      const count = test ? session.subscriptions.count(test) : session.subscriptions.size
-      matching += count
+    const prefix = tenant === undefined ? '' : new TenantTopicPrefix(tenant).text
+    const search = subscriptionSearch(request.filter ? prefix + request.filter : '', request.group)
+    let total = 0
+    const evaluate = (value: unknown): boolean => {
+      const count = search.count.evaluate(value)
+      total += count
       return count > 0
     }
-    // The first session may have no subscription behind the cursor, so there is one session more.
-    const page = { limit: limit + 1, cursor: cursor && ([cursor[0], ''] as const) }
-    const order = {
-      value: clientOf,
-      id: keyOf,
-      where,
-      total: all,
-      preload: preloadSessions({ id: test === undefined, subscriptions: all === undefined }),
-    }
-    const found = await selectPageInSlices(sessions.values(), page, order, (session) => session, clock)
+    const where = [...sessionConditions({ client, tenant }, 0), { column: search.count.column, evaluate }]
+    const after = cursor && ([0, String(cursor[0])] as const)
+    // The session of the cursor may have no subscription behind it, so there is one session more.
+    const found = await this.#index.page({ where, after, inclusive: true, descending: false, limit: limit + 1 })
     const items: SubscriptionSummary[] = []
     const keys: SortKey[] = []
     for (const session of found.items)
-      for (const { key, filter, grant } of subscriptionsOf(session, test)) {
+      for (const { key, filter, grant } of subscriptionsOf(session, search)) {
         if (items.length === limit) break
         if (cursor !== undefined && key[0] === cursor[0] && key[1] <= cursor[1]) continue
         keys.push(key)
         items.push({ ...this.#subscriber(session), ...subscriptionOptions(filter, grant) })
       }
-    return { items, keys, total: all ?? matching, descending: false }
+    return { items, keys, total, descending: false }
   }
 
   /**
@@ -135,30 +125,14 @@ export class SubscriptionAdmin {
 }
 
 const clientOf = ({ clientId }: Session): string => shortKey(clientIdOf(clientId))
-const keyOf = ({ clientId }: Session): string => shortKey(clientId)
-
-/** Tests filters as a session has them: `$share/group/$tenant/north/a/b`. Undefined: all match. */
-function filterTest({ filter = '', group, tenant }: SubscriptionFilter): FilterTest | undefined {
-  if (filter === '' && group === undefined) return undefined
-  const begin = (tenant === undefined ? '' : new TenantTopicPrefix(tenant).text) + filter
-  const groupBegin = group === undefined ? shared : `${shared}${group}/`
-  return (text, start, end) => {
-    let at = start
-    if (hasTextAt(text, shared, start)) {
-      if (!hasTextAt(text, groupBegin, start)) return false
-      at = text.indexOf('/', start + shared.length) + 1
-    } else if (group !== undefined) return false
-    return at + begin.length <= end && hasTextAt(text, begin, at)
-  }
-}
 
 /** The matching subscriptions of a session in the order of the list. */
-function subscriptionsOf(session: Session, test: FilterTest | undefined) {
-  const client = clientOf(session)
+function subscriptionsOf(session: Session, search: SubscriptionSearch) {
+  const position = positionOf(session.clientId)
   return Array.from(session.subscriptions)
-    .filter(([filter]) => test === undefined || test(filter, 0, filter.length))
+    .filter(([filter]) => search.matches(filter))
     .map(([filter, grant]) => ({
-      key: [client, shortKey(`${session.clientId}\0${filter}`)] as const,
+      key: [position, shortKey(`${session.clientId}\0${filter}`)] as const,
       filter,
       grant,
     }))

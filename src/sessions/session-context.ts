@@ -26,6 +26,8 @@ export interface SessionContext extends OutboxContext {
   scheduleQueueExpiry(session: Session, atSeconds: number): void
   /** The session has become persistent, or is no longer persistent. */
   persistenceChanged(session: Session): void
+  /** The session has other subscriptions, or a new outbox. */
+  changed(session: Session): void
   /** Calls `pump` of the session once more records are durable. */
   pumpWhenDurable(session: Session): void
   atEndOfTurn(run: () => void): void
@@ -34,10 +36,7 @@ export interface SessionContext extends OutboxContext {
 }
 
 /** Read-only view: `Session.subscribe` and `unsubscribe` change the subscriptions. */
-export type SessionSubscriptions = Pick<
-  PackedSubscriptions,
-  'size' | 'get' | 'has' | 'keys' | 'count' | typeof Symbol.iterator
->
+export type SessionSubscriptions = Pick<PackedSubscriptions, 'size' | 'get' | 'has' | 'keys' | typeof Symbol.iterator>
 
 /** Retained messages that are still to be sent for a new subscription. */
 export interface RetainedFeed {

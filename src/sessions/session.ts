@@ -137,18 +137,21 @@ export class Session implements Timed, SessionState {
   /** @param grant packed by `packGrant` */
   subscribe(filter: string, grant: number): void {
     if (this.tenant !== undefined && !this.#subscriptions.has(filter)) this.tenant.subscriptions++
+    this.#context.changed(this)
     this.#resetDeliveryRights()
     this.#subscriptions.set(filter, grant)
   }
 
   unsubscribe(filter: string): void {
     if (this.tenant !== undefined && this.#subscriptions.has(filter)) this.tenant.subscriptions--
+    this.#context.changed(this)
     this.#resetDeliveryRights()
     this.#subscriptions.delete(filter)
   }
 
   unsubscribeAll(): void {
     if (this.tenant !== undefined) this.tenant.subscriptions -= this.#subscriptions.size
+    this.#context.changed(this)
     this.#resetDeliveryRights()
     this.#subscriptions.clear()
   }
@@ -579,6 +582,7 @@ export class Session implements Timed, SessionState {
     // During a network partition, a client may have been connected to two nodes, and hold packet ids from both. Each
     // node began with a random epoch, so the two sessions use different ids. A single node counts its epochs from 1.
     outbox.startAt(Math.floor(this.epoch / 128) % packetIdCount, 0)
+    this.#context.changed(this)
     return (this.#outbox = outbox)
   }
 }

@@ -78,6 +78,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly #byNumber = new PagedArray<Session>()
   readonly #expiries = new Map<Session, QueueExpiry>()
   #awaitingStore = new Set<Session>()
+  readonly #changeListeners: ((key: string) => void)[] = []
   readonly #wheel: TimingWheel
   readonly #effects: SessionEffects
   rulesVersion = 1
@@ -124,6 +125,18 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   persistenceChanged(session: Session): void {
     this.#effects.persistenceChanged(session)
+  }
+
+  /**
+   * Reports sessions that begin or end, connect or disconnect, change their subscriptions or get an outbox. The change may
+   * not be complete during the call.
+   */
+  onChange(listener: (key: string) => void): void {
+    this.#changeListeners.push(listener)
+  }
+
+  changed({ clientId }: Session): void {
+    for (const listener of this.#changeListeners) listener(clientId)
   }
 
   pumpWhenDurable(session: Session): void {
@@ -231,6 +244,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   attach(session: Session, connection: Connection<Session>): void {
     if (++this.online > this.mostOnline) this.mostOnline = this.online
     session.connection = connection
+    this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())
     if (session.tenant === undefined) return
     session.tenant.connections++
@@ -291,6 +305,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** The session's connection is closed. `withWill`: false after a DISCONNECT that discards the will. */
   detach(session: Session, withWill: boolean): void {
     session.connection = undefined
+    this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())
     this.online--
     if (session.tenant !== undefined) session.tenant.connections--
@@ -342,6 +357,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #add(session: Session): void {
     this.#byId.set(session.clientId, session)
+    this.changed(session)
     const tenant = this.#effects.joinTenant(session.clientId)
     if (tenant === undefined) return
     session.tenant = tenant
@@ -350,6 +366,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #remove(session: Session): void {
     this.#byId.delete(session.clientId)
+    this.changed(session)
     this.#wheel.cancel(session)
     const expiry = this.#expiries.get(session)
     if (expiry) this.#wheel.cancel(expiry)

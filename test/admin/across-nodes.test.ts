@@ -175,12 +175,6 @@ test('selectPage gives the same pages as sorting the whole list', () => {
     const page = selectPage(items, { limit: 50, cursor }, order, ({ name }) => name)
     expect(page.items).toEqual(sorted.slice(2346, 2396).map(({ name }) => name))
     expect(page.total).toBe(5000)
-    // The conditions of a list whose length is known are checked later, with the same result.
-    const even = { ...order, where: (one: (typeof items)[0]) => one.number % 2 === 0 }
-    const request = { limit: 50, cursor }
-    const known = selectPage(items, request, { ...even, total: 7 }, ({ name }) => name)
-    expect(known).toEqual({ ...selectPage(items, request, even, ({ name }) => name), total: 7 })
-    expect(known.items).toHaveLength(50)
   }
 })
 

@@ -76,7 +76,7 @@ export function adminRoutes(node: Administered): readonly Route[] {
     ...retainedRoutes(new RetainedAdmin(broker, publishing), publishing),
     ...deadLetterRoutes(broker.parts.deadLetters, node.name),
     ...delayedRoutes(broker.parts.delayed, node.name),
-    ...subscriptionRoutes(new SubscriptionAdmin(broker, node.name)),
+    ...subscriptionRoutes(new SubscriptionAdmin(broker, node.name, sessions.index)),
     ...workQueueRoutes(new SourceAdmin('queue', broker, node.name)),
     ...streamRoutes(new SourceAdmin('stream', broker, node.name), sessions),
     topicRoute(new TopicTree(broker)),

@@ -1,0 +1,87 @@
+import type { Session } from '../sessions/session.ts'
+
+/** One field of all sessions. It may only depend on what `Sessions.onChange` reports. */
+export interface Column<Value> {
+  of(session: Session): Value
+  /**
+   * Reads the objects that the values refer to. A search mostly waits for memory, and in a short loop without calls the
+   * CPU loads several at once.
+   * @returns any number that depends on what was read, so that the compiler keeps the loop
+   */
+  preload?(values: readonly Value[]): number
+}
+
+/** A function of a session that needs only one column. */
+export interface Expression<Result> {
+  readonly column: Column<unknown>
+  readonly evaluate: (value: unknown) => Result
+}
+
+export function expression<Value, Result>(
+  column: Column<Value>,
+  evaluate: (value: Value) => Result,
+): Expression<Result> {
+  return { column, evaluate: evaluate as (value: unknown) => Result }
+}
+
+/** Consecutive rows of the `SessionIndex`. A column is built when it is first read. */
+export class SessionBlock {
+  readonly #columns = new Map<Column<unknown>, unknown[]>()
+
+  constructor(
+    readonly positions: string[] = [],
+    readonly sessions: Session[] = [],
+  ) {}
+
+  values(column: Column<unknown>): readonly unknown[] {
+    let values = this.#columns.get(column)
+    if (values === undefined) this.#columns.set(column, (values = this.sessions.map((session) => column.of(session))))
+    column.preload?.(values)
+    return values
+  }
+
+  /** Writes the rows that meet all conditions to `rows`. @returns their number */
+  select(conditions: readonly Expression<boolean>[], rows: Uint16Array): number {
+    let count = this.sessions.length
+    for (let row = 0; row < count; row++) rows[row] = row
+    for (const { column, evaluate } of conditions) {
+      const values = this.values(column)
+      let kept = 0
+      for (let at = 0; at < count; at++) if (evaluate(values[rows[at]!])) rows[kept++] = rows[at]!
+      count = kept
+    }
+    return count
+  }
+
+  /** Adds, updates or removes a row. */
+  set(position: string, session: Session | undefined): void {
+    const row = countBelow(this.positions, position)
+    const known = this.positions[row] === position ? 1 : 0
+    if (session === undefined) {
+      for (const values of [this.positions, this.sessions, ...this.#columns.values()]) values.splice(row, known)
+      return
+    }
+    this.positions.splice(row, known, position)
+    this.sessions.splice(row, known, session)
+    for (const [column, values] of this.#columns) values.splice(row, known, column.of(session))
+  }
+
+  /** Moves the second half of the rows to a new block. */
+  split(): SessionBlock {
+    const half = this.sessions.length >> 1
+    const next = new SessionBlock(this.positions.splice(half), this.sessions.splice(half))
+    for (const [column, values] of this.#columns) next.#columns.set(column, values.splice(half))
+    return next
+  }
+}
+
+/** The number of sorted texts that are before this one. */
+export function countBelow(sorted: readonly string[], text: string): number {
+  let low = 0
+  for (let high = sorted.length; low < high;) {
+    const middle = (low + high) >> 1
+    if (sorted[middle]! < text) low = middle + 1
+    else high = middle
+  }
+  return low
+}

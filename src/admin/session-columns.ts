@@ -1,0 +1,39 @@
+import { clientIdOf } from '../sessions/client-key.ts'
+import type { Outbox } from '../sessions/outbox.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Column } from './session-block.ts'
+
+/** Its counts change with each message, so the column has the object. */
+const outbox: Column<Outbox | undefined> = {
+  of: (session) => session.outbox,
+  preload(values) {
+    let sum = 0
+    for (let at = 0; at < values.length; at++) sum += values[at]?.waiting ?? 0
+    return sum
+  },
+}
+
+/** The fields by which lists select and sort sessions. */
+export const columns = {
+  client: textColumn(({ clientId }) => clientIdOf(clientId)),
+  user: textColumn(({ username }) => username),
+  address: textColumn(({ connection }) => connection?.remote),
+  tenant: { of: ({ tenant }: Session) => tenant?.name },
+  online: { of: ({ online }: Session) => online },
+  sinceSeconds: { of: ({ sinceSeconds }: Session) => sinceSeconds },
+  subscriptions: { of: ({ subscriptions }: Session) => subscriptions.size },
+  outbox,
+}
+
+/** Copies of longer texts would take too much memory. */
+const maxCopied = 100
+
+/** It has copies of the texts, because these are next to each other in memory. */
+function textColumn(textOf: (session: Session) => string | undefined): Column<string | undefined> {
+  return {
+    of(session) {
+      const text = textOf(session)
+      return text === undefined || text.length > maxCopied ? text : [text.slice(0, 1), text.slice(1)].join('')
+    },
+  }
+}
