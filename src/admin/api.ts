@@ -1,5 +1,5 @@
 import findMyWay from 'find-my-way'
-import type { z } from 'zod'
+import { z } from 'zod'
 import type { Bytes, Log } from '../host.ts'
 import type { HttpAnswer } from '../platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
@@ -253,8 +253,11 @@ function changes({ method, scope }: Route): boolean {
   return method !== 'GET' && scope !== 'read'
 }
 
+const flag = z.stringbool()
+
 function scopeOf({ route: { scope, payloadScope }, query }: FoundRoute): Scope {
-  return payloadScope !== undefined && query.has('payload') ? payloadScope : scope
+  const hasPayloads = query.getAll('payload').some((value) => flag.safeParse(value).data !== false)
+  return payloadScope !== undefined && hasPayloads ? payloadScope : scope
 }
 
 const noSuchPath = new AdminProblem(404, 'not-found', 'this path does not exist')

@@ -47,7 +47,7 @@ export function openApi(routes: readonly Route[], version: string) {
 
 function operation(route: Route) {
   const { summary, scope, payloadScope, nodes = 'this', parameters, query, body, answer, type, path, method } = route
-  const withPayload = payloadScope === undefined ? '' : `; with \`payload\`: ${payloadScope}`
+  const withPayload = payloadScope === undefined ? '' : `; with \`payload=true\`: ${payloadScope}`
   const json = type ?? 'application/json'
   return {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,

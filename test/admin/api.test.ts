@@ -76,6 +76,22 @@ describe('authentication', () => {
     expect([refused.status, fields(refused)['error']]).toEqual([403, 'scope'])
   })
 
+  test.each([
+    ['', 200],
+    ['payload=false', 200],
+    ['payload=No', 200],
+    ['payload=true', 403],
+    ['payload=1', 403],
+    ['payload', 403],
+    ['payload=false&payload=true', 403],
+    ['payload=true&payload=false', 403],
+  ])('a token that may not read payloads, with "%s": %i', async (given, status) => {
+    const query = z.object({ payload: z.stringbool().default(false) })
+    const about = { method: 'GET', path: '/v1/x', summary: '', scope: 'read', payloadScope: 'operate' } as const
+    const { ask } = apiOf(undefined, [route({ ...about, query, answer: z.object({}), handle: () => ({}) })])
+    expect((await ask('GET', `/v1/x?${given}`, { authorization: `Bearer ${readToken}` })).status).toBe(status)
+  })
+
   test('a thousand wrong tokens give ten log lines', async () => {
     const { ask, lines } = apiOf()
     for (let guess = 0; guess < 1000; guess++) await ask('GET', '/v1/cluster', { authorization: `Bearer ${guess}` })
