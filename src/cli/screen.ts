@@ -1,3 +1,4 @@
+import { dashboardUrl } from '../admin/dashboard/link.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../config/listener.ts'
 import { version } from '../version.ts'
 import { shellWord } from './terminal.ts'
@@ -44,7 +45,7 @@ export function startScreen(started: Started): string {
     data === undefined ? '  data: in memory, nothing survives a restart' : `  data: ${data}`,
     ...(replica ? [`  replica: ${replica.url}, schema ${replica.schema}, durability ${replica.durability}`] : []),
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
-    ...(dashboard === undefined ? [] : [`  dashboard: ${dashboard}`]),
+    ...(admin === undefined ? [] : [`  dashboard: ${dashboard ?? withoutLink(admin, started)}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
     '',
     'Try it, in two other terminals:',
@@ -103,4 +104,12 @@ function brokerFlags(addresses: readonly ListenAddress[], certificate: string | 
   const trust = certificate === undefined ? '' : ` --cafile ${shellWord(certificate)}`
   const url = `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}${path}`
   return `-L ${shellWord(url)}${transport === 'ws' ? '' : trust}`
+}
+
+function withoutLink(admin: string, { data, invocation }: Started): string {
+  const how =
+    data === undefined
+      ? 'log in with an admin token'
+      : `for a log-in link: ${invocation} dashboard --data ${shellWord(data)}`
+  return `${dashboardUrl(admin)} (${how})`
 }

@@ -43,6 +43,14 @@ function pair(command: Godwit): { sub: string[]; pub: string[] } {
 const anyPort = ['--listen', 'tcp://127.0.0.1:0']
 
 describe('the startup output', () => {
+  test.each([
+    [true, /dashboard: http:\S+\/#login=\S+\n/],
+    [false, /dashboard: http:[^#]+\/ \(for a log-in link: godwit dashboard --data \S+linked\)\n/],
+  ])('has a log-in link only on a terminal: %s', async (terminal, line) => {
+    const flags = ['--admin', '127.0.0.1:0', '--durability', 'os', '--data', join(folder, 'linked')]
+    expect((await started([...anyPort, ...flags], { terminal })).out.text).toMatch(line)
+  })
+
   test('has the listeners and an example', async () => {
     const command = await started([...anyPort, '--listen', 'ws://127.0.0.1:0'])
     expect(command.out.text.replace(/:\d{2,}/g, ':PORT').replace(/-p \d+/g, '-p PORT')).toBe(`godwit 0.1.0
