@@ -137,7 +137,7 @@ export function createParts(options: BrokerOptions, effects: SessionEffects): Br
   const { places } = options
   const sessions = new Sessions({ slab: new Slab(), places, effects, ledger, store, limits, clock, wheel })
   const stored = new StoredSessions()
-  const delayed = new DelayedMessages({ queues: sessions, stored, topics, wheel, clock, limits })
+  const delayed = new DelayedMessages({ queues: sessions, stored, topics, wheel, clock, limits, tenants })
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })

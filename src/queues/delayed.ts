@@ -1,6 +1,9 @@
 import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
+import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import type { Topic, TopicTable } from '../mqtt/topic.ts'
+import { sessionKey } from '../sessions/client-key.ts'
+import type { Tenant } from '../sessions/tenant.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import type { Lsn } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
@@ -16,6 +19,7 @@ export interface DelayedContext extends StoredContext {
   readonly topics: TopicTable
   readonly wheel: TimingWheel
   readonly clock: Clock
+  readonly tenants: { get(name: string): Tenant }
   readonly limits: { readonly delayedMessages: number }
 }
 
@@ -180,12 +184,20 @@ export class DelayedMessages extends StoredMessages {
   #published(stored: Message): Message {
     const { topics, clock } = this.#context
     const { seconds, name } = parseDelayed(stored.topic)
-    return withTopic(stored, topics.named(name), seconds === 0 ? Infinity : clock.now() + seconds * 1000)
+    const expiresAtMs = seconds === 0 ? Infinity : clock.now() + seconds * 1000
+    return withTopic(stored, topics.named(name), expiresAtMs, stored.publisher ?? this.#publisherOf(name))
+  }
+
+  /** The store does not keep the publisher, but the limits of its tenant still hold. */
+  #publisherOf(topic: string): Message['publisher'] {
+    if (hiddenPrefixLength(topic) === 0) return undefined
+    const name = topic.split('/', 2)[1]!
+    return { clientId: sessionKey(name, undefined, ''), tenant: this.#context.tenants.get(name) }
   }
 }
 
-export function withTopic(message: Message, topic: Topic, expiresAtMs: number): Message {
-  const { qos, retain, source, payloadStart, payloadEnd, properties, publisher, version } = message
+export function withTopic(message: Message, topic: Topic, expiresAtMs: number, publisher = message.publisher): Message {
+  const { qos, retain, source, payloadStart, payloadEnd, properties, version } = message
   return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher, version)
 }
 

@@ -338,3 +338,13 @@ test('counts the traffic of a tenant for the tenant and in the total', async () 
   tenants.addTraffic(sum)
   expect([sum.messagesIn, sum.bytesIn]).toEqual([2, bytesIn])
 })
+
+test('delayed messages that are read from the store count in the retained limit of their tenant', async () => {
+  const broker = await start('{ north: { retainedMessages: 1 } }', '', { data: temporaryFolder() })
+  const client = await enter(broker, 'north', 'a')
+  await client.subscribe('#')
+  for (const topic of 'ab') client.publish(`$delayed/0/${topic}`, 'x', { retain: true })
+  for (const topic of 'ab') expect(await client.expect('publish')).toMatchObject({ topic })
+  const { retained, tenants } = broker.node.broker
+  expect([retained.size, tenants.get('north').refused]).toEqual([1, 1])
+})
