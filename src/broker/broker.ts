@@ -165,6 +165,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       canRouteWills: () => cluster.ready,
       sessionEnded: (session) => this.#ended(session),
       redeliver: (message, terms, filter, from) => this.#publishing.redeliver(message, terms, filter, from),
+      deliverRetained: (session, message, delivery) => this.#tracing.deliverRetained(session, message, delivery),
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
       computeRights: (session, before) =>

@@ -3,7 +3,7 @@ import type { Message } from '../mqtt/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../mqtt/packets.ts'
 import { reasonName } from '../mqtt/reason.ts'
 import { topicMatches } from '../mqtt/topic.ts'
-import type { Match } from '../routing/delivery.ts'
+import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { losses, type MessageProblem } from '../sessions/ledger.ts'
 import type { LossCounts } from '../sessions/losses.ts'
@@ -230,6 +230,29 @@ export class Tracing {
       if (traces.length > 0 && recipient.qos > 0) this.#remember(recipient.session, topic.shown)
     }
     return result
+  }
+
+  /** Gives a retained message to a new subscription, and records what happens to it. See `Session.deliver`. */
+  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean {
+    if (!this.active) return session.deliverUnfiltered(message, delivery, true)
+    const [topic, qos] = [message.topic.shown, Math.min(message.qos, delivery.qos)]
+    const recipient = recipientOf(session, qos)
+    this.#routed = message
+    const isRecorded = session.deliverUnfiltered(message, delivery, true)
+    this.#routed = undefined
+    if (session.copies === recipient.copies) return isRecorded
+    const { step, detail } = outcomeOf(recipient)
+    for (const trace of this.#traces.values()) {
+      if (!wants(trace, session, topic)) continue
+      this.#append(
+        trace,
+        whoIs(session),
+        { step, topic, qos, detail: detail ? `retained, ${detail}` : 'retained' },
+        message,
+      )
+      if (qos > 0 && step !== 'dropped') this.#remember(session, topic)
+    }
+    return isRecorded
   }
 
   /** Sessions that end with their connection do not keep messages that were sent. */

@@ -28,6 +28,8 @@ export interface SessionContext extends OutboxContext {
   persistenceChanged(session: Session): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
+  /** `deliverUnfiltered` for a retained message of a new subscription. */
+  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean
   /** Calls `pump` of the session once more records are durable. */
   pumpWhenDurable(session: Session): void
   atEndOfTurn(run: () => void): void

@@ -407,7 +407,7 @@ export class Session implements Timed, SessionState {
     const { store } = this.#context
     message.persistent = store.next !== 0 && !store.full
     this.#context.ledger.topics.of(message.topic).copies++
-    if (this.deliverUnfiltered(message, delivery, true)) store.message(message, false, 0, 0, 'fsync')
+    if (this.#context.deliverRetained(this, message, delivery)) store.message(message, false, 0, 0, 'fsync')
   }
 
   /** Reads the next message of the queue from the disk, then continues. */

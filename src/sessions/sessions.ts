@@ -3,6 +3,7 @@ import type { Connection } from '../mqtt/connection.ts'
 import type { Message, Slab } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import { Reason } from '../mqtt/reason.ts'
+import type { Delivery } from '../routing/delivery.ts'
 import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
@@ -26,6 +27,8 @@ export interface SessionEffects {
   sessionEnded(session: Session): void
   /** Gives a message of an ended session to another member of its shared group. False when there is none. */
   redeliver(message: Message, options: DeliveryOptions | undefined, filter: string | undefined, from: Session): boolean
+  /** `deliverUnfiltered` for a retained message of a new subscription. */
+  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean
   /** The session has become persistent, or is no longer persistent. */
   persistenceChanged(session: Session): void
   /** The session's rights under the current rules. `before`: its rights under the previous ones. */
@@ -137,6 +140,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   changed({ clientId }: Session): void {
     for (const listener of this.#changeListeners) listener(clientId)
+  }
+
+  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean {
+    return this.#effects.deliverRetained(session, message, delivery)
   }
 
   pumpWhenDurable(session: Session): void {
