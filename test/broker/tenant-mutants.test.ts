@@ -41,7 +41,12 @@ const mutants: readonly Mutant[] = [
     'topics.at(chunk, start, end)',
   ],
   ['clients receive topics with the prefix', 'mqtt/output.ts', 'message.topic.wire', 'message.topic.bytes'],
-  ['the prefix counts towards the maximum packet size', 'mqtt/sender.ts', 'message.topic.wire', 'message.topic.bytes'],
+  [
+    'the prefix counts towards the maximum packet size',
+    'mqtt/sender.ts',
+    'message.topic.wire.length + (packetId',
+    'message.topic.bytes.length + (packetId',
+  ],
   [
     'rules are compared with topics that have the prefix',
     'access/permissions.ts',
@@ -90,6 +95,10 @@ const mutants: readonly Mutant[] = [
 const folder = mkdtempSync(join(tmpdir(), 'godwit-tenants-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 
+test.each(mutants)('the text to replace occurs once: %s', (_, file, line) => {
+  expect(readFileSync(join('src', file), 'utf8').split(line).length).toBe(2)
+})
+
 // Only every other bug by default, to save time. MUTANTS=all runs all of them.
 const selected = mutants.filter((_, at) => at % 2 === 0 || process.env['MUTANTS'] === 'all')
 for (const [at, [what, file, line, instead]] of selected.entries())
@@ -100,7 +109,6 @@ for (const [at, [what, file, line, instead]] of selected.entries())
     symlinkSync(resolve('node_modules'), join(root, 'node_modules'))
     const path = join(root, 'src', file)
     const parts = readFileSync(path, 'utf8').split(line)
-    expect(parts.length, `"${line}" occurs once in ${file}`).toBe(2)
     writeFileSync(path, parts.join(instead))
     const { simulateTenants } = (await import(join(root, 'test/broker/tenant-simulation.ts'))) as typeof Simulation
     await expect(simulateTenants(1, 50)).rejects.toThrow(/^seed /)
