@@ -44,10 +44,12 @@ export interface Limits {
   readonly clientQueueBytes: number
   /** How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off. */
   readonly deduplicationSeconds: number
-  /** Most message ids that a node remembers. With more, the oldest are forgotten early. */
+  /** Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early. */
   readonly deduplicationIds: number
   /** Most open transactions on a node. 0 forbids transactions. */
   readonly transactions: number
+  /** Most open transactions of one user on a node. Clients without a verified user name count as one user. */
+  readonly transactionsPerUser: number
   /** Most messages in one transaction. */
   readonly transactionMessages: number
   /** Most bytes of topics, properties and payloads in one transaction. */
@@ -88,6 +90,7 @@ export const defaultLimits: Limits = {
   deduplicationSeconds: 0,
   deduplicationIds: 1_000_000,
   transactions: 10_000,
+  transactionsPerUser: 1000,
   transactionMessages: 1000,
   transactionBytes: 16 * mebibyte,
   transactionSeconds: 60,

@@ -54,7 +54,7 @@ export class PublishOnce {
   accept(from: Client, message: Message, packetId: number, key: string, store: (addReceipt: AddReceipt) => Lsn): void {
     const wait = this.#parts.cluster.alone ? undefined : new RemoteAckCounter()
     wait?.hold()
-    const lsn = this.deduplication.remember(key, store, wait && (() => wait.release()))
+    const lsn = this.deduplication.remember(key, this.scopeOf(from), store, wait && (() => wait.release()))
     this.#steps.acknowledge(from, message, packetId, 'fsync', lsn, wait)
   }
 }

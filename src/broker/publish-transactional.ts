@@ -45,7 +45,10 @@ const failures = new Map<Outcome, MqttError>([
     Outcome.noRoom,
     error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
   ],
-  [Outcome.tooMany, error(Reason.quotaExceeded, 'aborted: limits.transactions is reached')],
+  [
+    Outcome.tooMany,
+    error(Reason.quotaExceeded, 'aborted: limits.transactions or limits.transactionsPerUser is reached'),
+  ],
   [
     Outcome.tooLarge,
     error(Reason.quotaExceeded, 'aborted: over limits.transactionMessages or limits.transactionBytes'),

@@ -37,8 +37,11 @@ export const limitTexts: Record<keyof Limits, string> = {
   clientQueueBytes: '`maxBytes` of a queue or stream that a client creates by subscribing.',
   deduplicationSeconds:
     'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
-  deduplicationIds: 'Most message ids that a node remembers. With more, the oldest are forgotten early.',
+  deduplicationIds:
+    'Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early.',
   transactions: 'Most open transactions on a node. 0 forbids transactions.',
+  transactionsPerUser:
+    'Most open transactions of one user on a node. Clients without a verified user name count as one user.',
   transactionMessages: 'Most messages in one transaction.',
   transactionBytes: 'Most bytes of topics, properties and payloads in one transaction.',
   transactionSeconds:

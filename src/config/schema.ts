@@ -58,6 +58,7 @@ const limitBounds: Record<keyof Limits, readonly [least: number, most: number]> 
   deduplicationSeconds: [0, 365 * 24 * 3600],
   deduplicationIds: [1, 10 * million],
   transactions: [0, million],
+  transactionsPerUser: [1, million],
   transactionMessages: [1, 100_000],
   transactionBytes: [1, 2 ** 28],
   transactionSeconds: [1, 24 * 3600],

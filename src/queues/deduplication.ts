@@ -6,17 +6,16 @@ import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import { ChannelKind } from './channel.ts'
 import { NodeCalls, type NodeCallsContext } from './node-calls.ts'
 import { type AddReceipt, Receipts } from './receipts.ts'
-import { RecentKeys, type RecentKeysContext } from './recent-keys.ts'
+import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 
 interface DeduplicationContext extends RecentKeysContext, NodeCallsContext {
   readonly limits: { readonly deduplicationSeconds: number; readonly deduplicationIds: number }
 }
 
-type Id = readonly [key: string, expirySeconds: number]
-
 interface PendingId {
   readonly lsn: Lsn
   readonly expirySeconds: number
+  readonly scope: string
   readonly shared: (() => void) | undefined
 }
 
@@ -32,6 +31,8 @@ const idsPerCall = 1000
  *
  *   receipt in the record of the message ─ synced ─▶ `RecentKeys` ─ block stored ─▶ receipt removed, payload freed
  *                                                └─▶ other nodes: ( key (text) · seconds left (f64) )…
+ *
+ * With -Infinity seconds, the text is the scope (tenant and user) of the following keys.
  */
 export class Deduplication {
   readonly #context: DeduplicationContext
@@ -55,7 +56,7 @@ export class Deduplication {
         this.#receive(reader)
         answer(0)
       },
-      linked: (node) => this.#sendAll(node, this.#known.expiries.entries(), this.#known.expiries.size),
+      linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.keyCount),
     })
     context.stored.onRestore('\0dedup/', (sessions) => this.#restore(sessions))
     context.queues.store.onProgress(() => {
@@ -85,25 +86,25 @@ export class Deduplication {
    * @param publish records the message with the receipt, to be synced, and returns the lsn. Without a disk it uses no receipt
    * @param shared called when the message is durable and the reachable nodes know the id
    */
-  remember(key: string, publish: (addReceipt: AddReceipt) => Lsn, shared?: () => void): Lsn {
+  remember(key: string, scope: string, publish: (addReceipt: AddReceipt) => Lsn, shared?: () => void): Lsn {
     if (this.#receipts.number === 0) this.#receipts.save()
     const expirySeconds = Math.ceil(this.#known.nowSeconds) + this.#context.limits.deduplicationSeconds
-    const lsn = publish((message) => this.#receipts.addReceipt(message, `${key} ${expirySeconds}`))
-    this.#pending.set(key, { lsn, expirySeconds, shared })
+    const lsn = publish((message) => this.#receipts.addReceipt(message, `${key} ${expirySeconds} ${scope}`))
+    this.#pending.set(key, { lsn, expirySeconds, scope, shared })
     if (lsn < this.#context.queues.store.durable) this.#shareDurable()
     return lsn
   }
 
   #shareDurable(): void {
     const { durable } = this.#context.queues.store
-    const ids: Id[] = []
+    const ids: RecentKey[] = []
     const waiting: (() => void)[] = []
-    for (const [key, { lsn, expirySeconds, shared }] of this.#pending) {
+    for (const [key, { lsn, expirySeconds, scope, shared }] of this.#pending) {
       if (lsn >= durable) break
       this.#pending.delete(key)
       this.#copiedTo++
-      this.#known.add(key, expirySeconds)
-      ids.push([key, expirySeconds])
+      this.#known.add(key, expirySeconds, scope)
+      ids.push([key, expirySeconds, scope])
       if (shared) waiting.push(shared)
     }
     if (ids.length === 0) return
@@ -115,8 +116,8 @@ export class Deduplication {
   }
 
   /** Sends the ids that a node may have missed, each part after its answer to the one before. */
-  #sendAll(node: string, all: Iterator<Id, unknown>, left: number): void {
-    const ids: Id[] = []
+  #sendAll(node: string, all: Iterator<RecentKey, unknown>, left: number): void {
+    const ids: RecentKey[] = []
     while (ids.length < Math.min(left, idsPerCall)) {
       const next = all.next()
       if (next.done) break
@@ -130,9 +131,13 @@ export class Deduplication {
   }
 
   /** Times are relative, because the clocks of nodes differ. */
-  #write(writer: RecordWriter, ids: readonly Id[]): void {
+  #write(writer: RecordWriter, ids: readonly RecentKey[]): void {
     const { nowSeconds } = this.#known
-    for (const [key, expirySeconds] of ids) {
+    for (const [at, [key, expirySeconds, scope]] of ids.entries()) {
+      if (scope !== ids[at - 1]?.[2]) {
+        writer.text(scope)
+        writer.f64(-Infinity)
+      }
       writer.text(key)
       writer.f64(expirySeconds - nowSeconds)
     }
@@ -140,10 +145,11 @@ export class Deduplication {
 
   #receive(reader: RecordReader): void {
     const { nowSeconds } = this.#known
-    while (reader.left > 0) {
+    for (let scope = ''; reader.left > 0;) {
       const key = reader.text()
       const seconds = Math.min(reader.f64(), this.#context.limits.deduplicationSeconds)
-      if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds)
+      if (seconds === -Infinity) scope = key
+      else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }
   }
 
@@ -151,9 +157,9 @@ export class Deduplication {
     const receipts = this.#receipts
     for (const session of sessions) (session.clientId === receipts.clientId ? receipts : this.#known).restore(session)
     for (const seq of receipts.numbers()) {
-      const [key, expirySeconds] = receipts.textOf(seq)?.split(' ') ?? []
+      const [key, expirySeconds, ...scope] = receipts.textOf(seq)?.split(' ') ?? []
       this.#copiedTo = seq + 1
-      if (key !== undefined) this.#known.add(key, Number(expirySeconds))
+      if (key !== undefined) this.#known.add(key, Number(expirySeconds), scope.join(' '))
     }
     this.#copiedTo = receipts.next
   }

@@ -4,6 +4,7 @@ import type { TopicTable } from '../mqtt/topic.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { RecordReader, RecordWriter } from '../store/records/codec.ts'
+import { OwnerCounts } from './owner-counts.ts'
 import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 export interface RecentKeysContext extends StoredContext {
@@ -17,16 +18,21 @@ const flushMs = 10_000
 /** Bounds the work of one call when many blocks expire together. */
 const blocksPerTrim = 20
 
+export type RecentKey = readonly [key: string, expirySeconds: number, owner: string]
+
 class Block {
   readonly keys: string[] = []
   /** For each key, in seconds of the store's time. */
   readonly expiries: number[] = []
+  readonly owners: string[] = []
 }
 
 /**
  * A set of short texts that expire. They are stored and forgotten in blocks, each of which is one stored message:
  *
- *   payload   ( key (text) · expiry (varint) )…
+ *   payload   ( key (text) · expiry (varint) )…       with expiry 0, the text is the owner of the following keys
+ *
+ * Half of the capacity is divided equally among the owners. One that is within its share loses no key before its expiry.
  *
  * The newest block is only in memory, so the owner keeps its own record of a key until `flushed` is called.
  */
@@ -35,6 +41,7 @@ export class RecentKeys extends StoredMessages {
   readonly #most: () => number
   readonly #flushed: () => void
   readonly #expiries = new Map<string, number>()
+  readonly #owners = new OwnerCounts()
   /** By the number of their message. */
   readonly #blocks = new Map<number, Block>()
   #newest = new Block()
@@ -53,9 +60,15 @@ export class RecentKeys extends StoredMessages {
     return (this.#context.clock.now() + this.context.store.offsetMs) / 1000
   }
 
-  /** Keys with their expiries, including expired ones whose block is not removed yet. */
-  get expiries(): ReadonlyMap<string, number> {
-    return this.#expiries
+  /** Of `all`. */
+  get keyCount(): number {
+    return this.#expiries.size
+  }
+
+  /** Includes expired keys whose block is not removed yet. */
+  *all(): Generator<RecentKey, void> {
+    for (const block of this.#blocks.values()) yield* this.#entriesOf(block)
+    yield* this.#entriesOf(this.#newest)
   }
 
   includes(key: string): boolean {
@@ -64,8 +77,8 @@ export class RecentKeys extends StoredMessages {
   }
 
   /** Not while the record of a message is being written. */
-  add(key: string, expirySeconds: number): void {
-    this.#insert(this.#newest, key, Math.ceil(expirySeconds))
+  add(key: string, expirySeconds: number, owner: string): void {
+    this.#insert(this.#newest, key, Math.ceil(expirySeconds), owner)
     if (this.#newest.keys.length >= Math.min(blockKeys, this.#most() / 10)) return this.#flush()
     if (this.#expiries.size > this.#most()) this.#trim()
     if (this.#timer.dueMs === Infinity) this.#schedule(flushMs)
@@ -77,13 +90,24 @@ export class RecentKeys extends StoredMessages {
       const payload = this.message(seq)?.payload() ?? new Uint8Array()
       const reader = new RecordReader().over(payload, 0, payload.length)
       const block = new Block()
-      while (reader.left > 0) this.#insert(block, reader.text(), reader.varint())
+      for (let owner = ''; reader.left > 0;) {
+        const [text, expirySeconds] = [reader.text(), reader.varint()]
+        if (expirySeconds === 0) owner = text
+        else this.#insert(block, text, expirySeconds, owner)
+      }
       this.#blocks.set(seq, block)
     }
     this.#schedule(0)
   }
 
-  #insert(block: Block, key: string, expirySeconds: number): void {
+  *#entriesOf({ keys, expiries, owners }: Block): Generator<RecentKey, void> {
+    // A key that was added again belongs to a later block.
+    for (const [at, key] of keys.entries())
+      if (this.#expiries.get(key) === expiries[at]) yield [key, expiries[at]!, owners[at]!]
+  }
+
+  #insert(block: Block, key: string, expirySeconds: number, owner: string): void {
+    block.owners.push(this.#owners.add(owner))
     this.#expiries.set(key, expirySeconds)
     block.keys.push(key)
     block.expiries.push(expirySeconds)
@@ -94,39 +118,61 @@ export class RecentKeys extends StoredMessages {
   }
 
   #flush(): void {
-    if (this.#newest.keys.length > 0) this.#store()
+    if (this.#newest.keys.length > 0) {
+      this.#store(this.#newest)
+      this.#newest = new Block()
+      this.#flushed()
+    }
     if (!this.#trim()) this.#schedule(0)
     else this.#schedule(this.size > 0 ? flushMs : Infinity)
   }
 
-  #store(): void {
+  #store(block: Block): void {
     const { store } = this.context
-    const { keys, expiries } = this.#newest
+    const { keys, expiries, owners } = block
     const writer = new RecordWriter()
     for (const [at, key] of keys.entries()) {
+      if (owners[at] !== owners[at - 1]) {
+        writer.text(owners[at]!)
+        writer.varint(0)
+      }
       writer.text(key)
       writer.varint(expiries[at]!)
     }
     const topic = this.#context.topics.named('$keys')
     const message = new Message(topic, 1, false, writer.view(), 0, writer.length, undefined, Infinity, undefined, 5)
     message.persistent = store.next !== 0
-    this.#blocks.set(this.next, this.#newest)
-    this.#newest = new Block()
+    this.#blocks.set(this.next, block)
     if (this.addMessage(message, 0)) store.message(message, false, 0, 0, 'fsync')
-    this.#flushed()
   }
 
   /** Removes the oldest blocks while they have expired or there are too many keys. False: more are left to remove. */
   #trim(): boolean {
     for (let count = 0; this.size > 0; count++) {
-      const { keys, expiries } = this.#blocks.get(this.head)!
+      const { expiries } = this.#blocks.get(this.head)!
       if (this.#expiries.size <= this.#most() && Math.max(...expiries) > this.nowSeconds) break
-      if (count === blocksPerTrim) return false
-      // A key that was added again belongs to a later block.
-      for (const [at, key] of keys.entries()) if (this.#expiries.get(key) === expiries[at]) this.#expiries.delete(key)
-      this.#blocks.delete(this.head)
-      this.remove(this.head)
+      // Storing keys again takes longer than removing them, so that ends the call.
+      if (count === blocksPerTrim || this.#removeOldest() > 0) return false
     }
     return true
+  }
+
+  /** Removes the oldest block, after storing the keys of owners within their share again. @returns their number */
+  #removeOldest(): number {
+    const { head, nowSeconds } = this
+    const block = this.#blocks.get(head)!
+    const share = this.#most() / 2 / this.#owners.size
+    const staying: RecentKey[] = []
+    for (const [key, expirySeconds, owner] of this.#entriesOf(block)) {
+      this.#expiries.delete(key)
+      if (expirySeconds > nowSeconds && this.#owners.of(owner) <= share) staying.push([key, expirySeconds, owner])
+    }
+    for (const owner of block.owners) this.#owners.remove(owner)
+    const kept = new Block()
+    for (const entry of staying) this.#insert(kept, ...entry)
+    if (staying.length > 0) this.#store(kept)
+    this.#blocks.delete(head)
+    this.remove(head)
+    return staying.length
   }
 }

@@ -159,3 +159,25 @@ test.each(seeds)('seed %i: messages that are repeated after crashes arrive once'
     expect([...(seed % 4 === 0 ? new Set(received()) : received())].sort()).toEqual(sent)
   cluster.audit()
 })
+
+test.each(['a', 'b', 'c'])('a user with many ids does not displace those of another one, on node %s', (node) => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { limits: { ...limits, deduplicationIds: 20 }, logIns: true })
+  const isNew = (at: string, user: string, id: string): boolean => {
+    const { ledger } = cluster.machine(at).broker
+    const before = ledger.published
+    new Producer(cluster, at, user).send('t', '', withId(id))
+    return ledger.published > before
+  }
+  // Node b gets each id at once, and c all of them when it connects.
+  cluster.crash('c')
+  for (const user of ['ann', 'bob']) for (const id of 'xyz') isNew('a', user, id)
+  cluster.restart('c')
+  rejoin(cluster)
+  for (const round of [1, 2]) {
+    const bob = new Producer(cluster, node, 'bob')
+    for (let id = 0; id < 30; id++) bob.send('t', '', withId(`${round}/${id}`))
+    powerCut(cluster, node)
+  }
+  expect([...'xyz'].map((id) => isNew(node, 'ann', id))).toEqual([false, false, false])
+  expect(['2/29', '2/0'].map((id) => isNew(node, 'bob', id))).toEqual([false, true])
+})

@@ -3,6 +3,7 @@ import { encodeMessageProperties } from '../../mqtt/message-properties.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { Deduplication } from '../deduplication.ts'
+import { OwnerCounts } from '../owner-counts.ts'
 import type { AddReceipt } from '../receipts.ts'
 import { RecentKeys, type RecentKeysContext } from '../recent-keys.ts'
 import { Action, Outcome, type TransactionRequest } from './requests.ts'
@@ -11,6 +12,7 @@ import { sessionPrefix, Transaction, type TransactionState } from './transaction
 interface TransactionContext extends RecentKeysContext {
   readonly limits: {
     readonly transactions: number
+    readonly transactionsPerUser: number
     readonly transactionMessages: number
     readonly transactionBytes: number
     readonly transactionSeconds: number
@@ -41,6 +43,7 @@ const noLimits = { userProperties: Infinity, userPropertyBytes: Infinity }
 export class LocalTransactions {
   readonly #context: TransactionContext
   readonly #byKey = new Map<string, Transaction>()
+  readonly #byScope = new OwnerCounts()
   /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
   readonly #outcomes: RecentKeys
   /** Ended transactions whose session is still the only record of their outcome. */
@@ -124,12 +127,14 @@ export class LocalTransactions {
   #create(key: string, state: TransactionState): Transaction {
     const transaction = new Transaction(key, state, this.#context, this.#timedOut)
     this.#byKey.set(key, transaction)
+    this.#byScope.add(state.scope)
     return transaction
   }
 
-  #exceeded({ size, bytes }: Transaction, message: Message): Outcome | undefined {
+  #exceeded({ size, bytes, current }: Transaction, message: Message): Outcome | undefined {
     const { limits, queues } = this.#context
     if (size === 0 && this.#byKey.size > limits.transactions) return Outcome.tooMany
+    if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return Outcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes) return Outcome.tooLarge
     return queues.store.full || queues.queued.bytes >= queues.limits.queueBytesTotal ? Outcome.storeFull : undefined
   }
@@ -179,7 +184,7 @@ export class LocalTransactions {
       })
     const key = deduplication.keyOf(message, transaction, scopeOf)
     if (key === undefined) publish()
-    else if (deduplication.original(key) === undefined) deduplication.remember(key, publish)
+    else if (deduplication.original(key) === undefined) deduplication.remember(key, scopeOf(transaction), publish)
     else this.#skip(transaction)
   }
 
@@ -202,8 +207,13 @@ export class LocalTransactions {
     this.#context.wheel.cancel(transaction)
     while (transaction.size > 0) transaction.remove(transaction.head)
     this.#byKey.delete(key)
+    this.#byScope.remove(current.scope)
     this.#ended.push(transaction)
-    this.#outcomes.add((current.phase === 'committed' ? '+' : '-') + key, this.#outcomes.nowSeconds + outcomeSeconds)
+    this.#outcomes.add(
+      (current.phase === 'committed' ? '+' : '-') + key,
+      this.#outcomes.nowSeconds + outcomeSeconds,
+      current.scope,
+    )
   }
 
   #wait(transaction: Transaction, seconds = this.#context.limits.transactionSeconds): void {

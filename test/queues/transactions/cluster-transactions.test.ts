@@ -116,3 +116,13 @@ test.each(seeds)('seed %i: over crashes and changes of the node, all messages ar
   for (const received of subscribers) expect(received()).toEqual(expected)
   cluster.audit()
 })
+
+test('a user at its limit of open transactions does not affect others, also after a restart', () => {
+  const cluster = new TestCluster(['a'], { limits: { transactions: 4, transactionsPerUser: 2 }, logIns: true })
+  const send = (user: string, topics: string) =>
+    topics.split(' ').map((topic) => new Producer(cluster, 'a', user).send(`$tx/${topic}`))
+  expect(send('ann', '1/t 2/t 3/t 4/t 2/t')).toEqual([0, 0, 0x97, 0x97, 0])
+  powerCut(cluster, 'a')
+  expect(send('ann', '5/t 1/$commit 6/t 2/$abort 7/t')).toEqual([0x97, 0, 0, 0, 0])
+  expect(send('bob', '1/t 2/t')).toEqual([0, 0])
+})
