@@ -1,23 +1,27 @@
-// node bench/replica.mjs: acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build`
-// and Debian's postgresql. The database shares the cores and the disk with the broker and the load generator.
+// node bench/replica.mjs [--rounds N] [--mqload PROGRAM]
+// Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
+// The database shares the cores and the disk with the broker and the load generator.
 import { randomBytes } from 'node:crypto'
 import { chmodSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
 import pg from 'pg'
 import { godwit } from './contenders.mjs'
-import { godwitGenerator } from './generators.mjs'
+import { godwitGenerator, mqloadGenerator } from './generators.mjs'
 import { measure } from './measure.mjs'
 import { freePorts, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
 import { median } from './report.mjs'
 
 const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
-const pace = { seconds: 2, warmupSeconds: 0.4, probe: 50_000 }
+const { values } = parseArgs({ options: { rounds: { type: 'string', default: '3' }, mqload: { type: 'string' } } })
+// The probe is also the warm-up: V8 needs some seconds to optimize the broker's code.
+const pace = { seconds: 4, warmupSeconds: 1, probe: 1_000_000 }
 const pairs = { mode: 'pairs', publishers: 10, subscribers: 10, qos: 1, sessions: 'persistent' }
 const rows = [
-  ['acknowledged/s, 10 -> 10, 256 in flight each', { window: 256 }, 'inPerSecond'],
   ['acknowledged/s, 10 -> 10, 1024 in flight each', { window: 1024 }, 'inPerSecond'],
+  ['PUBACK p50 at 200/s, us', { rate: 200 }, 'ackP50Us'],
   ['PUBACK p50 at 20,000/s, us', { rate: 20_000 }, 'ackP50Us'],
 ]
 
@@ -27,12 +31,15 @@ const url = `postgres://godwit@127.0.0.1:${port}/postgres`
 const server = await startPostgres()
 try {
   print('', 'replica', 'no replica')
-  for (const [at, [title, load, figure]] of rows.entries())
-    print(
-      title,
-      await figureOf({ replica: { url, schema: `run${at}` } }, load, figure),
-      await figureOf({}, load, figure),
-    )
+  for (const [at, [title, load, figure]] of rows.entries()) {
+    const [replicated, local] = [[], []]
+    for (let round = 0; round < Number(values.rounds); round++) {
+      replicated.push(await figureOf({ replica: { url, schema: `run${at}_${round}` } }, load, figure))
+      await dropSchema(`run${at}_${round}`)
+      local.push(await figureOf({}, load, figure))
+    }
+    print(title, median(replicated), median(local))
+  }
   print('the database alone: commit of 4 KiB, p50, us', await commitUs(4096))
 } finally {
   await server.stop('SIGQUIT')
@@ -69,9 +76,19 @@ async function startPostgres() {
 
 async function figureOf(config, load, figure) {
   const scenario = { group: 'disk', load: { ...pairs, ...load } }
-  const { figures, fault } = await measure(godwit(main, config), scenario, godwitGenerator(main), pace)
+  // mqload leaves more of the cores to the database, but does not measure the time until PUBACK.
+  const generator = values.mqload && !load.rate ? mqloadGenerator(values.mqload) : godwitGenerator(main)
+  const { figures, fault } = await measure(godwit(main, config), scenario, generator, pace)
   if (fault) throw new Error(fault)
   return figures[figure]
+}
+
+/** Between rounds, so that none of them shares the machine with the vacuum of the one before. */
+async function dropSchema(name) {
+  const client = new pg.Client(url)
+  await client.connect()
+  await client.query(`drop schema ${name} cascade; checkpoint`)
+  await client.end()
 }
 
 async function commitUs(bytes) {

@@ -64,6 +64,7 @@ export interface Chunk {
 export interface CopyChange {
   readonly leaseMs: number
   readonly isCurrent: boolean
+  /** Its bytes are valid until the call has ended. */
   readonly chunk?: (Chunk & { readonly file: string }) | undefined
   /** Makes all chunks so far a part of the copy. The chunks of removed files are deleted afterwards. */
   readonly publish?:

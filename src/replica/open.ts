@@ -146,7 +146,7 @@ function* update(options: OpenOptions, disk: WatchedDisk, copy: Copy): Procedure
   try {
     snapshots.take()
     do {
-      const chunk = yield* snapshots.next()
+      const chunk = yield* snapshots.next(false)
       const publish = snapshots.isRead ? { ...snapshots.publish(), synced } : undefined
       const change = { node, epoch, holder, isCurrent, chunk, publish, commit: ++commit, leaseMs: leaseMs.starting }
       if (!(yield* ask<boolean>(options, (done) => database.commit(change, done)))) return undefined

@@ -82,19 +82,19 @@ export const dropUnpublished = `
 export const commit = `
   with owned as (
     update replica_copies set last_commit = $4::bigint, lease_end = clock_timestamp() + $5 * interval '1 ms', is_current = $6,
-      published = case when $10::bigint is null then published else $4::bigint end, synced = coalesce($10::bigint, synced)
+      published = case when $7::bigint is null then published else $4::bigint end, synced = coalesce($7::bigint, synced)
     where node = $1 and epoch = $2 and holder = $3 and last_commit in ($4::bigint - 1, $4::bigint) returning node
   ), chunk as (
-    insert into replica_chunks select node, $7::text, $4::bigint, $8, $9 from owned where $7::text is not null
+    insert into replica_chunks select node, $10::text, $4::bigint, $11, $12 from owned where $10::text is not null
     on conflict do nothing
   ), changed as (
     insert into replica_files
-    select node, id, name, size from owned, json_to_recordset($11) as listed (id text, name text, size bigint)
+    select node, id, name, size from owned, json_to_recordset($8) as listed (id text, name text, size bigint)
     on conflict (node, id) do update set name = excluded.name, size = excluded.size
   ), unlisted as (
-    delete from replica_files where node = $1 and id = any ($12::text[]) and exists (table owned)
+    delete from replica_files where node = $1 and id = any ($9::text[]) and exists (table owned)
   ), removed as (
-    insert into replica_removed select node, unnest($12::text[]) from owned on conflict do nothing
+    insert into replica_removed select node, unnest($9::text[]) from owned on conflict do nothing
   )
   select from owned`
 

@@ -55,8 +55,9 @@ export class PostgresDatabase implements ReplicaDatabase {
     const { changed = [], removed = [], synced } = publish ?? {}
     const values = [
       ...[node, epoch, holder, commit, leaseMs, isCurrent],
-      ...[chunk?.file, chunk?.position, chunk?.bytes],
       ...[synced, JSON.stringify(changed), removed],
+      // The driver would copy the bytes again to make room for a value behind them.
+      ...[chunk?.file, chunk?.position, chunk?.bytes],
     ]
     this.#writer
       .run((client) => client.query({ name: 'commit', text: sql.commit, values }))

@@ -187,7 +187,7 @@ export class Replicator implements StoreReplica {
     if (this.#isLagging && !this.#isUnreachable && snapshots.missingBytes <= caughtUpBytes) this.#endLagging()
     snapshots.take()
     for (let isLast = false; !isLast;) {
-      const chunk = yield* snapshots.next()
+      const chunk = yield* snapshots.next(this.#isCurrent)
       if (!snapshots.isValid || (this.#stopped && this.#isLagging)) return
       isLast = snapshots.isRead
       const publish = isLast ? { ...snapshots.publish(), synced: durable } : undefined

@@ -24,6 +24,8 @@ export class Snapshots {
   #missing: MissingRange[] = []
   /** A file stays readable when the store deletes it. */
   readonly #open = new Map<WatchedFile, DiskFile>()
+  /** A new buffer for each chunk would cause several major garbage collections a second. */
+  #buffer = Buffer.alloc(0)
   #rewrites = 0
   /** Makes the ids differ from those of all earlier writers. */
   #idPrefix = ''
@@ -95,13 +97,21 @@ export class Snapshots {
     this.close((file) => !this.#files.has(file.id ?? ''))
   }
 
-  /** Reads the next chunk of the snapshot. */
-  *next(): Procedure<CopyChange['chunk']> {
+  /**
+   * Reads the next chunk of the snapshot. It is valid until the next call.
+   * @param isRecent the bytes were just written. They are in the page cache, so a thread would only add latency
+   */
+  *next(isRecent: boolean): Procedure<CopyChange['chunk']> {
     const [range] = this.#missing
     if (range === undefined) return undefined
     const { file, from: position, to } = range
-    const bytes = Buffer.allocUnsafe(Math.min(chunkBytes, to - position))
-    const count = yield* call<number>((done) => this.#open.get(file)!.read(bytes, position, done))
+    const length = Math.min(chunkBytes, to - position)
+    if (length > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(Math.min(chunkBytes, 2 * length))
+    const bytes = this.#buffer.subarray(0, length)
+    const open = this.#open.get(file)!
+    const count = isRecent
+      ? open.readNow(bytes, position)
+      : yield* call<number>((done) => open.read(bytes, position, done))
     if (!this.isValid) return undefined
     if (count < bytes.length) throw new Error('a file of the store is shorter than what was written to it')
     range.from += count

@@ -36,7 +36,10 @@ export class SimulatedDatabase {
       list: (done) => call(done, () => [...this.rows.keys()].map((node) => this.#read(node)!)),
       read: (node, done) => call(done, () => this.#read(node)),
       claim: (claim, done) => call(done, () => this.#claim(claim)),
-      commit: (commit, done) => call(done, () => this.commit(commit)),
+      commit: ({ chunk, ...commit }, done) => {
+        const sent = chunk && { ...chunk, bytes: Buffer.from(chunk.bytes) }
+        call(done, () => this.commit({ ...commit, chunk: sent }))
+      },
       chunks: (node, id, after, done) =>
         call(done, () => {
           const { chunks = [], published = 0 } = this.rows.get(node) ?? {}
