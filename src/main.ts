@@ -24,6 +24,7 @@ setFlagsFromString('--semi-space-growth-factor=1')
 setFlagsFromString('--max-inlined-bytecode-size-cumulative=3000')
 const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
+if (process.argv[2] === 'start') (await import('./platform/process.ts')).keepHeapHeadroom()
 
 const code = await run(process.argv.slice(2), processIo())
 // `bench` sets its exit code itself.

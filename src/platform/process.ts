@@ -27,6 +27,20 @@ export function growYoungGeneration(): () => Promise<void> {
   }
 }
 
+const leastHeadroomBytes = 32 * 1024 * 1024
+
+/**
+ * Lets a small heap grow by 32 MiB before the next major collection. V8 allows 8 MiB, and counts received chunks against
+ * that, so under load it would collect several times a second. Large heaps keep V8's own rule.
+ */
+export function keepHeapHeadroom(): void {
+  const adjust = (): void => {
+    const percent = Math.round((100 * leastHeadroomBytes) / heapBytes())
+    setFlagsFromString(`--heap-growing-percent=${percent < 50 ? 0 : percent}`)
+  }
+  setInterval(adjust, 1000).unref()
+}
+
 /** Collects garbage and, unlike the function `gc`, makes the young generation small. Blocks: 0.1 s for 100,000 sessions. */
 async function freeMemory(): Promise<void> {
   const { Session } = await import('node:inspector/promises')

@@ -140,21 +140,21 @@ export function writeSettled(writer: RecordWriter, number: number, head: number,
   writer.varint(number)
   writer.varint(head)
   if (gone === undefined) return writer.varint(0)
-  gone.sort(ascending)
+  // The head has usually passed most of them.
+  gone = gone.filter((seq) => seq >= head).sort(ascending)
   let ranges = 0
-  forRanges(gone, head, () => ranges++)
+  forRanges(gone, () => ranges++)
   writer.varint(ranges)
-  forRanges(gone, head, (start, length) => {
+  forRanges(gone, (start, length) => {
     writer.varint(start - head)
     writer.varint(length)
   })
 }
 
-/** Calls `range` for each sequence of consecutive numbers in `sorted` from `head` on. */
-function forRanges(sorted: readonly number[], head: number, range: (start: number, length: number) => void): void {
+/** Calls `range` for each sequence of consecutive numbers in `sorted`. */
+function forRanges(sorted: readonly number[], range: (start: number, length: number) => void): void {
   for (let at = 0; at < sorted.length;) {
     const start = sorted[at++]!
-    if (start < head) continue
     let end = start + 1
     while (at < sorted.length && sorted[at]! <= end) end = Math.max(end, sorted[at++]! + 1)
     range(start, end - start)

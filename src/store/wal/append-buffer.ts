@@ -92,7 +92,7 @@ export class WalAppendBuffer {
     this.#segment = this.#beginSegment(unsynced.first, unsynced.head, unsynced.bytes)
     unsynced.copy(this.#page.buffer)
     this.#end = this.#frameStart = this.#page.end = this.#segment.end = end
-    this.#writer.keep = end - this.#page.base
+    this.#writer.keep = (end - this.#page.base) | 0
     this.#sync = true
     if (end < first) this.roll(first)
   }
@@ -121,7 +121,8 @@ export class WalAppendBuffer {
   begin(type: number): RecordWriter {
     const writer = this.#writer
     this.#followWriter()
-    writer.at = this.#end - this.#page.base
+    // Without `| 0`, V8 would keep the position of all writers as a floating-point number.
+    writer.at = (this.#end - this.#page.base) | 0
     writer.need(frameHead + recordHead)
     this.#followWriter()
     if (this.#frameRecords === 0) {
@@ -185,7 +186,7 @@ export class WalAppendBuffer {
     sealFrame(buffer, this.#frameStart - base, this.#end - base, this.#frameRecords, time.now(), unsynced, key)
     this.#frameStart = this.#end
     this.#frameRecords = 0
-    this.#writer.keep = this.#end - base
+    this.#writer.keep = (this.#end - base) | 0
     if (this.#isFull()) this.roll()
   }
 

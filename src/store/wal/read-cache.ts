@@ -109,7 +109,7 @@ export class WalReadCache {
     const extent = this.#extents[this.#indexOf(lsn)]
     if (!extent || lsn + recordHead > extent.end) return false
     const { buffer, base } = extent
-    const at = lsn - base
+    const at = (lsn - base) | 0
     const length = buffer.readUInt32LE(at)
     const frame = lsn - buffer.readUInt32LE(at + 4)
     if (length < recordHead || lsn + length > extent.end) return false

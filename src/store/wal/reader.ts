@@ -169,7 +169,7 @@ export class WalReader {
  * Reads the frame of one record in up to three steps. `position` and `length` describe the next one.
  *
  *   1. the head of the record, which contains the offset of its frame; not needed for the first record of a frame
- *   2. `aheadBytes` from the start of the frame, without the part that is in the cache already
+ *   2. `aheadBytes` from the start of the frame, or up to the end of the record; without what is in the cache
  *   3. the whole frame, if it is longer
  */
 class RecordRead {
@@ -211,9 +211,11 @@ class RecordRead {
     const { segment, lsn } = this
     if (this.#frameStart === 0) {
       const frame = count < recordHead ? lsn : lsn - bytes.readUInt32LE(4)
+      // Not checked yet, so it must not cause a large allocation.
+      const recordBytes = Math.min(Math.max(recordHead, bytes.readUInt32LE(0)), 2 * aheadBytes)
       this.#cache.buffers.give(bytes)
       if (frame < segment.first + segmentHead || frame + frameHead > lsn) return false
-      this.#readFrame(frame, Math.max(aheadBytes, lsn - frame + recordHead))
+      this.#readFrame(frame, Math.max(aheadBytes, lsn - frame + recordBytes))
       return true
     }
     const frame = this.#frameStart
