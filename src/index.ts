@@ -89,6 +89,8 @@ export interface BrokerEvents {
   }
   /** A message for this client was lost. */
   lost: { readonly id: string; readonly topic: string; readonly reason: string }
+  /** The broker has stopped serving: its disk has failed, or another broker has taken over its replica (`ReplicaError`). */
+  failed: { readonly error: Error }
 }
 
 export interface PublishOptions {
@@ -144,6 +146,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     hooks: options,
     observer: events.observer,
   })
+  void node.failed.then((error) => events.tell('failed', { error }))
   return {
     listeners: node.listeners,
     get clients() {
@@ -173,6 +176,8 @@ const optionKinds = {
 
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 
+type ObservedEvent = Exclude<keyof BrokerEvents, 'failed'>
+
 /** Event listeners. A method of `observer` exists only after `on` for its event, so unused events cost nothing. */
 class BrokerEmitter {
   readonly observer: Observer = {}
@@ -186,11 +191,11 @@ class BrokerEmitter {
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void {
     const listeners = this.#listeners.get(name) ?? new Set()
     this.#listeners.set(name, listeners.add(listener))
-    Object.assign(this.observer, { [name]: this.#tellers[name] })
+    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#tellers[name as ObservedEvent] })
     return () => void listeners.delete(listener)
   }
 
-  #tell<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {
+  tell<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {
     for (const listener of this.#listeners.get(name) ?? [])
       try {
         listener(event as never)
@@ -199,15 +204,15 @@ class BrokerEmitter {
       }
   }
 
-  readonly #tellers: Required<Pick<Observer, keyof BrokerEvents>> = {
-    connected: (client) => this.#tell('connected', client),
-    disconnected: (client) => this.#tell('disconnected', client),
-    subscribed: (id, filter, qos) => this.#tell('subscribed', { id, filter, qos }),
-    unsubscribed: (id, filter) => this.#tell('unsubscribed', { id, filter }),
+  readonly #tellers: Required<Pick<Observer, ObservedEvent>> = {
+    connected: (client) => this.tell('connected', client),
+    disconnected: (client) => this.tell('disconnected', client),
+    subscribed: (id, filter, qos) => this.tell('subscribed', { id, filter, qos }),
+    unsubscribed: (id, filter) => this.tell('unsubscribed', { id, filter }),
     published: (message, id) => {
       const { qos, retain, topic } = message
-      this.#tell('published', { id, topic: topic.name, payload: message.payload(), qos, retain })
+      this.tell('published', { id, topic: topic.name, payload: message.payload(), qos, retain })
     },
-    lost: (reason, id, topic) => this.#tell('lost', { id, topic, reason }),
+    lost: (reason, id, topic) => this.tell('lost', { id, topic, reason }),
   }
 }

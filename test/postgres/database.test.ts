@@ -1,10 +1,14 @@
 import { randomBytes } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Host } from '../../src/host.ts'
 import { nodeHost } from '../../src/platform/host.ts'
 import type { Chunk, Claim, Commit, Copy, CopyState, Done } from '../../src/replica/database.ts'
 import { PostgresDatabase, type PostgresSettings } from '../../src/replica/postgres.ts'
 import { call, promiseOf } from '../../src/replica/procedure.ts'
+import { makeCertificates } from '../support/certificates.ts'
+import { temporary } from '../support/program.ts'
 import { Link } from './link.ts'
 import { type Postgres, startPostgres } from './server.ts'
 
@@ -161,4 +165,20 @@ test('a user needs only a schema, and no message has the password', async () => 
     /^[\d.:]+ password authentication failed for user "app"$/,
   )
   expect(() => open(url(`app:${password}`))).toThrow(/^replica.url must have the form (?!.*cret)/)
+})
+
+test('sslmode checks the certificate and the host as psql does', async () => {
+  const certificates = await makeCertificates()
+  const { port, query } = await startPostgres(certificates)
+  const root = join(temporary(), 'root.pem')
+  writeFileSync(root, certificates.cert)
+  const trusted = `sslrootcert=${encodeURIComponent(root)}`
+  const list = (host: string, mode: string) => open(`postgres://godwit@${host}:${port}/postgres?sslmode=${mode}`).list()
+  await list('127.0.0.1', 'require')
+  await list('127.0.0.1', `verify-full&${trusted}`)
+  await list('localhost', `verify-ca&${trusted}`)
+  expect(await query('select from pg_stat_ssl where ssl')).toHaveLength(3)
+  await expect(list('127.0.0.1', 'verify-full')).rejects.toThrow(/self.signed/)
+  await expect(list('localhost', `verify-full&${trusted}`)).rejects.toThrow('does not match')
+  await expect(list('127.0.0.1', 'verify-full&sslrootcert=missing.pem')).rejects.toThrow('missing.pem')
 })

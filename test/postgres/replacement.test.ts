@@ -1,4 +1,6 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
+import { createBroker, ReplicaError } from '../../src/index.ts'
+import { temporary } from '../support/program.ts'
 import { Broker } from './broker.ts'
 import { Link } from './link.ts'
 import { Load } from './load.ts'
@@ -25,6 +27,19 @@ test('a single broker loses nothing when it is restarted, loses its disk, or is 
   await load.verify()
   next.program.signal('SIGTERM')
   expect(await next.program.code).toBe(0)
+})
+
+test('a broker in a program emits `failed` when another one takes over its replica', async () => {
+  const { url } = await startPostgres()
+  const start = async () => {
+    const broker = await createBroker({ listen: 'tcp://127.0.0.1:0', data: temporary(), replica: url })
+    onTestFinished(() => broker.close().catch(() => {}))
+    return broker
+  }
+  const old = await start()
+  const failed = new Promise<{ error: Error }>((resolve) => old.on('failed', resolve))
+  await start()
+  expect((await failed).error).toBeInstanceOf(ReplicaError)
 })
 
 test.each(['reject', 'continue'])(

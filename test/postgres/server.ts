@@ -1,8 +1,9 @@
-import { chmodSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, chownSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pg from 'pg'
 import { expect, onTestFinished } from 'vitest'
+import type { Certificates } from '../support/certificates.ts'
 import { freePort, Program } from '../support/program.ts'
 
 const versions = '/usr/lib/postgresql'
@@ -40,8 +41,17 @@ export async function query(port: number, text: string): Promise<Record<string, 
   }
 }
 
+/** @returns the flags for the server */
+function enableTls(data: string, { cert, key }: Certificates): string[] {
+  const { uid, gid } = statSync(data)
+  writeFileSync(join(data, 'server.crt'), cert)
+  writeFileSync(join(data, 'server.key'), key, { mode: 0o600 })
+  chownSync(join(data, 'server.key'), uid, gid)
+  return ['-c', 'ssl=on']
+}
+
 /** Starts an empty PostgreSQL on loopback, which ends with the test. */
-export async function startPostgres(): Promise<Postgres> {
+export async function startPostgres(certificates?: Certificates): Promise<Postgres> {
   const folder = databaseFolder()
   const options = ['-D', 'data', '-U', 'godwit', '-A', 'trust', '-E', 'UTF8', '--no-locale', '--no-sync']
   expect(await unprivileged(join(binaries, 'initdb'), options, folder).ended()).toMatchObject({ code: 0, err: '' })
@@ -49,7 +59,8 @@ export async function startPostgres(): Promise<Postgres> {
   writeFileSync(join(folder, 'data/pg_hba.conf'), access)
   const port = await freePort()
   const listen = ['-h', '127.0.0.1', '-p', String(port), '-k', '']
-  const server = unprivileged(join(binaries, 'postgres'), ['-D', 'data', ...listen], folder)
+  const tls = certificates ? enableTls(join(folder, 'data'), certificates) : []
+  const server = unprivileged(join(binaries, 'postgres'), ['-D', 'data', ...listen, ...tls], folder)
   onTestFinished(async () => {
     // Unlike SIGKILL, this releases the shared memory.
     server.signal('SIGQUIT')
