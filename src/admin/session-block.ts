@@ -33,11 +33,10 @@ export class SessionBlock {
     readonly sessions: Session[] = [],
   ) {}
 
-  values(column: Column<unknown>): readonly unknown[] {
+  values<Value>(column: Column<Value>): readonly Value[] {
     let values = this.#columns.get(column)
     if (values === undefined) this.#columns.set(column, (values = this.sessions.map((session) => column.of(session))))
-    column.preload?.(values)
-    return values
+    return values as Value[]
   }
 
   /** Writes the rows that meet all conditions to `rows`. @returns their number */
@@ -46,6 +45,7 @@ export class SessionBlock {
     for (let row = 0; row < count; row++) rows[row] = row
     for (const { column, evaluate } of conditions) {
       const values = this.values(column)
+      column.preload?.(values)
       let kept = 0
       for (let at = 0; at < count; at++) if (evaluate(values[rows[at]!])) rows[kept++] = rows[at]!
       count = kept

@@ -31,9 +31,16 @@ const maxCopied = 100
 /** It has copies of the texts, because these are next to each other in memory. */
 function textColumn(textOf: (session: Session) => string | undefined): Column<string | undefined> {
   return {
+    preload: preloadTexts,
     of(session) {
       const text = textOf(session)
       return text === undefined || text.length > maxCopied ? text : [text.slice(0, 1), text.slice(1)].join('')
     },
   }
+}
+
+export function preloadTexts(values: readonly (string | undefined)[]): number {
+  let sum = 0
+  for (let at = 0; at < values.length; at++) sum += values[at]?.length ?? 0
+  return sum
 }

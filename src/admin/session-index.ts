@@ -9,8 +9,8 @@ import { countBelow, type Expression, SessionBlock } from './session-block.ts'
 export interface SessionQuery {
   /** Each is evaluated once for each session that meets those before it. */
   readonly where: readonly Expression<boolean>[]
-  /** Sessions with the same value are sorted by position. Default: 0. */
-  readonly value?: Expression<number> | undefined
+  /** A whole number for each row of a block. Sessions with the same value are sorted by position. Default: 0. */
+  readonly sortBy?: ((block: SessionBlock) => readonly number[]) | undefined
   readonly descending: boolean
   readonly limit: number
   /** The page begins after this key. */
@@ -156,7 +156,7 @@ class RowSearch {
 
   visit(blockNumber: number): void {
     const block = this.#blocks[blockNumber]!
-    const { where, value: sortBy, limit } = this.#query
+    const { where, sortBy, limit } = this.#query
     const [rows, sign] = [this.#rows, this.#sign]
     const count = block.select(where, rows)
     this.#total += count
@@ -164,11 +164,13 @@ class RowSearch {
     const [worst, after] = [this.#worst, this.#after]
     const [low, high] = sign > 0 ? [first, first + rows.length] : [-first - rows.length, -first]
     if (count === 0 || (sortBy === undefined && (isAfter(0, low, worst) || !isAfter(0, high, after)))) return
-    const values = sortBy && block.values(sortBy.column)
-    const evaluate = sortBy?.evaluate
+    const values = sortBy?.(block)
+    // Most rows end at one comparison. Behind the last row of the page, an equal value is not enough.
+    const most = low > worst.rank ? worst.value - 1 : worst.value
     for (let at = 0; at < count; at++) {
       const row = rows[at]!
-      const value = evaluate === undefined ? 0 : sign * evaluate(values![row])
+      const value = values === undefined ? 0 : sign * values[row]!
+      if (value > most) continue
       const rank = sign * (first + row)
       if (!isAfter(value, rank, worst) && isAfter(value, rank, after)) this.#best.push({ value, rank })
     }

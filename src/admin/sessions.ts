@@ -10,10 +10,9 @@ import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
 import type { Page, PageRequest } from './pages.ts'
 import { AdminProblem } from './problem.ts'
-import { type Expression, expression } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { sessionConditions, type SessionFilter, sessionTest } from './session-filter.ts'
-import { SessionIndex } from './session-index.ts'
+import { SessionIndex, type SessionQuery } from './session-index.ts'
 import { Slices } from './slices.ts'
 
 /** Names one session. `tenant` is needed for clients of a tenant, and `user` when each user has client ids of its own. */
@@ -105,12 +104,13 @@ export class SessionAdmin {
     request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
   ): Promise<Page<SessionSummary>> {
     const { sort, descending, limit, cursor } = request
-    const offset = this.#wallSeconds(0)
-    const value = sort === 'since' ? expression(columns.sinceSeconds, (seconds) => seconds + offset) : valueOf[sort]
+    // Keys are compared with those of other nodes, so they have the wall clock's time.
+    const offset = sort === 'since' ? this.#wallSeconds(0) : 0
     const where = sessionConditions(request, this.#broker.parts.clock.now())
-    const after = cursor && ([Number(cursor[0]), cursor[1]] as const)
-    const page = await this.index.page({ where, value, descending, limit, after })
-    return { ...page, items: page.items.map((session) => this.#summary(session)) }
+    const after = cursor && ([Number(cursor[0]) - offset, cursor[1]] as const)
+    const page = await this.index.page({ where, sortBy: sortBy[sort], descending, limit, after })
+    const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
+    return { ...page, keys, items: page.items.map((session) => this.#summary(session)) }
   }
 
   /** @throws AdminProblem when there is none */
@@ -282,11 +282,13 @@ export class SessionAdmin {
 
 const protocols = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
-const valueOf: Partial<Record<SessionOrder, Expression<number>>> = {
-  queued: expression(columns.outbox, (outbox) => outbox?.waiting ?? 0),
-  inflight: expression(columns.outbox, (outbox) => outbox?.unacked ?? 0),
-  subscriptions: expression(columns.subscriptions, (count) => count),
-  bytes: expression(columns.outbox, (outbox) => outbox?.bytes ?? 0),
+const sortBy: Record<SessionOrder, SessionQuery['sortBy']> = {
+  client: undefined,
+  since: (block) => block.values(columns.sinceSeconds),
+  subscriptions: (block) => block.values(columns.subscriptions),
+  queued: (block) => block.values(columns.outbox).map((outbox) => outbox?.waiting ?? 0),
+  inflight: (block) => block.values(columns.outbox).map((outbox) => outbox?.unacked ?? 0),
+  bytes: (block) => block.values(columns.outbox).map((outbox) => outbox?.bytes ?? 0),
 }
 
 function disconnect({ connection }: Session, { reasonCode = Reason.administrativeAction, reason }: Dismissal): void {

@@ -1,6 +1,6 @@
 import { hasTextAt } from '../mqtt/text.ts'
 import { type Column, type Expression, expression } from './session-block.ts'
-import { columns } from './session-columns.ts'
+import { columns, preloadTexts } from './session-columns.ts'
 
 export interface SubscriptionSearch {
   /** The number of matching subscriptions of a session. */
@@ -15,6 +15,7 @@ const shared = '$share/'
 function partsColumn(partOf: (subscribed: string) => string): Column<string> & { readonly partOf: typeof partOf } {
   return {
     partOf,
+    preload: preloadTexts,
     of({ subscriptions }) {
       const pieces: string[] = []
       for (const [subscribed] of subscriptions) {
