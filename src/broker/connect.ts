@@ -1,5 +1,6 @@
 import type { IConnackPacket } from 'mqtt-packet'
 import type { Clock, Log } from '../host.ts'
+import { LogThrottle } from '../mqtt/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../mqtt/packets.ts'
 import { MqttError, Reason, reasonName } from '../mqtt/reason.ts'
 import { sessionKey } from '../sessions/client-key.ts'
@@ -28,9 +29,11 @@ interface HandshakeParts extends BrokerParts {
 export class ConnectHandshake {
   readonly #parts: HandshakeParts
   readonly #takeoverLoops: TakeoverLoops
+  readonly #refusalLog: LogThrottle
 
   constructor(parts: HandshakeParts) {
     this.#parts = parts
+    this.#refusalLog = new LogThrottle(parts.host.clock)
     this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
   }
 
@@ -79,7 +82,9 @@ export class ConnectHandshake {
 
   #refusedByCluster(client: Client, refusal: Extract<SessionDecision, { refused: Reason }>): void {
     const { refused, why, serverReference } = refusal
-    this.#parts.host.log.warn({ client: client.clientId, remote: client.remote, reason: reasonName(refused) }, why)
+    const fields = { client: client.clientId, remote: client.remote, reason: reasonName(refused) }
+    // All clients of a failed node try again and again.
+    this.#refusalLog.log(`${why} ${client.clientId}`, (more) => this.#parts.host.log.warn({ ...fields, ...more }, why))
     client.close(refused, why, serverReference)
   }
 
