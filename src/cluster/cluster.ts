@@ -26,6 +26,7 @@ import { clientAddressKey, isSubscriptionKey, KeyKind, keyName, NodeState, nodeS
 import { SessionClaims } from './handover/claims.ts'
 import { Epochs } from './handover/epochs.ts'
 import { Handover } from './handover/handover.ts'
+import { MissedMoves } from './handover/missed-moves.ts'
 import { selfName } from './internal-names.ts'
 import { InternalSession } from './internal-sessions.ts'
 import { KnownNodes } from './known-nodes.ts'
@@ -89,6 +90,7 @@ export class ClusterNode implements Cluster {
   readonly #modules: ClusterModule[] = []
   readonly #self: NodeSession
   readonly #subscriptions: LocalSubscriptions
+  readonly #missedMoves: MissedMoves
   readonly #readiness: Readiness
   readonly #channels: Channels
   #drain: Drain | undefined = undefined
@@ -108,6 +110,12 @@ export class ClusterNode implements Cluster {
     this.forwarding = this.#createForwarding()
     this.persistedTables = new PersistedTables(store, this.forwarding.archive)
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
+    this.#missedMoves = new MissedMoves({
+      own: this.gossip.own,
+      nodes: this.nodes,
+      persistedTables: this.persistedTables,
+      apply: (...change) => this.#tableChanged(...change),
+    })
     this.handover = this.#createHandover()
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
@@ -357,7 +365,8 @@ export class ClusterNode implements Cluster {
       settings: this.#settings,
       topics,
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
-      notedAt: () => this.persistedTables.notedAt,
+      keepsRemoved: (other) => this.#missedMoves.isFrom(other),
+      notedAt: () => Math.max(this.persistedTables.notedAt, this.handover.exportedAt),
       subscriptions: new RemoteSubscriptions<NodeQueue>([random.below(0x1_0000_0000), random.below(0x1_0000_0000)]),
     })
   }
@@ -379,6 +388,8 @@ export class ClusterNode implements Cluster {
       accepts: () => this.#drain === undefined,
       live: () => this.reachable(),
       members: () => nodes.all(),
+      nodes,
+      missedMoves: this.#missedMoves,
       tables: (key) => nodes.valuesOf(key),
       changeSubscription: (session, filter, present) => {
         if (isRouted(filter.filter)) this.#subscriptions.changed(filter, session.persistent, present)
@@ -407,6 +418,7 @@ export class ClusterNode implements Cluster {
   // ── changes of other nodes ─────────────────────────────────────────────────────────────────────────────────────
 
   #tableChanged(node: NodeId, key: string, value: number, before: number): void {
+    if (this.#missedMoves.holds(node, key, value)) return
     this.persistedTables.note(node, key, value)
     if (key.startsWith(KeyKind.claim)) this.handover.claimed(node, key, value)
     else if (key.startsWith(KeyKind.relay)) this.handover.relayChanged(key, value)
@@ -440,6 +452,7 @@ export class ClusterNode implements Cluster {
     const discarded = this.forwarding.evict(node)
     const { messages } = discarded
     if (messages > 0) this.#options.host.log.warn({ node, messages }, 'discarded the queue for a removed node')
+    this.#missedMoves.forget(node)
     this.links.forget(node)
     this.gossip.forget(node, incarnation)
     this.persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
@@ -448,10 +461,12 @@ export class ClusterNode implements Cluster {
   }
 
   #tick(): void {
+    this.nodes.tick()
+    this.#missedMoves.tick()
     this.handover.tick()
     this.#drain?.tick()
     for (const node of this.persistedTables.unverified())
-      if (this.nodes.hasTable(node))
+      if (this.nodes.hasTable(node) && !this.#missedMoves.isFrom(node))
         this.persistedTables.verify(node, this.gossip.replica(node)!, (key) => this.#subscriptionChanged(node, key, 0))
     this.#readiness.tick()
   }

@@ -9,6 +9,8 @@ export const selfName = '\0node'
 export const outPrefix = '\0out/'
 /** … node / incarnation: messages received from this incarnation of a node. */
 export const inPrefix = '\0in/'
+/** … node /: the epoch of the session is the serial of the last message that was received from a node. */
+export const serialPrefix = '\0serial/'
 /** … node / shard: the persistent part of a node's table. */
 export const tablePrefix = '\0table/'
 /** … client id: a session that is being imported. */
@@ -39,6 +41,7 @@ export function internalSessionText(clientId: string): string | undefined {
 const kinds = [
   [outPrefix, 'queue to node'],
   [inPrefix, 'received from node'],
+  [serialPrefix, 'last message of node'],
   [tablePrefix, 'wishes of node'],
   [arrivingPrefix, 'arriving session'],
   [seenPrefix, 'what has come to'],

@@ -5,6 +5,9 @@ import type { Membership } from './membership/membership.ts'
 import type { Links } from './transport/links.ts'
 import type { NodeId } from './transport/peers.ts'
 
+/** A node that is reachable for so many ticks has begun to send what is missing of its table. */
+const currentTicks = 10
+
 /** The other nodes, as links, membership, gossip and the tables in the store know them. */
 export class KnownNodes {
   readonly #links: Links
@@ -12,6 +15,7 @@ export class KnownNodes {
   readonly #gossip: Gossip
   readonly #persistedTables: PersistedTables
   readonly #clientAddresses = new Map<NodeId, string>()
+  readonly #reachableTicks = new Map<NodeId, number>()
 
   constructor(links: Links, membership: Membership, gossip: Gossip, persistedTables: PersistedTables) {
     this.#links = links
@@ -63,6 +67,24 @@ export class KnownNodes {
   hasTable(node: NodeId): boolean {
     const table = this.#gossip.replica(node)
     return table !== undefined && table.incarnation > 0 && table.isComplete
+  }
+
+  /** Are the recent changes of the node's table known, too? */
+  isCurrent(node: NodeId): boolean {
+    return (this.#reachableTicks.get(node) ?? 0) >= currentTicks && this.hasTable(node)
+  }
+
+  hasAllTables(): boolean {
+    for (const node of this.all()) if (!this.hasTable(node)) return false
+    return true
+  }
+
+  tick(): void {
+    for (const node of this.reachable()) this.#reachableTicks.set(node, (this.#reachableTicks.get(node) ?? 0) + 1)
+  }
+
+  unlinked(node: NodeId): void {
+    this.#reachableTicks.delete(node)
   }
 
   /** The value of a key in each table: from gossip, or from the store for a node that was not reached since our start. */

@@ -7,6 +7,7 @@ for (const [clientId, text] of [
   ['\0node', '(cluster: this node)'],
   ['\0out/b/1795247404894', '(cluster: queue to node b)'],
   ['\0in/berlin-2/1795247404894', '(cluster: received from node berlin-2)'],
+  ['\0serial/b/', '(cluster: last message of node b)'],
   ['\0table/c/59', '(cluster: wishes of node c)'],
   ['\0arriving/a/b', '(cluster: arriving session a/b)'],
   ['\0seen/a/b', '(cluster: what has come to a/b)'],

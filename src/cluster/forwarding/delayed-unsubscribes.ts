@@ -26,6 +26,9 @@ interface DelayedChanges {
 export class DelayedUnsubscribes {
   readonly #now: () => number
   readonly #hearsAll: () => boolean
+  readonly #keepsRemoved: (node: NodeId) => boolean
+  /** Fences that wait until `keepsRemoved` is false. */
+  readonly #heldFences = new Map<NodeId, number[]>()
   readonly #change: (node: NodeId, key: string, value: number) => void
   readonly #fence: (node: NodeId, id: number) => void
   readonly #linkedMs = new Map<NodeId, number>()
@@ -33,17 +36,20 @@ export class DelayedUnsubscribes {
 
   /**
    * @param hearsAll is there a link to each live node?
+   * @param keepsRemoved are there removals of the node that were not passed to `delay` yet?
    * @param change applies a value of a node's table
    * @param fence starts the fence `id` of a node
    */
   constructor(
     now: () => number,
     hearsAll: () => boolean,
+    keepsRemoved: (node: NodeId) => boolean,
     change: (node: NodeId, key: string, value: number) => void,
     fence: (node: NodeId, id: number) => void,
   ) {
     this.#now = now
     this.#hearsAll = hearsAll
+    this.#keepsRemoved = keepsRemoved
     this.#change = change
     this.#fence = fence
   }
@@ -54,6 +60,7 @@ export class DelayedUnsubscribes {
 
   /** The node repeats its fences on the next link. */
   unlinked(node: NodeId): void {
+    this.#heldFences.delete(node)
     const delayed = this.#delayed.get(node)
     if (delayed) delayed.fences = []
   }
@@ -81,7 +88,10 @@ export class DelayedUnsubscribes {
   /** Starts a fence of a node, after the delayed changes. */
   fence(node: NodeId, id: number): void {
     const delayed = this.#delayed.get(node)
-    if (delayed) delayed.fences.push({ id, dueMs: this.#now() + delayMs })
+    const held = this.#heldFences.get(node)
+    if (held) held.push(id)
+    else if (this.#keepsRemoved(node)) this.#heldFences.set(node, [id])
+    else if (delayed) delayed.fences.push({ id, dueMs: this.#now() + delayMs })
     else this.#fence(node, id)
   }
 
@@ -92,6 +102,11 @@ export class DelayedUnsubscribes {
   }
 
   tick(): void {
+    for (const [node, ids] of this.#heldFences) {
+      if (this.#keepsRemoved(node)) continue
+      this.#heldFences.delete(node)
+      for (const id of ids) this.fence(node, id)
+    }
     for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#now())
   }
 

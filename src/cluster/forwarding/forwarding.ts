@@ -14,7 +14,7 @@ import type { FenceExtent, FenceListener, LastReceived } from '../handover/snaps
 import { StreamReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type RemoteGroup, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
-import { inPrefix } from '../internal-names.ts'
+import { inPrefix, serialPrefix } from '../internal-names.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { StreamDeliveryOptions } from './stream.ts'
 import { type Unserved, UnservedMessages } from '../unserved.ts'
@@ -29,7 +29,9 @@ export interface ForwardingParts {
   readonly subscriptions: RemoteSubscriptions<NodeQueue>
   /** Is there a link to each live node? */
   readonly isLinkedToAll: () => boolean
-  /** The lsn of the last change to the stored tables of the other nodes. */
+  /** Are removed subscriptions of the node still in use? See `MissedMoves`. */
+  readonly keepsRemoved: (node: NodeId) => boolean
+  /** The lsn of the last record that must be durable before a fence is answered. */
   readonly notedAt: () => Lsn
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
@@ -101,6 +103,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.#delayedUnsubscribes = new DelayedUnsubscribes(
       () => this.now(),
       parts.isLinkedToAll,
+      parts.keepsRemoved,
       (node, key, value) => this.#subscriptions.changed(this.queueTo(node), key, value),
       (node, id) => this.queueTo(node).fence(id),
     )
@@ -115,6 +118,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
     this.#serial = incarnation * 1024
     this.#stopTicking = clock.every(tickMs, () => this.#tick())
+    parts.store.onCommit(() => {
+      for (const receiver of this.#receivers.values()) receiver.storeSerial()
+    })
     parts.store.onProgress(() => this.#onStoreProgress())
   }
 
@@ -136,6 +142,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     for (const session of sessions) {
       const incoming = parseStreamName(session.clientId, inPrefix)
       if (incoming) this.#receiverOf(incoming.node).restore(incoming.id, session)
+      const serial = parseStreamName(session.clientId, serialPrefix)
+      if (serial) this.#receiverOf(serial.node).restoreSerial(session)
       const outgoing = parseStreamName(session.clientId)
       if (outgoing) streams.set(outgoing.node, [...(streams.get(outgoing.node) ?? []), session])
     }
@@ -398,7 +406,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.#delayedUnsubscribes.linked(node)
     receiver.linkUp()
     this.queueTo(node).linkUp()
-    // After a restart, the answer contains the serial up to which everything was received before it.
+    // The answer contains the serial up to which everything was received. Earlier releases did not store it.
     if (receiver.lastSerial === 0) this.fence(node, 'sent', () => {})
   }
 

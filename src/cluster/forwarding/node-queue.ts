@@ -19,7 +19,7 @@ export interface NodeQueueContext extends OutboxContext {
   readonly incarnation: number
   /** The serial of the last message that was published here. */
   readonly serial: number
-  /** The lsn of the last change to the stored tables of the other nodes. */
+  /** The lsn of the last record that must be durable before a fence is answered. */
   readonly notedAt: Lsn
   readonly settings: {
     readonly handoffMessages: number

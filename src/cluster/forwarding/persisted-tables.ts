@@ -181,7 +181,7 @@ function upperKey(key: string): string {
 }
 
 /** The value without subscriptions and sessions that end with their connection; 0: nothing is left. */
-function persistentPart(key: string, value: number): number {
+export function persistentPart(key: string, value: number): number {
   switch (key[0]) {
     case KeyKind.filter:
       return value & SubscriberKind.persistent ? value : 0

@@ -3,7 +3,7 @@ import type { TopicTable } from '../../mqtt/topic.ts'
 import type { Durability, Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type InternalSessions, InternalSession } from '../internal-sessions.ts'
-import { inPrefix } from '../internal-names.ts'
+import { inPrefix, serialPrefix } from '../internal-names.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { PublishReader } from './publish-frame.ts'
 import { epochMessages, packetIdOf, packetIds } from './stream.ts'
@@ -149,6 +149,7 @@ export class StreamReceiver {
   #listed: IncomingStream[] = []
   /** All messages of the node for this one, up to this serial, were received. */
   lastSerial = 0
+  #storedSerial: InternalSession | undefined = undefined
   #reader: PublishReader | undefined = undefined
   #holds = 0
   #isScheduled = false
@@ -169,6 +170,25 @@ export class StreamReceiver {
 
   restore(id: number, recovered: RecoveredSession): void {
     this.#add(id, recovered.number, recovered)
+  }
+
+  restoreSerial({ number, epoch }: RecoveredSession): void {
+    this.lastSerial = this.#addSerial(number).epoch = epoch
+  }
+
+  /** Call it with each commit: a session that moves away after a restart must know which messages it has received here. */
+  storeSerial(): void {
+    if (this.lastSerial === (this.#storedSerial?.epoch ?? 0)) return
+    const { store } = this.#context
+    const stored = this.#storedSerial ?? this.#addSerial(store.newSessionNumber())
+    stored.epoch = this.lastSerial
+    store.session(stored)
+  }
+
+  #addSerial(number: number): InternalSession {
+    this.#storedSerial = new InternalSession(number, `${serialPrefix}${this.node}/`)
+    this.#context.archive.add(this.#storedSerial)
+    return this.#storedSerial
   }
 
   linkUp(): void {
@@ -243,6 +263,9 @@ export class StreamReceiver {
   end(): void {
     for (const stream of this.#streams.values()) this.#end(stream)
     this.#listed = []
+    if (this.#storedSerial === undefined) return
+    this.#context.archive.remove(this.#storedSerial)
+    this.#context.store.ended(this.#storedSerial.number)
   }
 
   #add(id: number, number?: number, recovered = newStream): IncomingStream {

@@ -85,7 +85,7 @@ export class SessionClaims {
   }
 
   static read(node: NodeId, value: number): SessionClaim {
-    return { node, epoch: Math.floor(value / 2), persistent: value % 2 === 1 }
+    return { node, epoch: claimedEpoch(value), persistent: value % 2 === 1 }
   }
 
   /** The strongest claim in the tables of the other nodes; undefined when none has one. */
@@ -98,6 +98,10 @@ export class SessionClaims {
     }
     return best
   }
+}
+
+export function claimedEpoch(value: number): number {
+  return Math.floor(value / 2)
 }
 
 /** The key of the relay of late messages, from the key of the session's claim. */

@@ -8,8 +8,10 @@ import type { Sessions } from '../../sessions/sessions.ts'
 import type { Store } from '../../store/port.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { InternalSessions } from '../internal-sessions.ts'
+import type { KnownNodes } from '../known-nodes.ts'
 import { type SessionClaims, relayKeyOf } from './claims.ts'
-import type { Epochs } from './epochs.ts'
+import { type Epochs, isLater } from './epochs.ts'
+import type { MissedMoves } from './missed-moves.ts'
 import { SessionNoteWriter } from './session-notes.ts'
 import type { FenceExtent, FenceListener, LastReceived } from './snapshot-frame.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
@@ -25,6 +27,8 @@ export interface HandoverParts {
   readonly topics: TopicTable
   readonly archive: InternalSessions
   readonly claims: SessionClaims
+  readonly nodes: KnownNodes
+  readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
   readonly broker: () => BrokerSide
   /** False while this node is drained: then it refuses invitations. */
@@ -52,6 +56,8 @@ export const maxTransfers = 64
 /** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */
 export const progressTimeoutMs = 8000
 export const confirmTimeoutMs = 5000
+/** With a replica, a node that is missing at our start has returned or was taken over after this time. */
+const failoverMs = 90_000
 
 export const HandoverRefusal = { notNow: 0, takenOver: 1, foreign: 2 } as const
 
@@ -77,6 +83,11 @@ export const refusedTimeout: SessionDecision = {
   why: 'the session could not be brought here in time',
 }
 
+export const refusedUnknownOwner: SessionDecision = {
+  refused: Reason.serverUnavailable,
+  why: 'the session may be on a node that cannot be reached',
+}
+
 /** State and functions that the importer, the exporter, the merger and the relay share. */
 export class HandoverContext {
   /** Sessions that were imported, exported, and merged into newer ones here. */
@@ -87,10 +98,12 @@ export class HandoverContext {
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
   /** Sessions whose subscriptions are not in this node's table. */
   readonly #hidden = new Set<Session>()
+  readonly #startedMs: number
   #lastId = 0
 
   constructor(readonly parts: HandoverParts) {
     const { store, members } = parts
+    this.#startedMs = this.now
     this.notes = new SessionNoteWriter(store, parts.archive)
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
@@ -145,14 +158,39 @@ export class HandoverContext {
     return false
   }
 
-  /** True if the session gets the message directly from its publisher's node, or got it before it moved: a relayed copy is redundant. */
-  isDirect(session: Session, message: Message): boolean {
+  /** May a node whose table is still expected have sessions that this one has never heard of? */
+  get awaitsTables(): boolean {
+    const { store, nodes } = this.parts
+    return store.replica !== undefined && this.now < this.#startedMs + failoverMs && !nodes.hasAllTables()
+  }
+
+  /**
+   * `directSince` of a session. One that may lack messages has a duplicate filter, which is stored. So one without a filter gets
+   * everything directly, also after a restart.
+   */
+  directSinceOf(session: Session): ReadonlyMap<NodeId, number> {
+    const { peers, members } = this.parts
+    if (this.duplicates.has(session)) return this.directSince.get(session) ?? new Map<NodeId, number>()
+    return new Map([peers.self, ...members()].map((node) => [node, 0]))
+  }
+
+  /** A node relays messages for the session that it had with `epoch`. */
+  filterRelayed(session: Session, epoch: number): void {
+    if (isLater(session.epoch, epoch)) this.directSince.set(session, this.directSinceOf(session))
+    this.duplicates.begin(session)
+  }
+
+  /**
+   * True if the session gets the message directly from its publisher's node, or got it before it moved: a relayed copy is redundant.
+   * @param epoch of the session for which it was relayed; 0 if that is not known
+   */
+  isDirect(session: Session, message: Message, epoch: number): boolean {
     const { origin = this.parts.peers.self, qos, serial } = message
     if (qos === 0 || serial === 0) return false
-    return (
-      serial > (this.directSince.get(session)?.get(origin) ?? Infinity) ||
-      this.duplicates.hadBeforeImport(session, message)
-    )
+    const since = this.directSince.get(session)?.get(origin) ?? Infinity
+    // "From the beginning" does not include messages for another session of the client.
+    if (since === 0 && !isLater(session.epoch, epoch)) return false
+    return serial > since || this.duplicates.hadBeforeImport(session, message)
   }
 
   /** Nodes of the cluster that cannot be reached now, and so may still hold messages for this node. */

@@ -63,6 +63,10 @@ export class DuplicateFilter {
     this.#recovered.clear()
   }
 
+  has(session: Session): boolean {
+    return this.#sessions.has(session)
+  }
+
   sessions(): Iterable<Session> {
     return this.#sessions.keys()
   }
@@ -84,7 +88,10 @@ export class DuplicateFilter {
   /** The same if another session may be merged with this one: then messages that come directly may be repeated, too. */
   beginForMerge(session: Session): void {
     this.begin(session)
-    this.#sessions.get(session)!.received.recordDirect()
+    const { received } = this.#sessions.get(session)!
+    if (received.recordsDirect) return
+    received.recordDirect()
+    if (this.#parts.directSince.has(session)) this.#recordQueue(session)
   }
 
   #add(session: Session, received: ReceivedMessages): void {

@@ -61,6 +61,8 @@ const heldClaimMs = 2 * confirmTimeoutMs
 export class SessionExporter {
   /** When an export last made progress. */
   progressMs = -Infinity
+  /** The lsn of the last note of an export. The receiver's fence waits for it, and so for all that the client has published here. */
+  exportedAt: Lsn = 0
   readonly #context: HandoverContext
   readonly #effects: ExporterEffects
   readonly #exports = new Map<string, ExportedSession>()
@@ -124,6 +126,17 @@ export class SessionExporter {
     notes.add(JSON.stringify(stored))
     // It must be stored before later messages, which the receiver does not have.
     this.#context.notes.flush()
+    if (notes.number !== 0) this.exportedAt = this.#context.parts.store.session(notes)
+  }
+
+  /**
+   * Was the whole session sent to a node whose claims are not known? With a replica it is soon taken over, so the
+   * session waits for it: `resume` would repeat messages.
+   */
+  awaitsReceiver(session: Session): boolean {
+    const { store, nodes } = this.#context.parts
+    if (!store.replica || !this.#mayHaveMoved.has(session)) return false
+    return [...nodes.all()].some((node) => this.#results.get(session)?.has(node) && !nodes.isCurrent(node))
   }
 
   /** Exports and invitations. */
@@ -171,14 +184,14 @@ export class SessionExporter {
   #export(session: Session, to: NodeId, id: number): void {
     this.resume(session)
     this.#invitations.delete(session)
-    const { duplicates, directSince, now } = this.#context
+    const { duplicates, now } = this.#context
     const receivedUpTo = this.#receivedUpTo(session)
     this.#context.send(to, FrameType.given, id, (writer) =>
       writeSessionSnapshot(
         writer,
         session,
         receivedUpTo,
-        directSince.get(session) ?? [],
+        this.#context.directSinceOf(session),
         duplicates.summaryOf(session),
         now,
       ),

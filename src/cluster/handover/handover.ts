@@ -1,10 +1,11 @@
 import type { SessionDecision, SessionRequest } from '../../broker/cluster-port.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { RecoveredSession } from '../../store/port.ts'
+import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
+import { isLater, movedEpoch } from './epochs.ts'
 import { SessionExporter } from './exporter.ts'
 import { readSessionSnapshot } from './snapshot-frame.ts'
 import {
@@ -15,6 +16,7 @@ import {
   refusedOtherUser,
   refusedTakenOver,
   refusedTimeout,
+  refusedUnknownOwner,
   type WaitingClient,
 } from './context.ts'
 import type { ExportProgress } from './exported-session.ts'
@@ -31,9 +33,11 @@ import { FrameType } from '../transport/wire.ts'
 //   2. The exporting node keeps the session until the importing node has it on disk (`taken`).
 //   3. The client gets CONNACK when the exporting node has deleted the session on disk (`released`). If that node does not answer,
 //      the client gets it all the same. The exporting node may then use the session again, with an epoch that is higher by more than
-//      a move (`resumedEpoch`), and the other version is dropped when the nodes meet.
+//      a move (`resumedEpoch`), and the other version is dropped when the nodes meet. With a replica it waits instead.
 //   4. `complete` is sent when all live nodes send new messages to the importing node and their earlier ones have arrived (fence).
 //      Messages that arrive later are relayed (`LateMessageRelay`), and second copies are dropped (`DuplicateFilter`).
+//   5. A session has a filter as long as it may lack messages. For one without a filter, all relayed messages are second copies.
+//   6. A node that has missed a move sends to the old owner, and refuses the client, until it knows the new claim (`MissedMoves`).
 //
 // Importing node (`SessionImporter`), one import for each client id
 //
@@ -81,6 +85,9 @@ import { FrameType } from '../transport/wire.ts'
 // Merge (`SessionMerger`): two nodes have different sessions of a client, after a partition or two connections at once. The node with the
 // lower claim exports only its queue. It sends `offer` instead of `given`, and continues as in sending. The other node appends each
 // `entry` to the queue of its own session, and answers `complete` with `taken`. Late messages are relayed in the same way.
+
+/** A client waits so long for a missing table, which may be on its way. */
+const tableWaitMs = 1000
 
 /** The progress of a merge has no list of nodes. */
 function readProgress(reader: RecordReader): ExportProgress {
@@ -145,6 +152,11 @@ export class Handover implements ClusterModule {
   get counts(): HandoverContext['counts'] & { readonly leaving: number; readonly leftMs: number } {
     const { size: leaving, progressMs: leftMs } = this.#exporter
     return { ...this.#context.counts, leaving, leftMs }
+  }
+
+  /** See `SessionExporter.exportedAt`. */
+  get exportedAt(): Lsn {
+    return this.#exporter.exportedAt
   }
 
   /** Calls `then` when everything that the live nodes have sent to this one is stored here. */
@@ -216,12 +228,34 @@ export class Handover implements ClusterModule {
     const best = claims.best(tables(claims.keyOf(request.clientId)))
     if (session) {
       if (best && !beats(session.epoch, peers.self, best.epoch, best.node)) return this.#retryLater(waiting)
+      if (!request.clean && this.#mayBeOutdated(session)) return this.#retryLater(waiting)
       this.#exporter.resume(session)
       return decide({ epoch: epochs.clean(session.epoch) })
     }
-    if (best === undefined) return decide({ epoch: epochs.first() })
+    if (best === undefined) return this.#decideWithoutClaim(waiting)
     if (!this.#context.isLive(best.node)) return this.#decideWithoutOwner(waiting, best)
     if (!this.#importer.request(request.clientId, best, waiting)) this.#retryLater(waiting)
+  }
+
+  #decideWithoutClaim(waiting: WaitingClient): void {
+    const { absentOwner, claims, epochs, missedMoves } = this.#parts
+    const { request, decide } = waiting
+    const epoch = missedMoves.epochOf(claims.keyOf(request.clientId))
+    if (request.clean) return decide({ epoch: epoch > 0 ? epochs.clean(movedEpoch(epoch)) : epochs.first() })
+    if (absentOwner !== 'wait' || (epoch === 0 && !this.#context.awaitsTables)) return decide({ epoch: epochs.first() })
+    const waitedMs = this.#context.now - (waiting.deadlineMs - progressTimeoutMs)
+    if (waitedMs < tableWaitMs) this.#retryLater(waiting)
+    else decide(refusedUnknownOwner)
+  }
+
+  /** May a node whose claim is not known have a later version of the session? */
+  #mayBeOutdated(session: Session): boolean {
+    const { absentOwner, claims, missedMoves } = this.#parts
+    if (absentOwner !== 'wait') return false
+    return (
+      this.#exporter.awaitsReceiver(session) ||
+      isLater(missedMoves.epochOf(claims.keyOf(session.clientId)), session.epoch)
+    )
   }
 
   #decideWithoutOwner({ request, decide }: WaitingClient, { node, epoch, persistent }: SessionClaim): void {
@@ -261,7 +295,7 @@ export class Handover implements ClusterModule {
   /** Another node has begun to relay late messages for a session, or ended it. */
   relayChanged(key: string, value: number): void {
     const session = value > 0 ? this.#parts.claims.relayedSession(key) : undefined
-    if (session) this.#context.duplicates.begin(session)
+    if (session) this.#context.filterRelayed(session, value - 1)
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
@@ -355,6 +389,7 @@ export class Handover implements ClusterModule {
   linked(): void {}
 
   unlinked(node: NodeId): void {
+    this.#parts.nodes.unlinked(node)
     this.#importer.unlinked(node)
     this.#merger.unlinked(node)
     this.#exporter.unlinked(node)
@@ -374,7 +409,10 @@ export class Handover implements ClusterModule {
 
   #isBusy(session: Session): boolean {
     return (
-      this.#importer.has(session.clientId) || this.#merger.isSuperseded(session) || this.#importer.isUndurable(session)
+      this.#importer.has(session.clientId) ||
+      this.#merger.isSuperseded(session) ||
+      this.#importer.isUndurable(session) ||
+      this.#mayBeOutdated(session)
     )
   }
 }

@@ -190,6 +190,8 @@ export class SessionImporter {
       this.#imports.delete(pending.clientId)
       return pending.waiting?.decide({ epoch: this.#context.parts.epochs.clean(pending.epoch) })
     }
+    // Only its answer to the fence shows that the owner has stored the messages whose packet ids the session brings.
+    if (!this.#context.isLive(pending.from)) return this.fail(pending)
     // After the fence, no message of the queue comes directly as well, except from nodes that cannot be reached now.
     const unfenced = this.#context.unreachable()
     this.#context.fenceAll('sent', (fenced) => {
@@ -223,7 +225,10 @@ export class SessionImporter {
     unfenced: readonly NodeId[],
   ): void {
     const { directSince, duplicates, parts } = this.#context
-    const isRelayed = unreachable.length > 0 || this.#context.isRelayed(parts.claims.keyOf(pending.clientId))
+    const isRelayed =
+      unreachable.length > 0 ||
+      !parts.nodes.hasAllTables() ||
+      this.#context.isRelayed(parts.claims.keyOf(pending.clientId))
     const received = imported.receivedBefore()
     const here = [...pending.directSince].filter(([node]) => !unfenced.includes(node))
     directSince.set(session, imported.directSince(here, unreachable))
@@ -255,16 +260,6 @@ export class SessionImporter {
   onReleased(pending: PendingImport): void {
     pending.awaitsRelease = false
     if (pending.session && !this.#undurable.has(pending.session)) this.#finish(pending)
-  }
-
-  /**
-   * The owner may return with its copy, and relay messages that came here directly. The filter stores which these are. This is
-   * common with a replica, because a stand-in ends in the middle of its handovers when its node returns.
-   */
-  #continueUnreleased(pending: PendingImport, session: Session): void {
-    const { parts, duplicates } = this.#context
-    if (parts.store.replica) duplicates.begin(session, [], pending.imported!.receivedBefore())
-    this.onReleased(pending)
   }
 
   #finish(pending: PendingImport): void {
@@ -317,7 +312,7 @@ export class SessionImporter {
     for (const pending of [...this.#imports.values()]) {
       if (pending.from !== node) continue
       // If the owner returns, it learns from the claim that the session has moved.
-      if (pending.session) this.#continueUnreleased(pending, pending.session)
+      if (pending.session) this.onReleased(pending)
       else this.fail(pending, true)
     }
   }
@@ -326,7 +321,7 @@ export class SessionImporter {
     const { now } = this.#context
     for (const pending of [...this.#imports.values()]) {
       const isStalled = pending.progress.changedMs < now - progressTimeoutMs
-      if (isStalled && pending.session) this.#continueUnreleased(pending, pending.session)
+      if (isStalled && pending.session) this.onReleased(pending)
       else if (isStalled) this.fail(pending)
       else if (pending.waiting && pending.waiting.deadlineMs < now) {
         // The import continues without the client.

@@ -199,11 +199,16 @@ export class LateMessageRelay {
     const best = claims.best(tables(claims.keyOf(clientId)))
     const knowsAll = fencedNodes === undefined || this.#context.now - sinceMs > discoveryMs
     // The session has ended.
-    if (best === undefined && !session && knowsAll) return this.#end(relayed)
+    if (best === undefined && !session && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
     this.#queryNodes(relayed)
     if (this.#exporter.bySession(relayed)) return
     if (relayed.pending > 0 && !session && best) this.#offer(relayed, best.node)
     else if (pendingNodes.size === 0 && relayed.pending === 0 && knowsAll) this.#end(relayed)
+  }
+
+  #mayHaveMovedOn({ relayedClientId, epoch }: RelayedSession): boolean {
+    const { missedMoves, claims } = this.#context.parts
+    return missedMoves.epochOf(claims.keyOf(relayedClientId)) > epoch || this.#context.awaitsTables
   }
 
   #queryNodes(relayed: RelayedSession): void {

@@ -120,7 +120,7 @@ export class SessionMerger {
     const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
     // The change of that node's table has not arrived yet.
     if (epoch === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
-    if (isRelayed) this.#context.duplicates.begin(session)
+    if (isRelayed) this.#context.filterRelayed(session, epoch)
     else this.#context.duplicates.beginForMerge(session)
     const progress = new TransferProgress(this.#context.parts, () => this.#sendProgress(offer))
     const offer: OfferedSession = { from, id, clientId, isRelayed, epoch, progress }
@@ -145,7 +145,7 @@ export class SessionMerger {
   #merge({ clientId, isRelayed, epoch }: OfferedSession, entry: TransferredEntry): void {
     const session = this.#context.sessions.get(clientId)
     const { message } = entry
-    if (session === undefined || (isRelayed && this.#context.isDirect(session, message))) return
+    if (session === undefined || (isRelayed && this.#context.isDirect(session, message, epoch))) return
     if (mayStillGet(session, message.topic, epoch)) this.#append(session, entry)
   }
 
@@ -158,7 +158,7 @@ export class SessionMerger {
     const copy = lsn === 0 ? outbox.messageAt(seq) : store.readNow(lsn, from.number, seq)
     if ((entry & Entry.stateBits) === Entry.gone || copy === undefined) return
     const { message } = copy
-    if (isFor?.(message) === false || this.#context.isDirect(session, message)) return
+    if (isFor?.(message) === false || this.#context.isDirect(session, message, from.epoch)) return
     if (!mayStillGet(session, message.topic, from.epoch)) return
     this.#append(session, { entry, message: message.keep(this.#context.sessions.slab), options: noOptions })
   }
@@ -230,6 +230,7 @@ export class SessionMerger {
         parts.fence(node, 'sent', (fenced, serial) => then(fenced ? serial : undefined))
       }),
     )
+    if (!parts.nodes.hasAllTables()) return
     for (const session of [...duplicates.sessions()]) {
       if (duplicates.isPending(session) || this.#isRelaying(session.clientId)) continue
       if (!this.#isElsewhere(parts.claims.keyOf(session.clientId))) duplicates.end(session)

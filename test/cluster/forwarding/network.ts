@@ -214,6 +214,7 @@ export class Node implements Peers {
     this.table.clear()
     const own = new LocalSubscriptions({ set: (key, value) => this.#tell(key, value) })
     this.forwarding = new Forwarding({
+      keepsRemoved: () => false,
       peers: this,
       clock,
       store,

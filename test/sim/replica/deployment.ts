@@ -16,10 +16,8 @@ const defaults: TestClusterOptions = {
 export class Deployment extends TestCluster {
   declare readonly machines: Map<string, ReplicatedMachine>
   readonly database = new SimulatedDatabase(this.time, this.random.fork(5))
-  readonly devices = [new Device('x', 't/#', 2), new Device('y', 't/#', 2), new Device('z', '$queue/q', 1)]
+  readonly devices = [new Device('x', 't/#', 2), new Device('y', 't/+', 2), new Device('z', '$queue/q', 1)]
   settings: ReplicaSettings = { whenUnreachable: 'reject', timeoutSeconds: 2 }
-  /** False: each device always connects to the same machine. */
-  roams = true
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {
@@ -60,9 +58,8 @@ export class Deployment extends TestCluster {
   }
 
   reconnect(probability = 1): void {
-    const machines = [...this.machines.values()]
-    for (const [at, device] of this.devices.entries()) {
-      const ready = (this.roams ? machines : [machines[at % machines.length]!]).filter((machine) => machine.ready)
+    const ready = [...this.machines.values()].filter((machine) => machine.ready)
+    for (const device of this.devices) {
       if (!device.isOpen && ready.length > 0 && this.random.chance(probability)) device.connect(this.random.pick(ready))
     }
   }

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { Deployment } from './deployment.ts'
 
 const nodes = ['a', 'b', 'c']
+const lasting = { clean: false, expirySeconds: 10_000 }
 
 /** All devices are at the node that has the queue. One is offline, and the others have messages in flight. */
 function loaded(seed = 1) {
@@ -105,6 +106,64 @@ test.each([
   site.run(3000)
   expect([...site.database.rows.values()].map(({ epoch }) => epoch)).toEqual([1, 1, 1])
   expectService(site)
+})
+
+test.each([
+  ['was stopped in order', 30_000, false],
+  ['failed while it started', 60_000, true],
+])('a node that %s is taken over after %i ms', (_what, leaseMs, starts) => {
+  const { site, home, name, standIn } = loaded()
+  home.stop()
+  if (starts) {
+    site.restart(name)
+    site.until(() => home.isUp)
+    site.crash(name)
+  }
+  site.run(leaseMs - 1000)
+  expect(standIn()).toBeUndefined()
+  site.until(() => standIn() !== undefined, 2000)
+  expectService(site)
+})
+
+test('a node that returns in time after an orderly stop keeps its store and sessions', () => {
+  const { site, home, name } = loaded()
+  home.stop()
+  site.run(20_000)
+  site.boot(name)
+  expect([home.broker.sessions.size, home.folder.hasMovedAside]).toEqual([3, false])
+  expectService(site)
+})
+
+test('a node that starts alone gives no empty session to a client that it has never heard of', () => {
+  const site = new Deployment(nodes).begin()
+  site.machine('c').stop()
+  site.keeper('a', 's', 'u').disconnect()
+  site.destroy('a')
+  site.destroy('b')
+  site.boot('c')
+  const early = site.dial('c', 's', lasting)
+  site.until(() => early.state !== 'new')
+  expect(early.reason).toBe(0x88)
+  site.client('c', 'clean')
+  site.run(33_000)
+  expect([site.client('c', 's', lasting).present, site.client('c', 'new', lasting).present]).toEqual([true, false])
+})
+
+test('the old copy of a session is not used while the node that has received it is down', () => {
+  const site = new Deployment(['a', 'b']).begin()
+  site.keeper('a', 's', 'u').disconnect()
+  site.publish(site.client('a', 'p'), 'u', ['once'], 2)
+  const first = site.dial('b', 's', lasting)
+  site.until(() => site.machine('b').broker.sessions.get('s') !== undefined)
+  site.crash('a')
+  site.run(500)
+  site.crash('b')
+  site.boot('a')
+  const second = site.dial('a', 's', lasting)
+  site.run(1000)
+  site.boot('b')
+  site.run(2000)
+  expect([first.texts, second.present, second.texts]).toEqual([['once'], true, []])
 })
 
 test('a node that fails at the end of a handover causes no duplicate after a restart of the new owner', () => {

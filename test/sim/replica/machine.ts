@@ -91,6 +91,18 @@ export class ReplicatedMachine extends Machine {
     this.isRunning = this.ready = true
   }
 
+  /** Stops in order. */
+  stop(): void {
+    this.ready = false
+    this.broker.stop()
+    this.cluster.stop()
+    this.deployment.run(100)
+    let isStopped = false
+    this.replicator.stop(() => (isStopped = true))
+    this.deployment.until(() => isStopped)
+    this.deployment.crash(this.name)
+  }
+
   override crash(how: 'kill' | 'power'): void {
     for (const process of this.#standIns) process.kill()
     this.isRunning = this.ready = false

@@ -9,17 +9,13 @@ export function simulate(seed: number, nodes: readonly string[], print?: (line: 
     logged: ({ message, fields }, { name }) => deployment.print?.(`${name}: ${message} ${JSON.stringify(fields)}`),
   }
   const deployment: Deployment = new Deployment(nodes, options, seed)
-  // A session that moves while several nodes fail is not covered (docs/replication.md). So either the devices change their
-  // node and one machine has faults, or they stay and all machines have faults.
-  deployment.roams = deployment.random.chance(0.5)
-  const faulty = deployment.roams ? [deployment.random.pick(nodes)] : nodes
   const { random, database, time } = deployment.begin()
   deployment.print = print && ((line) => print(`${Math.floor(time.now())} ${line}`))
   database.faultProbability = random.pick([0, 0.02, 0.1])
   for (let step = 0; step < 60; step++) {
     deployment.reconnect(0.6)
     deployment.load(random.below(8))
-    act(deployment, random.pick(faulty))
+    act(deployment, random.pick(nodes))
     const pauseMs = random.below(random.pick([5, 30, 100, 600, 600, 8000]))
     deployment.run(pauseMs / 2)
     deployment.reconnect(0.3)

@@ -1,0 +1,110 @@
+import { expect, test, vi } from 'vitest'
+import { TestCluster } from '../support/test-cluster.ts'
+
+// The session of client `s` moves while several nodes or links fail. The cluster has no replica.
+
+const lasting = { clean: false, expirySeconds: 10_000 }
+
+function withSession() {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  const first = cluster.keeper('a', 's', 't')
+  cluster.run(3000)
+  const reboot = (node: string) => {
+    cluster.run(200)
+    cluster.crash(node)
+    cluster.restart(node)
+    cluster.until(() => cluster.machine(node).ready)
+  }
+  const publish = (node: string, text: string) => {
+    cluster.publish(cluster.client(node, `p${node}`), 't', [text], 2)
+    cluster.run(200)
+  }
+  /** What the client still receives when all links work. */
+  const rest = (node: string) => {
+    cluster.heal()
+    cluster.run(8000)
+    const client = cluster.client(node, 's', lasting)
+    cluster.audit()
+    expect(client.present).toBe(true)
+    return client.texts
+  }
+  return { cluster, first, reboot, publish, rest }
+}
+
+test('no duplicate when the old owner fails at the end of the handover, and the new one restarts', () => {
+  const { cluster, reboot, publish, rest } = withSession()
+  const client = cluster.dial('b', 's', lasting)
+  cluster.until(() => cluster.machine('b').broker.sessions.get('s') !== undefined)
+  cluster.crash('a')
+  publish('c', 'once')
+  reboot('b')
+  cluster.part(['a'], ['c'])
+  cluster.restart('a')
+  cluster.run(1000)
+  expect([client.texts, rest('b')]).toEqual([['once'], []])
+})
+
+test.each([false, true])("no duplicate when the publisher's node reaches neither owner; restart: %s", (restarts) => {
+  const { cluster, first, reboot, publish, rest } = withSession()
+  cluster.keeper('b', 'other', 't')
+  cluster.part(['c'], ['b'])
+  publish('c', 'once')
+  cluster.part(['c'], ['a'])
+  publish('c', 'late')
+  if (restarts) reboot('a')
+  cluster.run(8000)
+  cluster.client('b', 's', lasting).disconnect()
+  expect([first.texts, rest('b')]).toEqual([['once'], ['late']])
+})
+
+test.each([false, true])('a node that has missed the move waits for the new owner; alone: %s', (isAlone) => {
+  const { cluster, reboot, publish, rest } = withSession()
+  cluster.crash('c')
+  cluster.run(100)
+  cluster.client('b', 's', lasting).disconnect()
+  cluster.run(200)
+  cluster.crash('b')
+  reboot('a')
+  cluster.restart('c')
+  cluster.run(12_000)
+  if (isAlone) {
+    cluster.part(['a'], ['c'])
+    reboot('c')
+  }
+  const early = cluster.dial('c', 's', lasting)
+  cluster.until(() => early.state !== 'new')
+  publish('c', 'kept')
+  cluster.restart('b')
+  expect([early.reason, rest('c')]).toEqual([0x88, ['kept']])
+})
+
+test.each(['alive', 'dead'])(
+  'a session moves only when its owner, which counts as %s, has stored its messages',
+  (state) => {
+    const { cluster, first } = withSession()
+    cluster.keeper('a', 'other', 'u')
+    cluster.keeper('b', 'same filter', 't')
+    cluster.run(200)
+    const slow = vi.spyOn(cluster, 'syncMs').mockReturnValue(5000)
+    const id = first.publish('u', 'text', 2)
+    cluster.run(20)
+    slow.mockRestore()
+    cluster.dial('b', 's', lasting)
+    cluster.until(() => first.state === 'closed')
+    if (state === 'dead') vi.spyOn(cluster.node('b'), 'reachable').mockReturnValue(['c'])
+    cluster.run(1000)
+    // With the packet id, b would acknowledge the repeated PUBLISH, which a may still lose.
+    expect([first.hasAck(id), cluster.machine('b').broker.sessions.get('s')?.clientId]).toEqual([false, undefined])
+  },
+)
+
+test('limits the log lines for clients whose node is not reachable', () => {
+  const { cluster } = withSession()
+  cluster.crash('a')
+  cluster.run(100)
+  const clients = Array.from({ length: 20 }, () => cluster.dial('b', 's', lasting))
+  cluster.run(100)
+  expect(new Set(clients.map(({ reason }) => reason))).toEqual(new Set([0x88]))
+  const lines = cluster.machine('b').log.filter(({ level, fields }) => level !== 'debug' && 'client' in fields)
+  expect(lines).toHaveLength(1)
+})
