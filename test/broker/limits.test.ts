@@ -37,6 +37,7 @@ test('defaults', () => {
     deduplicationSeconds: 0,
     deduplicationIds: 1_000_000,
     transactions: 10_000,
+    transactionsPerUser: 1000,
     transactionMessages: 1000,
     transactionBytes: 16 * 1024 * 1024,
     transactionSeconds: 60,
