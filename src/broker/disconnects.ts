@@ -20,13 +20,17 @@ export class DisconnectHistory {
   /** By session key, the least recent client first. */
   readonly #clients = new Map<string, readonly Disconnect[]>()
   #characters = 0
+  /** A new iterator for each removal would pass the places of all removed clients again. */
+  #oldest: Iterator<string> | undefined = undefined
 
   add(key: string, disconnect: Disconnect): void {
     const known = this.#clients.get(key)
     if (known) this.#clients.delete(key)
     else this.#characters += key.length
     this.#clients.set(key, [disconnect, ...(known ?? []).slice(0, maxEach - 1)])
-    if (this.#clients.size > maxClients || this.#characters > maxCharacters) this.#forgetOldest()
+    // An iterator that does not move keeps all earlier tables of the map in memory.
+    if (known) this.#oldest = undefined
+    else this.#forgetOldest()
   }
 
   /** The latest first. */
@@ -35,8 +39,8 @@ export class DisconnectHistory {
   }
 
   #forgetOldest(): void {
-    for (const key of this.#clients.keys()) {
-      if (this.#clients.size <= maxClients && this.#characters <= maxCharacters) return
+    while (this.#clients.size > maxClients || this.#characters > maxCharacters) {
+      const key = (this.#oldest ??= this.#clients.keys()).next().value as string
       this.#clients.delete(key)
       this.#characters -= key.length
     }

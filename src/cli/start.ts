@@ -59,8 +59,9 @@ async function start(flags: Flags, io: Io): Promise<void> {
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   const urls = node.listeners.map(({ url }) => url)
   const { admin, cluster } = node
-  // systemd and Docker record other output, and whoever reads the link can log in.
-  const dashboard = io.stdout.isTTY ? node.dashboardLink() : undefined
+  // systemd and Docker record the output of a service, and whoever reads the link can log in.
+  const isForPerson = io.stdout.isTTY === true || io.env.npm_lifecycle_event === 'start'
+  const dashboard = isForPerson ? node.dashboardLink() : undefined
   const certificate = config.listeners.find(({ tls }) => tls)?.tls?.cert.file
   const { invocation } = io
   const logIns = config.auth !== undefined

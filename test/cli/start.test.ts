@@ -44,11 +44,12 @@ const anyPort = ['--listen', 'tcp://127.0.0.1:0']
 
 describe('the startup output', () => {
   test.each([
-    [true, /dashboard: http:\S+\/#login=\S+\n/],
-    [false, /dashboard: http:[^#]+\/ \(for a log-in link: godwit dashboard --data \S+linked\)\n/],
-  ])('has a log-in link only on a terminal: %s', async (terminal, line) => {
+    [{ terminal: true }, /dashboard: http:\S+\/#login=\S+\n/],
+    [{ env: { npm_lifecycle_event: 'start' } }, /dashboard: http:\S+\/#login=\S+\n/],
+    [{}, /dashboard: http:[^#]+\/ \(for a log-in link: godwit dashboard --data \S+linked\)\n/],
+  ])('has a log-in link only on a terminal and with npm start: %j', async (given, line) => {
     const flags = ['--admin', '127.0.0.1:0', '--durability', 'os', '--data', join(folder, 'linked')]
-    expect((await started([...anyPort, ...flags], { terminal })).out.text).toMatch(line)
+    expect((await started([...anyPort, ...flags], given)).out.text).toMatch(line)
   })
 
   test('has the listeners and an example', async () => {

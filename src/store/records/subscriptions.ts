@@ -70,21 +70,6 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
     this.#size = 0
   }
 
-  /**
-   * Counts filters without creating a string for each.
-   * @param test gets a text that contains the filter from `start` to `end`
-   */
-  count(test: (text: string, start: number, end: number) => boolean): number {
-    let count = 0
-    if (this.#many !== undefined) {
-      for (const filter of this.#many.keys()) if (test(filter, 0, filter.length)) count++
-      return count
-    }
-    const entry = new SubscriptionCursor(this.#few)
-    while (entry.next()) if (test(this.#few, entry.filterStart, entry.filterEnd)) count++
-    return count
-  }
-
   *keys(): Generator<string, void, void> {
     for (const [filter] of this) yield filter
   }
