@@ -376,7 +376,7 @@ export class OutgoingStream extends InternalSession implements Outlet {
   pubrel(): void {}
 
   #record(message: Message, seq: number, { subscriptionIds, shared }: StreamDeliveryOptions): void {
-    this.#lastStored = seq
+    this.#lastStored = Math.max(seq, this.#lastStored)
     const flags = Entry.shared | (message.qos === 2 ? Entry.qos2 : 0) | (message.retain ? Entry.retain : 0)
     this.#context.store.recipient(message, this.number, seq, flags, subscriptionIds, shared)
   }
