@@ -282,7 +282,7 @@ const mutants: readonly Mutant[] = [
     /QoS [12] lost|group missed|packet id in use/,
     classes,
     () => replaceDurability('fsync', 'os'),
-    1380,
+    1412,
   ],
   [
     'a node confirms forwarded messages with durability os before the write',
