@@ -222,7 +222,7 @@ export class DiskStore implements Store {
     if (this.#openMessage === 0) this.#beginMessage(message)
     const track = this.dirtySessions.byNumber.get(session)
     // A record contains the low 16 bits of `seq`, which are ambiguous after a larger gap and for a smaller `seq`.
-    const wide = track !== undefined && (seq - track.next > 0xffff || seq < track.next)
+    const wide = track !== undefined && (seq - track.next > 0xffff || seq < track.next || seq < track.indexedNext)
     this.#recipients.write(this.#writer, session, seq, flags, wide, subscriptionIds, shared)
     if ((flags & Entry.qos2) !== 0) this.#hasQos2Recipient = true
     if (track !== undefined) this.dirtySessions.appended(track, seq)

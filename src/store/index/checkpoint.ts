@@ -214,6 +214,7 @@ export class Checkpoint {
       const { queue } = state
       const head = queue?.head ?? 0
       const end = queue?.next ?? 0
+      track.indexedNext = end
       this.#frame.queue(number, next, head, end, state.incoming())
       // Changes of the queue while its chunks are encoded are in the log behind `next`, and are replayed.
       const from = chunkOf(head)

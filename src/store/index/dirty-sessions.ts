@@ -13,6 +13,8 @@ export class TrackedSession {
   // The first fields are used for each message, and should be in one cache line.
   /** Number after the last message in the log. */
   next = 0
+  /** The end of the queue at its last checkpoint. It includes messages that were only in memory. */
+  indexedNext = 0
   /** Messages from this number on are not in the index; undefined: all are in it. */
   appendedFrom: number | undefined = undefined
   queueChanged = false
@@ -104,7 +106,8 @@ export class DirtySessions {
   }
 
   appended(track: TrackedSession, seq: number): void {
-    track.appendedFrom ??= seq
+    // A message that was only in memory may be stored after later ones.
+    if (track.appendedFrom === undefined || seq < track.appendedFrom) track.appendedFrom = seq
     if (seq >= track.next) track.next = seq + 1
     this.queueChanged(track)
   }
