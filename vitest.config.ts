@@ -40,6 +40,19 @@ const alone = [
   'test/retain/memory.test.ts',
 ]
 
+/** Sizes of the searches without SEARCH=1, unless the environment has others. The tests have the full sizes as defaults. */
+const shortSearches = {
+  BROKER_SEEDS: '200',
+  GOSSIP_SEEDS: '300',
+  MATRIX_CASES: '100000',
+  MEMBERS_SEEDS: '3',
+  RIGHTS_CASES: '50000',
+  STORE_SEEDS: '48',
+  TENANT_WORLDS: '8',
+  TREE_RUNS: '100',
+}
+if (process.env.SEARCH !== '1') for (const [name, size] of Object.entries(shortSearches)) process.env[name] ??= size
+
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const isLong = ({ moduleId }: TestSpecification): boolean => longest.some((end) => moduleId.endsWith(end))
@@ -55,6 +68,15 @@ export default defineConfig({
     hookTimeout: 300_000,
     expect: { poll: { timeout: 30_000 } },
     pool: 'forks',
+    // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
+    // into a function call.
+    experimental: { viteModuleRunner: false, nodeLoader: false },
+    execArgv: [
+      `--import=${new URL('test/support/typescript.mjs', import.meta.url).href}`,
+      // Simulations create much garbage, which costs less time in a large young generation.
+      '--min-semi-space-size=32',
+      '--max-semi-space-size=32',
+    ],
     // Tests also wait for sockets and disks, so one worker more than there are cores keeps all of them busy.
     maxWorkers: availableParallelism() + 1,
     sequence: { sequencer: LongestFirst },

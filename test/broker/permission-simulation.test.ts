@@ -14,6 +14,6 @@ test(
     const counts = await simulatePermissions(seed, cases)
     expect(total(counts)).toBeGreaterThanOrEqual(cases)
     for (const kind of kinds) expect(counts[kind], `${kind} of ${JSON.stringify(counts)}`).toBeGreaterThan(cases / 500)
-    if (process.env.RIGHTS_CASES !== undefined) process.stdout.write(`${JSON.stringify(counts)}\n`)
+    if (process.env.SIM_SHOW !== undefined) process.stdout.write(`${JSON.stringify(counts)}\n`)
   },
 )

@@ -1,12 +1,8 @@
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
+import { importWithMutant, type Mutant } from '../support/mutant.ts'
 import type * as Simulation from './tenant-simulation.ts'
 
 // Mutation tests of the separation of tenants: each bug changes one line, and the comparison with one broker per tenant must fail.
-
-type Mutant = readonly [what: string, file: string, line: string, instead: string]
 
 const mutants: readonly Mutant[] = [
   [
@@ -92,24 +88,8 @@ const mutants: readonly Mutant[] = [
   ],
 ]
 
-const folder = mkdtempSync(join(tmpdir(), 'godwit-tenants-'))
-afterAll(() => rmSync(folder, { recursive: true }))
-
-test.each(mutants)('the text to replace occurs once: %s', (_, file, line) => {
-  expect(readFileSync(join('src', file), 'utf8').split(line).length).toBe(2)
-})
-
-// Only every other bug by default, to save time. MUTANTS=all runs all of them.
-const selected = mutants.filter((_, at) => at % 2 === 0 || process.env['MUTANTS'] === 'all')
-for (const [at, [what, file, line, instead]] of selected.entries())
-  test(`detects: ${what}`, { timeout: 600_000 }, async () => {
-    const root = join(folder, `${at}`)
-    for (const part of ['src', ...['broker', 'fuzz', 'sim', 'support'].map((name) => `test/${name}`)])
-      cpSync(part, join(root, part), { recursive: true })
-    symlinkSync(resolve('node_modules'), join(root, 'node_modules'))
-    const path = join(root, 'src', file)
-    const parts = readFileSync(path, 'utf8').split(line)
-    writeFileSync(path, parts.join(instead))
-    const { simulateTenants } = (await import(join(root, 'test/broker/tenant-simulation.ts'))) as typeof Simulation
+for (const mutant of mutants)
+  test(`detects: ${mutant[0]}`, { timeout: 600_000 }, async () => {
+    const { simulateTenants } = await importWithMutant<typeof Simulation>('broker/tenant-simulation.ts', mutant)
     await expect(simulateTenants(1, 50)).rejects.toThrow(/^seed /)
   })

@@ -10,9 +10,9 @@ const number = (at: number): string => String(at).padStart(4, '0')
 
 describe('Home Assistant', () => {
   const devices = 2000
-  const sizes = [300, 3_000, 30_000] // bytes
+  const payloads = [300, 3_000, 30_000].map((size) => bytes(size))
   const topicOf = (at: number): string => `homeassistant/sensor/device${number(at)}/config`
-  const payloadOf = (at: number): Buffer => bytes(at % 5 === 0 ? sizes[2]! : at % 2 === 0 ? sizes[1]! : sizes[0]!)
+  const payloadOf = (at: number): Buffer => payloads[at % 5 === 0 ? 2 : at % 2 === 0 ? 1 : 0]!
 
   async function publishDiscovery(broker: TestBroker): Promise<void> {
     const device = await Client.join(broker, 4, { clientId: 'devices' })

@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseFilter, type Topic, TopicTable } from '../../src/mqtt/topic.ts'
@@ -119,19 +120,26 @@ test('any sequence of subscribe, unsubscribe and match agrees with a list of sub
         const { deliveries, groups } = tree.match(topic)
         const got = deliveries.map((delivery) => ({ all: told(delivery), own: told(delivery.own) }))
         const expected = naive.deliveries(topic.name)
-        expect(got.length).toBe(expected.length)
-        expect(got).toEqual(expect.arrayContaining(expected))
-        for (const delivery of deliveries) expect(delivery.own?.own).toBe(delivery.own)
+        // `assert`, because `expect` would take most of the time.
+        assert.equal(got.length, expected.length)
+        if (expected.length > 0) expect(got).toEqual(expect.arrayContaining(expected))
+        for (const delivery of deliveries) assert.equal(delivery.own?.own, delivery.own)
         const members = groups.flatMap((group) =>
           sessions
             .filter((session) => naive.held.has(`${session.name} $share/${group.group}/${group.filter}`))
             .map((session) => `$share/${group.group}/${group.filter} ${session.name}`),
         )
-        expect(members.sort()).toEqual(naive.groups(topic.name))
+        assert.deepEqual(members.sort(), naive.groups(topic.name))
         for (const group of groups) expect(sessions).toContain(group.pick(topic)?.subscriber)
         const other = otherTree.match(topic)
-        expect(other.deliveries.map((delivery) => ({ all: told(delivery), own: told(delivery.own) }))).toEqual(got)
-        expect(other.groups.map(({ name }) => name)).toEqual(groups.map(({ name }) => name))
+        assert.deepEqual(
+          other.deliveries.map((delivery) => ({ all: told(delivery), own: told(delivery.own) })),
+          got,
+        )
+        assert.deepEqual(
+          other.groups.map(({ name }) => name),
+          groups.map(({ name }) => name),
+        )
       }
       const remove = (session: Session, text: string) => {
         otherTree.unsubscribe(session, parseFilter(text))
@@ -156,7 +164,7 @@ test('any sequence of subscribe, unsubscribe and match agrees with a list of sub
       for (const { session, text } of [...naive.held.values()]) remove(session, text)
       expect([tree.size, tree.nodes, tree.levels, interests.size]).toEqual([0, 0, 0, 0])
     }),
-    { numRuns: 250 },
+    { numRuns: Number(process.env.TREE_RUNS ?? 250) },
   )
 })
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { runSeed } from './seeds.ts'
 
-const seeds = Number(process.env.SIM_SEEDS ?? 1000)
+const seeds = Number(process.env.SIM_SEEDS ?? process.env.BROKER_SEEDS ?? 1000)
 const only = process.env.SIM_SEED
 
 // A failure prints the command that repeats its seed. `SIM_SEED=… npx vitest run test/sim/sim.test.ts` prints all

@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import { expect } from 'vitest'
 import type { Log } from '../../src/host.ts'
 import { Message } from '../../src/mqtt/message.ts'
@@ -450,14 +451,15 @@ export class StoreSimulation implements StateSource {
     // Data with durability `memory` leaves no trace.
     expect(next).toBeGreaterThanOrEqual(Math.max(0, ...Array.from(same.queue.places.keys(), (seq) => seq + 1)))
     const alive = new Set<number>()
+    // Checks of single messages use `assert`, because `expect` would take 40% of the time of a simulation.
     for (const { seq, entry, lsn, expiry } of aliveIn(session.queue)) {
       alive.add(seq)
       const place = same.queue.places.get(seq)
-      expect(place, `message ${seq} of ${number} comes from nowhere`).toBeDefined()
-      expect(entry).toBe(place!.entry)
-      place!.lsn = lsn
-      expect(expiry).toBe(same.queue.expiryOf(seq))
-      this.#checkCopy(number, seq, place!)
+      assert(place, `message ${seq} of ${number} comes from nowhere`)
+      assert.equal(entry, place.entry)
+      place.lsn = lsn
+      assert.equal(expiry, same.queue.expiryOf(seq))
+      this.#checkCopy(number, seq, place)
     }
     if (next > head) expect(alive.has(head)).toBe(true)
     for (const seq of same.queue.places.keys()) {
@@ -474,11 +476,12 @@ export class StoreSimulation implements StateSource {
 
   #checkCopy(number: number, seq: number, place: Place): void {
     const copy = this.store.readNow(place.lsn, number, seq)
-    expect(copy, `message ${seq} of ${number} cannot be read`).toBeDefined()
-    const { message, subscriptionIds, shared } = copy!
-    expect(Buffer.from(message.payload()).toString()).toBe(place.payload)
-    expect(message.topic.name).toBe(place.topic)
-    expect({ subscriptionIds, shared }).toEqual({ subscriptionIds: place.ids, shared: place.shared })
+    assert(copy, `message ${seq} of ${number} cannot be read`)
+    const { message, subscriptionIds, shared } = copy
+    assert.equal(Buffer.from(message.payload()).toString(), place.payload)
+    assert.equal(message.topic.name, place.topic)
+    assert.deepEqual(subscriptionIds, place.ids)
+    assert.deepEqual(shared, place.shared)
     expectNear(message.expiresAtMs, place.expiresAtMs)
   }
 
@@ -534,7 +537,7 @@ function face(message: Message): object {
 
 /** Equal except for rounding errors. */
 function expectNear(a: number, b: number): void {
-  if (a !== b) expect(Math.abs(a - b)).toBeLessThan(0.01)
+  if (a !== b) assert(Math.abs(a - b) < 0.01, `expected ${a} to be close to ${b}`)
 }
 
 /** Copies a disk. */

@@ -88,7 +88,7 @@ export class Program {
     const { cwd = root, env = {}, input = '', group = false } = options
     // The default data folder would be in the working directory.
     const ours = { GODWIT_DATA: join(temporary(), 'data') }
-    const child = spawn(command, args, { cwd, env: { ...plainEnvironment(), ...ours, ...env }, detached: group })
+    const child = spawn(command, args, { cwd, env: { ...plainEnvironment(command), ...ours, ...env }, detached: group })
     this.#child = child
     this.#group = group
     child.stdout.setEncoding('utf8').on('data', (chunk: string) => this.out.add(chunk))
@@ -196,9 +196,11 @@ export async function freePort(): Promise<number> {
   }
 }
 
-// Removes the variables that npm and vitest set, which a user's shell does not have.
-function plainEnvironment(): Record<string, string> {
-  const entries = Object.entries(process.env).filter(
+// Removes the variables that npm and vitest set, which a user's shell does not have. NODE_EXTRA_CA_CERTS doubles
+// the start time of Node, and only npm needs it.
+function plainEnvironment(command: string): Record<string, string> {
+  const variables = command === 'npm' ? process.env : { ...process.env, NODE_EXTRA_CA_CERTS: undefined }
+  const entries = Object.entries(variables).filter(
     ([name, value]) => value !== undefined && !/^(npm_|VITEST|NODE_ENV|GODWIT_|INIT_CWD|FORCE_COLOR)/.test(name),
   )
   return Object.fromEntries(entries) as Record<string, string>

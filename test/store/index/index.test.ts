@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { DamagedIndexError, type DiskFault } from '../../../src/host.ts'
 import { audit } from '../../../src/store/inspect/verify.ts'
@@ -51,7 +52,8 @@ describe('damage', () => {
         // Only the marker that the last checkpoint is synced may be damaged without an error, because it has no data.
         else expect(at, name).toBeGreaterThan(content.length - 17)
         if (damage.length > 0) expect(damage[0]!.place).toContain(name)
-        expect(contentOf(simulation.disk)).toEqual(whole)
+        // Much faster than `toEqual`.
+        assert.deepEqual(contentOf(simulation.disk), whole)
         simulation.disk.put(name, content)
       }
     }
