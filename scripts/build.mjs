@@ -14,9 +14,10 @@ const sources = hashOfSources()
 if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== sources) build()
 
 function build() {
-  const compiler = findProgram('typescript', 'bin/tsc')
-  const bundler = findProgram('vite', 'bin/vite.js')
-  if (compiler === undefined || bundler === undefined) {
+  const compiler = findProgram('typescript-native', 'bin/tsc')
+  const rolldown = findProgram('rolldown', 'bin/cli.mjs')
+  const vite = findProgram('vite', 'bin/vite.js')
+  if (compiler === undefined || rolldown === undefined || vite === undefined) {
     console.error(
       'dist/ is not up to date, and cannot be built without TypeScript and Vite: run npm ci, without --omit=dev',
     )
@@ -26,11 +27,16 @@ function build() {
   }
   console.error(existsSync(stamp) ? 'The sources have changed: building dist/ …' : 'Building dist/ …')
   rmSync(stamp, { force: true })
+  rmSync(join('dist', 'command'), { recursive: true, force: true })
   try {
     execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json'], { stdio: 'inherit' })
+    // Its stdout lists all files.
+    execFileSync(process.execPath, [rolldown, '-c', 'scripts/command.config.mjs'], {
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
     // With another NODE_ENV, Vite would include debugging code and the paths of the sources.
     const env = { ...process.env, NODE_ENV: 'production' }
-    execFileSync(process.execPath, [bundler, 'build', 'src/dashboard'], { stdio: 'inherit', env })
+    execFileSync(process.execPath, [vite, 'build', 'src/dashboard'], { stdio: 'inherit', env })
   } catch ({ status }) {
     process.exitCode = status || 1
     return
@@ -44,7 +50,13 @@ function hashOfSources() {
     .map(({ parentPath, name }) => join(parentPath, name))
     .sort()
   const hash = createHash('sha256')
-  for (const file of ['tsconfig.json', 'tsconfig.build.json', ...files])
+  for (const file of [
+    'tsconfig.json',
+    'tsconfig.build.json',
+    'package-lock.json',
+    'scripts/command.config.mjs',
+    ...files,
+  ])
     hash.update(`${file}\0`).update(createHash('sha256').update(readFileSync(file)).digest())
   return hash.digest('hex')
 }

@@ -25,7 +25,7 @@ async function projectWith(source: string): Promise<string> {
 }
 
 /** Tests the command and the example in README.md, as JavaScript and as TypeScript with the defaults of `tsc --init`. */
-async function expectWorks(project: string): Promise<void> {
+async function expectWorks(project: string, typescript: string): Promise<void> {
   const command = join(project, 'node_modules/.bin/godwit')
   const { port } = await readListeners(
     new Program(command, ['start', '--listen', 'tcp://127.0.0.1:0'], { cwd: project }),
@@ -37,7 +37,7 @@ async function expectWorks(project: string): Promise<void> {
   const [, example] = /```js\n(import { createBroker }[^]*?)```/.exec(readFileSync(join(root, 'README.md'), 'utf8'))!
   for (const name of ['broker.mjs', 'broker.mts']) writeFileSync(join(project, name), example!)
   expect(await succeeds(project, process.execPath, 'broker.mjs')).toMatch(/^tcp:\/\/127\.0\.0\.1:\d+\n$/)
-  const compiler = join(root, 'node_modules/typescript/bin/tsc')
+  const compiler = join(root, 'node_modules', typescript, 'bin/tsc')
   await succeeds(project, process.execPath, compiler, '--init')
   await succeeds(project, process.execPath, compiler, '--noEmit')
 }
@@ -50,9 +50,10 @@ test('the package works when installed from a tarball', async () => {
   const paths = files.map(({ path }) => path)
   expect(paths).toEqual(expect.arrayContaining(['LICENSE', 'README.md', 'docs/configuration.md', 'dist/main.js']))
   expect(paths).toEqual(expect.arrayContaining(['dist/dashboard/index.html', 'dist/dashboard/licenses.txt']))
+  expect(paths).toContain('dist/command/licenses.txt')
   expect(paths.filter((path) => /\.map$|^dist\/(prove|fuzz)\/|^(src|test)\//.test(path))).toEqual([])
 
-  await expectWorks(await projectWith(join(folder, filename)))
+  await expectWorks(await projectWith(join(folder, filename)), 'typescript')
 }, 300_000)
 
 test('the package works when installed from a git URL, where npm builds it', async () => {
@@ -62,7 +63,7 @@ test('the package works when installed from a git URL, where npm builds it', asy
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest
   // Only the devDependencies that the build needs, because installing all of them is slow.
   const needed = Object.entries(manifest.devDependencies).filter(([name]) =>
-    /^(typescript|vite|preact|uplot|@types\/.*)$/.test(name),
+    /^(typescript-native|rolldown|vite|preact|uplot|@types\/.*)$/.test(name),
   )
   const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
   writeFileSync(join(repository, 'package.json'), text)
@@ -71,5 +72,5 @@ test('the package works when installed from a git URL, where npm builds it', asy
   const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
   await succeeds(repository, 'git', ...author, 'commit', '-q', '-m', 'Add the sources')
 
-  await expectWorks(await projectWith(`git+${pathToFileURL(repository).href}`))
+  await expectWorks(await projectWith(`git+${pathToFileURL(repository).href}`), 'typescript-native')
 }, 300_000)

@@ -12,7 +12,7 @@ const heavy = new Map([
   ['jose', '/node_modules/jose/'],
   ['ws', '/node_modules/ws/'],
   ['x509', '/node_modules/@peculiar/x509/'],
-  ['cluster', '/dist/node/cluster.js'],
+  ['cluster', '/dist/command/node-cluster.js'],
 ])
 
 /** Starts and stops a broker. @returns which of the `heavy` modules it has loaded */

@@ -1,0 +1,54 @@
+// Rolldown configuration that bundles the `godwit` command into dist/main.js and dist/command/. Node needs twice as long to start
+// a broker from its hundreds of single modules. The library uses the single modules.
+import { readdirSync, readFileSync } from 'node:fs'
+import { join, relative, sep } from 'node:path'
+
+/** The libraries that most commands load, which are bundled with their dependencies. All others stay in node_modules. */
+const included = ['commander', 'find-my-way', 'mqtt', 'mqtt-packet', 'pino', 'socks', 'yaml', 'zod']
+const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
+
+const compiledPath = (id) => relative('src', id).replaceAll(sep, '/').replace(/\.ts$/, '.js')
+
+/** Modules find files relative to `import.meta.url`, so it remains the URL of the single module. */
+const moduleUrls = {
+  name: 'module-urls',
+  transform: {
+    filter: { id: /\.ts$/, code: 'import.meta.url' },
+    handler(code, id) {
+      return code.replaceAll('import.meta.url', `new URL('../${compiledPath(id)}', import.meta.url).href`)
+    },
+  },
+}
+
+const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
+
+const licenses = {
+  name: 'licenses',
+  generateBundle() {
+    const folders = [...this.getModuleIds()].flatMap((id) => packageFolder.exec(id) ?? [])
+    const source = [...new Set(folders)].sort().map(licenseOf).join('\n')
+    this.emitFile({ type: 'asset', fileName: 'command/licenses.txt', source })
+  },
+}
+
+function licenseOf(folder) {
+  const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
+  const file = readdirSync(folder).find((own) => /^licen[cs]e/i.test(own))
+  return `# ${name} ${version} (${license})\n\n${file ? readFileSync(join(folder, file), 'utf8') : ''}`
+}
+
+/** src/node/cluster.ts becomes command/node-cluster.js. Files with shared code get the name that Rolldown chooses. */
+function chunkFileNames({ facadeModuleId: id }) {
+  return `command/${id?.endsWith('.ts') ? compiledPath(id).replaceAll('/', '-') : '[name].js'}`
+}
+
+export default {
+  input: 'src/main.ts',
+  platform: 'node',
+  // `debug` uses supports-color if it happens to be installed.
+  external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
+  // No other file may import main.js: it waits for the command, so that import would never end.
+  preserveEntrySignatures: 'strict',
+  plugins: [moduleUrls, licenses],
+  output: { dir: 'dist', chunkFileNames, comments: false },
+}
