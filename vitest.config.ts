@@ -19,6 +19,9 @@ const excluded = [
 ]
 /** Vitest starts with the largest files. These are small but slow, so start them first to keep all cores busy until the end. */
 const longest = [
+  'test/faults/kill.test.ts',
+  'test/faults/failing-disk.test.ts',
+  'test/peers/paho.test.ts',
   'test/ui/appearance.test.ts',
   '.long.test.ts',
   'test/sim/cluster/cluster.test.ts',

@@ -47,6 +47,8 @@ listening 1883 && before=taken
 
 export DEBIAN_FRONTEND=noninteractive
 quiet=(-qq -o Dpkg::Use-Pty=0 -o Acquire::Retries=3)
+# A CI machine is discarded afterwards, so dpkg need not sync each file.
+[ -z "${CI:-}" ] || quiet+=(-o Dpkg::Options::=--force-unsafe-io)
 apt-get "${quiet[@]}" update
 apt-get "${quiet[@]}" install -y --no-install-recommends "${missing[@]}" >/dev/null
 

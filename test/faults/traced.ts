@@ -32,6 +32,8 @@ export class TracedBroker {
     const { call, effect, when, paths = [] } = fault
     this.#called = `${call}(`
     const words = [
+      // Stops the broker only at the traced calls, which is faster. strace cannot inject signals then.
+      ...(effect.startsWith('signal=') ? [] : ['--seccomp-bpf']),
       ...['-ff', '-y', '-s', '0', '-o', join(this.#traces, 'thread'), ...paths.flatMap((path) => ['-P', path])],
       ...['-e', `trace=${paths.length > 0 ? call : calls}`, '-e', `inject=${call}:${effect}:when=${when}`],
     ]

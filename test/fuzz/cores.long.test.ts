@@ -15,5 +15,5 @@ test(`${frames} mutated frames from seed ${seed} cause no exception, endless loo
     })
   expect(heapGrowthBytes).toBeLessThan(20_000_000)
   // Mutated scripts must reach many features.
-  if (frames >= 300_000) expect(features).toBeGreaterThan(1000)
+  if (frames >= 150_000) expect(features).toBeGreaterThan(1000)
 }, 3_600_000)

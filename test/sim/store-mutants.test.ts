@@ -32,6 +32,8 @@ function onceIn(times: number): () => boolean {
 
 interface Mutant {
   readonly what: string
+  /** Where the search through all seeds starts, to save time. SIM_SHOW=1 prints the seed that detects the bug. */
+  readonly firstSeed?: number
   /** The rule that the bug violates. */
   readonly rule: RegExp
   readonly inject?: () => () => void
@@ -56,16 +58,19 @@ function liveOnCheckpoints(seed: number): void {
 const mutants: readonly Mutant[] = [
   {
     what: 'an acknowledgement is sent after the write, before the fsync',
+    firstSeed: 72,
     rule: /lost|not subscribed|stale/,
     inject: () => replaceGetter('durable', (store) => store.written),
   },
   {
     what: 'checksums of the log are not verified',
+    firstSeed: 67,
     rule: /payload|error log|RangeError|codec|from nobody/,
     habits: { checksum: () => 7 },
   },
   {
     what: 'a retained message is stored later than the deliveries of its PUBLISH',
+    firstSeed: 20,
     rule: /retained message lost|stale/,
     inject: () =>
       patch(
@@ -80,6 +85,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'the packet id of a QoS 2 message is stored later than its deliveries',
+    firstSeed: 439,
     rule: /exactly once/,
     inject: () =>
       patch(
@@ -94,6 +100,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'after a restart, an empty queue reuses its sequence numbers',
+    firstSeed: 91,
     rule: /lost|error log|exactly once|packet id in use|unknown ack/,
     inject: () => {
       const restored = patch(
@@ -148,11 +155,13 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'UNSUBSCRIBE is not recorded',
+    firstSeed: 126,
     rule: /not subscribed/,
     inject: () => patch(DiskStore.prototype, 'unsubscribed', () => () => 0),
   },
   {
     what: 'the end of a session is not recorded',
+    firstSeed: 220,
     rule: /session kept|MQTT-3.14.4-3|MQTT-3.2.2-2/,
     inject: () =>
       patch(
@@ -168,6 +177,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'acknowledged deliveries are not recorded',
+    firstSeed: 16,
     rule: /settled/,
     inject: () =>
       patch(
@@ -181,11 +191,13 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'PUBREL of a publisher is not recorded',
+    firstSeed: 38,
     rule: /not recorded|QoS 2 lost/,
     inject: () => patch(DiskStore.prototype, 'pubrel', () => () => 0),
   },
   {
     what: 'PUBREC of a subscriber is not recorded',
+    firstSeed: 16,
     rule: /exactly once/,
     inject: () => patch(DiskStore.prototype, 'pubrec', () => () => 0),
   },
@@ -204,6 +216,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'the index refers to log records that are not on disk',
+    firstSeed: 155,
     rule: /the log ends before/,
     inject: () =>
       patch(
@@ -218,6 +231,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'a checkpoint omits every fourth changed session',
+    firstSeed: 89,
     rule: /lost|not subscribed|kept|error log/,
     inject: () => {
       const forget = onceIn(4)
@@ -234,6 +248,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'checksums of the index are not verified',
+    firstSeed: 65,
     rule: /lost|not subscribed|not sent|RangeError|error log|Corrupt|damaged|stale/,
     habits: {
       checksum: (bytes, start, end, seed) => (isIndexFrame(bytes, start) ? 7 : crc32(bytes, start, end, seed)),
@@ -241,6 +256,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'only one of the two index files is read',
+    firstSeed: 79,
     rule: /cannot be read from index/,
     inject: () =>
       patch(IndexReader, 'open', (open) => (disk, key) => {
@@ -250,6 +266,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'a checkpoint is appended to data that may not be on disk',
+    firstSeed: 28,
     rule: /cannot be read from index/,
     live: liveOnCheckpoints,
     inject: () => {
@@ -260,6 +277,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'a checkpoint continues after a failed write',
+    firstSeed: 218,
     rule: /cannot be read from index|lost|has not|to deeply equal/,
     live: liveOnCheckpoints,
     inject: () =>
@@ -274,6 +292,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'an incomplete checkpoint is used',
+    firstSeed: 61,
     rule: /lost|warning|not subscribed|kept|Corrupt|error log|exactly once|settled|cannot be read/,
     inject: () =>
       patch(
@@ -320,6 +339,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'a start assumes that all readable records are synced',
+    firstSeed: 419,
     rule: /lost|not subscribed|stale|error log/,
     inject: () =>
       patch(
@@ -348,6 +368,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'a segment is renamed to its final name before its header is synced',
+    firstSeed: 14,
     rule: /error log|silent loss/,
     inject: () =>
       patch(
@@ -368,6 +389,7 @@ const mutants: readonly Mutant[] = [
   },
   {
     what: 'sessions are not told that compaction has moved a message',
+    firstSeed: 260,
     rule: /lost|leak|error log/,
     inject: () => patch(Session.prototype, 'moved', () => () => {}),
   },
@@ -377,16 +399,19 @@ test('the unchanged store with many checkpoints passes', () => {
   for (let seed = 0; seed < 200; seed++) liveOnCheckpoints(seed)
 })
 
-test.each(mutants)('detects: $what', ({ rule, inject, habits, live = (seed) => runSeed(seed, undefined, habits) }) => {
+test.each(mutants)('detects: $what', (mutant) => {
+  const { firstSeed = 0, rule, inject, habits, live = (seed) => runSeed(seed, undefined, habits) } = mutant
   const undo = inject?.()
   const failures: string[] = []
   try {
-    for (let seed = 0; seed < mostSeeds && !rule.test(failures.at(-1) ?? ''); seed++)
+    for (let at = 0; at < mostSeeds && !rule.test(failures.at(-1) ?? ''); at++) {
+      const seed = (firstSeed + at) % mostSeeds
       try {
         live(seed)
       } catch (fault) {
         failures.push(`seed ${seed}: ${String(fault)}`)
       }
+    }
   } finally {
     undo?.()
   }
