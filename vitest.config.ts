@@ -36,12 +36,15 @@ const longest = [
 const alone = [
   'test/**/*.long.test.ts',
   'test/**/*mutants.test.ts',
-  'test/{faults,net,peers,postgres,process,sim,ui}/**/*.test.ts',
+  'test/{faults,net,peers,postgres,process,ui}/**/*.test.ts',
   'test/abuse/23-slow.test.ts',
   'test/cluster/transport/random-faults.test.ts',
   'test/mqtt/{connection,frame-decoder}.test.ts',
   'test/retain/memory.test.ts',
 ]
+
+/** Simulations all modify the same classes, so they share processes only with each other. */
+const simulations = ['test/sim/**/*.test.ts']
 
 /** Sizes of the searches without SEARCH=1, unless the environment has others. The tests have the full sizes as defaults. */
 const shortSearches = {
@@ -75,7 +78,9 @@ export default defineConfig({
     // into a function call.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     execArgv: [
-      `--import=${new URL('test/support/typescript.mjs', import.meta.url).href}`,
+      ...['process-report', 'typescript'].map(
+        (name) => `--import=${new URL(`test/support/${name}.mjs`, import.meta.url).href}`,
+      ),
       // Simulations create much garbage, which costs less time in a large young generation.
       '--min-semi-space-size=32',
       '--max-semi-space-size=32',
@@ -87,7 +92,16 @@ export default defineConfig({
       { extends: true, test: { name: 'alone', include: alone, exclude: excluded } },
       {
         extends: true,
-        test: { name: 'shared', include: ['test/**/*.test.ts'], exclude: [...excluded, ...alone], isolate: false },
+        test: { name: 'simulations', include: simulations, exclude: [...excluded, ...alone], isolate: false },
+      },
+      {
+        extends: true,
+        test: {
+          name: 'shared',
+          include: ['test/**/*.test.ts'],
+          exclude: [...excluded, ...alone, ...simulations],
+          isolate: false,
+        },
       },
     ],
   },

@@ -10,6 +10,8 @@ const collect = runInNewContext('gc') as () => void
 const messages = 50_000
 
 function heldBytes(): number {
+  // Buffers are freed in the background, and the second collection waits for that.
+  collect()
   collect()
   const { heapUsed, external } = process.memoryUsage()
   return heapUsed + external
