@@ -75,8 +75,8 @@ export default defineConfig({
     expect: { poll: { timeout: 30_000 } },
     pool: 'forks',
     // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
-    // into a function call.
-    experimental: { viteModuleRunner: false, nodeLoader: false },
+    // into a function call. Only coverage reports need it; mutants that change source text do not work with it.
+    experimental: { viteModuleRunner: isNamed('--coverage'), nodeLoader: false },
     execArgv: [
       ...['process-report', 'typescript'].map(
         (name) => `--import=${new URL(`test/support/${name}.mjs`, import.meta.url).href}`,
