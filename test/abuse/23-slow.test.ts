@@ -4,6 +4,7 @@ import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
 import type { Broker } from '../../src/broker/broker.ts'
 import { defaultLimits } from '../../src/broker/limits.ts'
+import { defaultStore } from '../../src/config/store.ts'
 import type { Stream } from '../../src/host.ts'
 import { Condition } from '../support/condition.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
@@ -62,7 +63,9 @@ describe('abuse 23: a subscriber that stops reading', () => {
   /** A subscriber that does not read, and one that does. The broker may hold at most `most` bytes for the first. */
   async function behind(data: string | undefined, queueBytes: number, most: number) {
     const limits = { queueMessages: count, queueBytes, inflightMessages: 4000, stallSeconds: 3600 }
-    const { node } = await startBroker({ ...(data !== undefined && { data }), limits })
+    // The default read cache would hold most of the messages.
+    const store = { ...defaultStore, cacheBytes: mebibyte }
+    const { node } = await startBroker({ ...(data !== undefined && { data, config: { store } }), limits })
     const { broker } = node
     const [deaf, well, from] = ['deaf', 'well', 'from'].map((name) => new Client(broker, name))
     for (const client of [deaf!, well!]) client.subscribe('a')
@@ -101,6 +104,8 @@ describe('abuse 23: a subscriber that stops reading', () => {
 
 /** Memory of this process that is still reachable. */
 function heldBytes(): number {
+  // Buffers are freed in the background, and the second collection waits for that.
+  collect()
   collect()
   const { heapUsed, external } = process.memoryUsage()
   return heapUsed + external
