@@ -2,6 +2,31 @@ import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
+/** Files with searches, large loads or many processes. They run with SLOW=1, as in CI, and with SEARCH=1. */
+const slow = [
+  'test/abuse/21-takeover.test.ts',
+  'test/abuse/23-slow.test.ts',
+  'test/admin/openapi-fuzz.test.ts',
+  'test/cli/messages-cluster.test.ts',
+  'test/cli/three-nodes.test.ts',
+  'test/cluster/forwarding/forwarding.test.ts',
+  'test/cluster/handover/handover.test.ts',
+  'test/cluster/handover/kill.test.ts',
+  'test/cluster/retained/replication.test.ts',
+  'test/docs-programs.test.ts',
+  'test/fuzz/found.test.ts',
+  'test/process/admin.test.ts',
+  'test/process/cluster-commands.test.ts',
+  'test/process/cluster-messages.test.ts',
+  'test/process/read-only.test.ts',
+  'test/process/start.test.ts',
+  'test/sim/cluster/cluster.test.ts',
+  'test/store/flips.test.ts',
+  'test/store/index/index.test.ts',
+  'test/store/inspect/offline.test.ts',
+  'test/store/wal/crash.test.ts',
+]
+
 // PEERS=1: tests that need Debian packages. SEARCH=1: long tests, such as mutation tests, fuzzing, large simulations and package
 // installations. `npm run test:all` installs the packages and sets both.
 // NET=1: tests in network namespaces, which need root (`npm run test:net`).
@@ -9,7 +34,9 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 // test/ui needs Chromium (`npm run test:ui`, also part of `test:all`).
 // A file that is named on the command line always runs.
 const isNamed = (part: string): boolean => process.argv.some((word) => word.includes(part))
+const isSelected = (file: string): boolean => isNamed(file) || process.argv.some((word) => file.includes(word))
 const excluded = [
+  ...(process.env.SLOW === '1' || process.env.SEARCH === '1' ? [] : slow.filter((file) => !isSelected(file))),
   ...(process.env.PEERS === '1' ? [] : ['test/peers/**', 'test/faults/**']),
   ...(process.env.SEARCH === '1' || isNamed('mutants.test') ? [] : ['test/**/*mutants.test.ts']),
   ...(process.env.SEARCH === '1' || isNamed('.long.test') ? [] : ['test/**/*.long.test.ts']),
@@ -52,6 +79,7 @@ const shortSearches = {
   GOSSIP_SEEDS: '300',
   MATRIX_CASES: '100000',
   MEMBERS_SEEDS: '3',
+  RETAINED_SEEDS: '24',
   RIGHTS_CASES: '50000',
   STORE_SEEDS: '48',
   TENANT_WORLDS: '8',
