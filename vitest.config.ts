@@ -106,9 +106,7 @@ export default defineConfig({
     // into a function call. Only coverage reports need it; mutants that change source text do not work with it.
     experimental: { viteModuleRunner: isNamed('--coverage'), nodeLoader: false },
     execArgv: [
-      ...['process-report', 'typescript'].map(
-        (name) => `--import=${new URL(`test/support/${name}.mjs`, import.meta.url).href}`,
-      ),
+      `--import=${new URL('test/support/typescript.mjs', import.meta.url).href}`,
       // Simulations create much garbage, which costs less time in a large young generation.
       '--min-semi-space-size=32',
       '--max-semi-space-size=32',

@@ -19,13 +19,15 @@ const nodesTexts: Record<NonNullable<Route['nodes']>, string> = {
 
 /** `GET /v1/openapi.json`: describes all routes, itself included. */
 export function openApiRoute(routes: readonly Route[], version: string): Route {
+  // Building it delays clients, and the route needs no token.
+  let document: ReturnType<typeof openApi> | undefined
   const own: Route = route({
     method: 'GET',
     path: '/v1/openapi.json',
     summary: 'This document: OpenAPI 3.1',
     scope: 'public',
     answer: z.looseObject({ openapi: z.string() }),
-    handle: () => openApi([...routes, own], version),
+    handle: () => (document ??= openApi([...routes, own], version)),
   })
   return own
 }

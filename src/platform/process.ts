@@ -61,8 +61,14 @@ export function garbageCollector(): () => void {
 /** File descriptors for the store, reloads, links and the log. */
 const reserve = 512
 
+let socketLimit: number | undefined
+
 /** Most sockets of clients at the same time: the limit of open files, less a reserve. */
 export function maxSockets(): number {
+  return (socketLimit ??= readSocketLimit())
+}
+
+function readSocketLimit(): number {
   // Without this, the report resolves the host names of all peers.
   Object.assign(process.report, { excludeNetwork: true })
   const { userLimits } = process.report.getReport() as unknown as {

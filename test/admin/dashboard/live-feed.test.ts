@@ -59,8 +59,8 @@ test('continues without a silent node, until the log-in expires', async () => {
   expect(end).toHaveBeenCalled()
 })
 
-test('the link of godwit start shows the traffic and topics of all nodes', { timeout: 600_000 }, async () => {
-  const cluster = await Cluster.start(['a', 'b'])
+test('the link of npm start shows the traffic and topics of all nodes', { timeout: 600_000 }, async () => {
+  const cluster = await Cluster.start(['a', 'b'], undefined, [], { npm_lifecycle_event: 'start' })
   const screen = await cluster.node('a').program.out.until(' -m hi\n')
   const { url, cookie } = await openLink(/dashboard: (\S+)/.exec(screen)![1]!)
   const other = await openLink((await godwit(['dashboard', '--data', cluster.node('b').data])).out)
