@@ -17,9 +17,10 @@ const unlimited =
 
 /**
  * @param options.watched whether nodes report the stalls of their event loops (`Node.watched`)
+ * @param options.replica the configuration key `replica`
  * @returns a cluster whose nodes are all connected
  */
-export async function startCluster(main, names, { watched = false } = {}) {
+export async function startCluster(main, names, { watched = false, replica } = {}) {
   const folder = temporaryFolder()
   const identity = path.join(folder, 'identity')
   const init = spawnSync(process.execPath, [main, 'cluster', 'init', identity], { encoding: 'utf8' })
@@ -29,7 +30,7 @@ export async function startCluster(main, names, { watched = false } = {}) {
   const add = async (name) => {
     const [port, link] = await freePorts(2)
     const seeds = nodes.map((node) => node.link)
-    const node = new Node(main, name, { port, link, identity, data: path.join(folder, name), seeds, watched })
+    const node = new Node(main, name, { port, link, identity, data: path.join(folder, name), seeds, watched, replica })
     nodes.push(node)
     return node
   }
@@ -58,8 +59,8 @@ export class Node {
   #ended = Promise.resolve()
   #admin
 
-  constructor(main, name, { port, link, identity, data, seeds, watched }) {
-    Object.assign(this, { main, name, port, link, identity, data, seeds, isWatched: watched })
+  constructor(main, name, { port, link, identity, data, seeds, watched, replica }) {
+    Object.assign(this, { main, name, port, link, identity, data, seeds, replica, isWatched: watched })
   }
 
   get pid() {
@@ -83,7 +84,7 @@ export class Node {
     ]
     args.push('--cluster', identity, '--node', name, '--cluster-listen', `127.0.0.1:${link}`, ...joins)
     const config = path.join(data, '..', `${name}.yaml`)
-    writeFileSync(config, `limits: ${unlimited}\n`)
+    writeFileSync(config, `limits: ${unlimited}\n${this.replica ? `replica: ${JSON.stringify(this.replica)}` : ''}`)
     const stdio = ['ignore', 'pipe', 'pipe', ...(this.isWatched ? ['ipc'] : [])]
     const watch = this.isWatched ? ['--import', watcher] : []
     const child = spawn(process.execPath, [...watch, ...args, '--config', config], { stdio })

@@ -1,4 +1,4 @@
-// node bench/replica.mjs [--rounds N] [--mqload PROGRAM]
+// node bench/replica.mjs [--rounds N] [--mqload PROGRAM] [--only rate,latency,failover]
 // Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
 // The database shares the cores and the disk with the broker and the load generator.
 import { randomBytes } from 'node:crypto'
@@ -8,6 +8,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import pg from 'pg'
+import { Client } from './cluster.client.mjs'
+import { startCluster } from './cluster.nodes.mjs'
 import { godwit } from './contenders.mjs'
 import { godwitGenerator, mqloadGenerator } from './generators.mjs'
 import { measure } from './measure.mjs'
@@ -15,7 +17,13 @@ import { freePorts, removeFolder, runToEnd, startServer, temporaryFolder } from 
 import { median } from './report.mjs'
 
 const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
-const { values } = parseArgs({ options: { rounds: { type: 'string', default: '3' }, mqload: { type: 'string' } } })
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    mqload: { type: 'string' },
+    only: { type: 'string', default: 'rate,latency,failover' },
+  },
+})
 // The probe is also the warm-up: V8 needs some seconds to optimize the broker's code.
 const pace = { seconds: 4, warmupSeconds: 1, probe: 1_000_000 }
 const pairs = { mode: 'pairs', publishers: 10, subscribers: 10, qos: 1, sessions: 'persistent' }
@@ -32,6 +40,7 @@ const server = await startPostgres()
 try {
   print('', 'replica', 'no replica')
   for (const [at, [title, load, figure]] of rows.entries()) {
+    if (!values.only.includes(load.rate ? 'latency' : 'rate')) continue
     const [replicated, local] = [[], []]
     for (let round = 0; round < Number(values.rounds); round++) {
       replicated.push(await figureOf({ replica: { url, schema: `run${at}_${round}` } }, load, figure))
@@ -41,6 +50,9 @@ try {
     print(title, median(replicated), median(local))
   }
   print('the database alone: commit of 4 KiB, p50, us', await commitUs(4096))
+  if (values.only.includes('failover'))
+    for (let round = 0; round < Number(values.rounds); round++)
+      print('failover after 1 M messages, ms', await failoverMs(`failover${round}`))
 } finally {
   await server.stop('SIGQUIT')
   removeFolder(folder)
@@ -81,6 +93,33 @@ async function figureOf(config, load, figure) {
   const { figures, fault } = await measure(godwit(main, config), scenario, generator, pace)
   if (fault) throw new Error(fault)
   return figures[figure]
+}
+
+/** Time from the kill of a node until one of its clients finds its session at another node. */
+async function failoverMs(schema) {
+  const cluster = await startCluster(main, ['a', 'b', 'c'], { replica: { url, schema } })
+  try {
+    const [failing, other] = cluster.nodes
+    const { fault } = await godwitGenerator(main).run(
+      undefined,
+      failing.port,
+      { ...pairs, window: 1024, count: 1e6 },
+      120,
+    )
+    if (fault) throw new Error(fault)
+    const connect = (node) => Client.connect(node.port, 'device', { clean: false, expirySeconds: 3600 })
+    await (await connect(failing)).subscribe('commands')
+    const startMs = performance.now()
+    await failing.end('SIGKILL')
+    for (; performance.now() - startMs < 60_000; await delay(100)) {
+      const client = await connect(other).catch(() => undefined)
+      if (client?.connack.sessionPresent) return performance.now() - startMs
+    }
+    throw new Error('the session was not taken over')
+  } finally {
+    await cluster.stop()
+    await dropSchema(schema)
+  }
 }
 
 /** Between rounds, so that none of them shares the machine with the vacuum of the one before. */

@@ -26,7 +26,7 @@ import { checkReload, type Running } from './reload.ts'
 import type { DeadLetterPolicy } from '../queues/dead-letters.ts'
 import type { Definitions } from '../queues/definition.ts'
 import { type TracingConfig, tracingOf } from './tracing.ts'
-import { defaultStore, type StoreConfig } from './store.ts'
+import { defaultStore, failoverStore, type StoreConfig } from './store.ts'
 
 /** The complete configuration with all defaults. Only `loadConfig` creates one, and it is never changed. */
 export interface Config {
@@ -150,7 +150,9 @@ export function* readConfig(sources: Sources): Steps<Config> {
   return {
     listeners,
     data: fromFlags.data ?? fromEnv.data ?? dataOf(file),
-    store: onDisk ? { ...defaultStore, ...values?.store, ...fromEnv.store } : undefined,
+    store: onDisk
+      ? { ...(cluster && usesReplica ? failoverStore : defaultStore), ...values?.store, ...fromEnv.store }
+      : undefined,
     durability,
     durabilityByTopic,
     overflow: fromEnv.overflow ?? values?.overflow ?? 'drop-newest',

@@ -51,9 +51,10 @@ export const limitTexts: Record<keyof Limits, string> = {
 }
 
 export const storeTexts: Record<keyof StoreConfig, string> = {
-  segmentBytes: 'Size of one log file. Default: a sixteenth of the volume, from 1 MiB to 64 MiB.',
+  segmentBytes:
+    'Size of one log file. Default: a sixteenth of the volume, from 1 MiB to 64 MiB; 8 MiB in a cluster with a replica.',
   checkpointBytes:
-    'Log that is written between two updates of the index. A start reads at most this much of the log again.',
+    'Log that is written between two updates of the index. A start reads at most this much of the log again. In a cluster with a replica, the default is 8 MiB.',
   cacheBytes: 'Memory for queued messages that were read from disk.',
   reserveBytes:
     'Free disk space below which the store counts as full. Default: an eighth of the volume, from 1 MiB to 32 MiB.',

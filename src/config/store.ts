@@ -19,3 +19,6 @@ export const defaultStore: StoreConfig = {
   cacheBytes: 16 * mebibyte,
   collectBytesPerSecond: 8 * mebibyte,
 }
+
+/** For a cluster with a replica. A failover downloads the whole log, and replays it from the last checkpoint. */
+export const failoverStore: StoreConfig = { ...defaultStore, segmentBytes: 8 * mebibyte, checkpointBytes: 8 * mebibyte }

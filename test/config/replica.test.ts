@@ -93,3 +93,15 @@ test('a reload keeps the replica of the start, and the meaning of the classes', 
   const changes = changesOf(settings(replicated), settings(reload(replicated, 'replica: postgres://other')))
   expect(changes.filter(({ key }) => needsRestart(key)).map(({ key }) => key)).toEqual(['replica.url'])
 })
+
+const cluster = 'cluster: { node: a, listen: "127.0.0.1:0" }\n'
+
+test.each([
+  [replica + cluster, 8, 8],
+  [`${replica + cluster}store: { checkpointBytes: ${2 ** 25} }`, 8, 32],
+  [replica, undefined, 64],
+  [cluster, undefined, 64],
+])('only a node that can be taken over has a short log: %j', (file, segmentMiB, checkpointMiB) => {
+  const { segmentBytes, checkpointBytes } = load({ file }).store!
+  expect([segmentBytes && segmentBytes / 2 ** 20, checkpointBytes / 2 ** 20]).toEqual([segmentMiB, checkpointMiB])
+})
