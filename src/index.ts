@@ -191,8 +191,12 @@ class BrokerEmitter {
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void {
     const listeners = this.#listeners.get(name) ?? new Set()
     this.#listeners.set(name, listeners.add(listener))
-    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#tellers[name as ObservedEvent] })
+    this.#observe(name)
     return () => void listeners.delete(listener)
+  }
+
+  #observe(name: keyof BrokerEvents): void {
+    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#tellers[name] })
   }
 
   tell<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {
