@@ -35,7 +35,7 @@ export class Watchdog implements Timed {
     if (connection === undefined || connection.state === 'closed') return
     if (connection.state !== 'connected') {
       if (nowMs >= this.#openedMs + this.#limits.connectSeconds * 1000)
-        return connection.fail(new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time'))
+        return connection.fail(connectTimeout(connection.isHeld))
     } else {
       if (nowMs >= keepAliveEndMs(connection))
         return connection.fail(
@@ -75,4 +75,15 @@ export class Watchdog implements Timed {
 
 function keepAliveEndMs({ keepAliveSeconds, lastSeenMs }: Connection<Session>): number {
   return keepAliveSeconds === 0 ? Infinity : lastSeenMs + keepAliveSeconds * 1500
+}
+
+/** A client that has waited for the broker must try again, which many do not after a protocol error. */
+function connectTimeout(hasWaited: boolean): MqttError {
+  return hasWaited
+    ? new MqttError(
+        Reason.serverUnavailable,
+        'MQTT-3.1.4',
+        'the broker did not answer CONNECT within limits.connectSeconds',
+      )
+    : new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time')
 }

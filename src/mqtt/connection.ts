@@ -136,6 +136,11 @@ export class Connection<S> implements StreamEvents {
     return this.#stream
   }
 
+  /** Its packets wait for the broker. */
+  get isHeld(): boolean {
+    return this.#holds > 0
+  }
+
   get state(): State {
     return this.#state
   }

@@ -156,6 +156,14 @@ describe('without the database', () => {
     expect(site.boot('a').exits).toEqual([expect.stringContaining('cannot be used')])
   })
 
+  test('reject: a client that has waited too long for CONNACK is told to try again', () => {
+    const { site, database } = loaded()
+    database.cut.add('a')
+    const client = site.dial('a', 'waiting', { clean: false, expirySeconds: 100 })
+    site.run(12_000)
+    expect(client.reason).toBe(0x88)
+  })
+
   test('reject: a replaced broker does not serve its outdated sessions', () => {
     const { site, a, database } = loaded()
     database.cut.add('a')
