@@ -34,8 +34,7 @@ export async function startCluster(main, names, { watched = false, replica } = {
     nodes.push(node)
     return node
   }
-  for (const name of names) await add(name)
-  for (const node of nodes) await node.start()
+  for (const name of names) await (await add(name)).start()
   const cluster = {
     nodes,
     add,
