@@ -11,7 +11,14 @@ export function copyBytes(bytes: Uint8Array, start: number, end: number): Uint8A
 /** Whether `own` equals `bytes[start, end)`. */
 export function sameBytes(own: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
   if (own.length !== end - start) return false
-  for (let i = 0; i < own.length; i++) if (own[i] !== bytes[start + i]) return false
+  let i = 0
+  // Four bytes for each round, as in `copyInto`.
+  for (let at = start; end - at >= 4; at += 4, i += 4) {
+    const low = (own[i]! ^ bytes[at]!) | (own[(i + 1) | 0]! ^ bytes[(at + 1) | 0]!)
+    const high = (own[(i + 2) | 0]! ^ bytes[(at + 2) | 0]!) | (own[(i + 3) | 0]! ^ bytes[(at + 3) | 0]!)
+    if ((low | high) !== 0) return false
+  }
+  for (; i < own.length; i++) if (own[i] !== bytes[start + i]) return false
   return true
 }
 

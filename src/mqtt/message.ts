@@ -32,23 +32,46 @@ export class Message {
   #clusterData: MessageOrigin | undefined = undefined
   #isOwnCopy = false
 
+  // Without `declare`, each field would first be set to undefined. `expiresAtMs` needs that, or V8 allocates a number for it.
+  declare readonly topic: Topic
+  declare readonly qos: QoS
+  declare readonly retain: boolean
+  /** The payload is `source[payloadStart, payloadEnd)`. */
+  declare source: Uint8Array
+  declare payloadStart: number
+  declare payloadEnd: number
+  /** Encoded MQTT 5 properties that are forwarded unchanged. */
+  declare readonly properties: Uint8Array | undefined
+  /** Monotonic milliseconds; Infinity: never. */
+  readonly expiresAtMs: number
+  /** The publishing session, for No Local; undefined when the broker itself publishes. */
+  declare readonly publisher: object | undefined
+  /** MQTT version of the packet in `source`. */
+  declare readonly version: number
+
   constructor(
-    readonly topic: Topic,
-    readonly qos: QoS,
-    readonly retain: boolean,
-    /** The payload is `source[payloadStart, payloadEnd)`. */
-    public source: Uint8Array,
-    public payloadStart: number,
-    public payloadEnd: number,
-    /** Encoded MQTT 5 properties that are forwarded unchanged. */
-    readonly properties: Uint8Array | undefined,
-    /** Monotonic milliseconds; Infinity: never. */
-    readonly expiresAtMs: number,
-    /** The publishing session, for No Local; undefined when the broker itself publishes. */
-    readonly publisher: object | undefined,
-    /** MQTT version of the packet in `source`. */
-    readonly version: number,
-  ) {}
+    topic: Topic,
+    qos: QoS,
+    retain: boolean,
+    source: Uint8Array,
+    payloadStart: number,
+    payloadEnd: number,
+    properties: Uint8Array | undefined,
+    expiresAtMs: number,
+    publisher: object | undefined,
+    version: number,
+  ) {
+    this.topic = topic
+    this.qos = qos
+    this.retain = retain
+    this.source = source
+    this.payloadStart = payloadStart
+    this.payloadEnd = payloadEnd
+    this.properties = properties
+    this.expiresAtMs = expiresAtMs
+    this.publisher = publisher
+    this.version = version
+  }
 
   /** For changes of retained messages in a cluster. */
   get stamp(): Stamp | undefined {
