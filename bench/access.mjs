@@ -8,8 +8,10 @@ import { Act, compileRules } from '../dist/access/rules.js'
 import { parseFilter, Topic } from '../dist/mqtt/topic.js'
 import { compareBrokers } from './access.brokers.mjs'
 
-// The same value as in src/main.ts, so that V8 inlines the checks as in the broker.
-setFlagsFromString('--max-inlined-bytecode-size-cumulative=3000')
+// The same values as in src/main.ts, so that V8 inlines the checks as in the broker.
+setFlagsFromString('--max-inlined-bytecode-size=800')
+setFlagsFromString('--max-inlined-bytecode-size-cumulative=5000')
+setFlagsFromString('--max-inlined-bytecode-size-absolute=9000')
 
 const kinds = [
   (at) => ({ effect: 'allow', who: { users: [`user-${at}`] }, actions: ['publish'], topics: [`site/${at}/#`] }),
