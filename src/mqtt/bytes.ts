@@ -44,3 +44,49 @@ export function copyInto(to: Uint8Array, at: number, from: Uint8Array, start: nu
 export function varintLength(value: number): number {
   return value < 0x80 ? 1 : value < 0x4000 ? 2 : value < 0x20_0000 ? 3 : 4
 }
+
+/** Copies between the same two arrays before views of them are worth their creation. */
+const copiesBeforeViews = 4
+const viewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView => new DataView(buffer, byteOffset, length)
+
+/**
+ * `copyInto` for a caller that often copies between the same two arrays, such as the messages of one chunk to one page.
+ * Those copies move four bytes at a time, and take half as long. It keeps the last two arrays in memory.
+ */
+export class RepeatedCopy {
+  #to: Uint8Array = Buffer.alloc(0)
+  #from = this.#to
+  #toView = viewOf(this.#to)
+  #fromView = this.#toView
+  #copies = 0
+
+  into(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
+    const length = end - start
+    if (length < 32 || length > 192 || !this.#hasViews(to, from)) return copyInto(to, at, from, start, end)
+    const target = this.#toView
+    const source = this.#fromView
+    for (let copied = 0; copied < length; copied += 16) {
+      // The last 16 bytes may overlap those before them.
+      const offset = Math.min(copied, length - 16)
+      const write = (at + offset) | 0
+      const read = (start + offset) | 0
+      target.setInt32(write, source.getInt32(read, true), true)
+      target.setInt32((write + 4) | 0, source.getInt32((read + 4) | 0, true), true)
+      target.setInt32((write + 8) | 0, source.getInt32((read + 8) | 0, true), true)
+      target.setInt32((write + 12) | 0, source.getInt32((read + 12) | 0, true), true)
+    }
+  }
+
+  #hasViews(to: Uint8Array, from: Uint8Array): boolean {
+    if (to !== this.#to || from !== this.#from) {
+      this.#to = to
+      this.#from = from
+      this.#copies = 0
+    }
+    if (this.#copies === copiesBeforeViews) return true
+    if (++this.#copies < copiesBeforeViews) return false
+    this.#toView = viewOf(to)
+    this.#fromView = viewOf(from)
+    return true
+  }
+}

@@ -1,5 +1,5 @@
 import type { Stream } from '../host.ts'
-import { copyInto, varintLength } from './bytes.ts'
+import { copyInto, RepeatedCopy, varintLength } from './bytes.ts'
 import type { Message } from './message.ts'
 import { assert } from './reason.ts'
 
@@ -69,6 +69,7 @@ export class Traffic {
 /** The clients that have data to send. They are flushed together at the end of the turn, with one write each. */
 export class OutputTurn {
   readonly pages = new OutputPages()
+  readonly copy = new RepeatedCopy()
   /** Memory is low, so clients count as congested earlier. */
   lowMemory = false
   /** Bytes of incomplete packets of all clients, and their limit. A client that exceeds it is closed. */
@@ -173,7 +174,7 @@ export class Output {
     const copied = large ? frameStart + message.packetIdOffset + 2 : frameEnd
     const at = this.#reserve(copied - frameStart)
     const page = this.#page!
-    copyInto(page, at, source, frameStart, copied)
+    this.#turn.copy.into(page, at, source, frameStart, copied)
     // The DUP flag of the received packet is not forwarded [MQTT-3.3.1-3].
     page[at] = page[at]! & 0xf7
     page[at + message.packetIdOffset] = packetId >> 8

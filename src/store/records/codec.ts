@@ -1,4 +1,4 @@
-import { copyInto } from '../../mqtt/bytes.ts'
+import { RepeatedCopy } from '../../mqtt/bytes.ts'
 
 // Fields of records. Numbers are little-endian. A varint is LEB128: seven bits in each byte, the lowest first.
 
@@ -6,6 +6,8 @@ import { copyInto } from '../../mqtt/bytes.ts'
 export class CorruptRecordError extends Error {
   override readonly name = 'CorruptRecordError'
 }
+
+const copy = new RepeatedCopy()
 
 /** Writes fields to a buffer that grows. Does not check whether numbers fit their field. */
 export class RecordWriter {
@@ -91,7 +93,7 @@ export class RecordWriter {
   /** `from[start, end)` without its length. */
   bytes(from: Uint8Array, start: number, end: number): void {
     this.need(end - start)
-    copyInto(this.buffer, this.at, from, start, end)
+    copy.into(this.buffer, this.at, from, start, end)
     this.at += end - start
   }
 
