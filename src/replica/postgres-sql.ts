@@ -31,6 +31,8 @@ const settings = {
   // With outdated statistics, each read of some chunks would sort all chunks of the file.
   enable_sort: 'off',
   jit: 'off',
+  // Otherwise a checkpoint syncs hundreds of megabytes at once, and all commits wait for it.
+  backend_flush_after: '1MB',
 }
 
 /** $1: the schema. */
