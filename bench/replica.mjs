@@ -1,6 +1,7 @@
 // node bench/replica.mjs [--rounds N] [--mqload PROGRAM] [--only rate,latency,failover]
 // Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
-// The database shares the cores and the disk with the broker and the load generator.
+// The database shares the cores and the disk with the broker and the load generator, so no program is bound to a core. With
+// two cores use mqload: at a constant rate, `godwit bench` polls and takes one of them.
 import { randomBytes } from 'node:crypto'
 import { chmodSync, readdirSync } from 'node:fs'
 import path from 'node:path'
@@ -12,7 +13,6 @@ import { Client } from './cluster.client.mjs'
 import { startCluster } from './cluster.nodes.mjs'
 import { godwit } from './contenders.mjs'
 import { godwitGenerator, mqloadGenerator } from './generators.mjs'
-import { measure } from './measure.mjs'
 import { freePorts, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
 import { median } from './report.mjs'
 
@@ -24,13 +24,15 @@ const { values } = parseArgs({
     only: { type: 'string', default: 'rate,latency,failover' },
   },
 })
-// The probe is also the warm-up: V8 needs some seconds to optimize the broker's code.
-const pace = { seconds: 4, warmupSeconds: 1, probe: 1_000_000 }
+const generator = values.mqload ? mqloadGenerator(values.mqload) : godwitGenerator(main)
 const pairs = { mode: 'pairs', publishers: 10, subscribers: 10, qos: 1, sessions: 'persistent' }
+/** V8 needs some seconds to optimize the broker's code. */
+const seconds = { warmup: 8, measured: 4 }
 const rows = [
-  ['acknowledged/s, 10 -> 10, 1024 in flight each', { window: 1024 }, 'inPerSecond'],
-  ['PUBACK p50 at 200/s, us', { rate: 200 }, 'ackP50Us'],
-  ['PUBACK p50 at 20,000/s, us', { rate: 20_000 }, 'ackP50Us'],
+  ['rate', 'acknowledged/s, 10 -> 10, 1024 in flight each', acksPerSecond],
+  ['latency', 'PUBACK p50 at 200/s, us', (port) => pubackUs(port, 100)],
+  ['latency', 'PUBACK p50 at 2,000/s, us', (port) => pubackUs(port, 1900)],
+  ['latency', 'PUBACK p50 at 20,000/s, us', (port) => pubackUs(port, 19_900)],
 ]
 
 const folder = temporaryFolder()
@@ -39,15 +41,17 @@ const url = `postgres://godwit@127.0.0.1:${port}/postgres`
 const server = await startPostgres()
 try {
   print('', 'replica', 'no replica')
-  for (const [at, [title, load, figure]] of rows.entries()) {
-    if (!values.only.includes(load.rate ? 'latency' : 'rate')) continue
+  for (const [at, [kind, title, measure]] of rows.entries()) {
+    if (!values.only.includes(kind)) continue
     const [replicated, local] = [[], []]
     for (let round = 0; round < Number(values.rounds); round++) {
-      replicated.push(await figureOf({ replica: { url, schema: `run${at}_${round}` } }, load, figure))
+      replicated.push(await withBroker({ replica: { url, schema: `run${at}_${round}` } }, measure))
       await dropSchema(`run${at}_${round}`)
-      local.push(await figureOf({}, load, figure))
+      local.push(await withBroker({}, measure))
     }
     print(title, median(replicated), median(local))
+    print('  lowest round', Math.min(...replicated), Math.min(...local))
+    print('  highest round', Math.max(...replicated), Math.max(...local))
   }
   print('the database alone: commit of 4 KiB, p50, us', await commitUs(4096))
   if (values.only.includes('failover'))
@@ -86,13 +90,45 @@ async function startPostgres() {
   return started
 }
 
-async function figureOf(config, load, figure) {
-  const scenario = { group: 'disk', load: { ...pairs, ...load } }
-  // mqload leaves more of the cores to the database, but does not measure the time until PUBACK.
-  const generator = values.mqload && !load.rate ? mqloadGenerator(values.mqload) : godwitGenerator(main)
-  const { figures, fault } = await measure(godwit(main, config), scenario, generator, pace)
+async function withBroker(config, measure) {
+  const folder = temporaryFolder()
+  const [port] = await freePorts(1)
+  const command = godwit(main, config).command({ port, folder, group: 'disk' })
+  const broker = await startServer(undefined, command, port, folder)
+  try {
+    return await measure(port)
+  } finally {
+    await broker.stop()
+    removeFolder(folder)
+  }
+}
+
+async function runLoad(port, load) {
+  const { figures, fault } = await generator.run(undefined, port, { ...pairs, ...load }, 120)
   if (fault) throw new Error(fault)
-  return figures[figure]
+  return figures
+}
+
+async function acksPerSecond(port) {
+  // New clients make V8 optimize some code again, so the warm-up has two runs.
+  for (const prefix of ['first', 'second']) await runLoad(port, { prefix, window: 1024, count: 8e5 })
+  return (await runLoad(port, { window: 1024, count: 3e6 })).inPerSecond
+}
+
+/** The median time until PUBACK for one more client, which publishes 100 messages a second to a persistent session. */
+async function pubackUs(port, rate) {
+  const client = await Client.connect(port, 'probe', { clean: false, expirySeconds: 3600 })
+  await client.subscribe('probe')
+  const publish = async () => {
+    const startMs = performance.now()
+    if ((await client.publish('probe', Buffer.alloc(64))) !== 0) throw new Error('a message was refused')
+    return (performance.now() - startMs) * 1000
+  }
+  const timesUs = []
+  const timer = setInterval(() => timesUs.push(publish()), 10)
+  const load = { rate, seconds: seconds.warmup + seconds.measured, warmupSeconds: 0 }
+  await runLoad(port, load).finally(() => clearInterval(timer))
+  return median((await Promise.all(timesUs).finally(() => client.end())).slice(-100 * seconds.measured))
 }
 
 /** Time from the kill of a node until one of its clients finds its session at another node. */
@@ -100,13 +136,7 @@ async function failoverMs(schema) {
   const cluster = await startCluster(main, ['a', 'b', 'c'], { replica: { url, schema } })
   try {
     const [failing, other] = cluster.nodes
-    const { fault } = await godwitGenerator(main).run(
-      undefined,
-      failing.port,
-      { ...pairs, window: 1024, count: 1e6 },
-      120,
-    )
-    if (fault) throw new Error(fault)
+    await runLoad(failing.port, { window: 1024, count: 1e6 })
     const connect = (node) => Client.connect(node.port, 'device', { clean: false, expirySeconds: 3600 })
     await (await connect(failing)).subscribe('commands')
     const startMs = performance.now()
