@@ -1,20 +1,9 @@
-import { execFile } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { version } from '../src/version.ts'
 
-// The rules between folders that docs/architecture.md describes.
-
-test('a folder imports only from lower layers, and only platform and cli import modules of Node.js', async () => {
-  const cruiser = join('node_modules', 'dependency-cruiser', 'bin', 'dependency-cruise.mjs')
-  const cruise = promisify(execFile)(process.execPath, [cruiser, '--config', '.dependency-cruiser.cjs', 'src'])
-  const { stdout } = await cruise.catch((fault: { stdout: string }) => {
-    throw new Error(fault.stdout)
-  })
-  expect(stdout).toMatch(/no dependency violations found \(\d\d+ modules/)
-})
+// The rules between folders that docs/architecture.md describes. `npm run ok:layers` checks the imports.
 
 const exempt = /^src[/\\](platform|cli|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =

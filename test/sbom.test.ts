@@ -38,7 +38,7 @@ test('npm run sbom: lists every production or bundled package with its hash, and
     new Set(shipped.map(([place, { version }]) => `${place.split('node_modules/').at(-1)} ${version}`)),
   )
   for (const [dependency, version] of Object.entries(direct)) expect(named).toContain(`${dependency} ${version}`)
-  for (const tool of ['vitest', 'eslint', 'typescript'])
+  for (const tool of ['vitest', 'oxlint', 'typescript'])
     expect([tool in devDependencies, components.some((one) => one.name === tool)]).toEqual([true, false])
   for (const { hashes } of components) expect(hashes[0]?.content).toMatch(/^[0-9a-f]{128}$/)
   // All packages are reachable from the root, and all dependencies exist.

@@ -120,7 +120,7 @@ test('refuses misspelt and invalid options, and names them', async () => {
   await expect(list({ stat: 'offline' })).rejects.toThrow('no parameter "stat"')
   await expect(list({ limit: 0 })).rejects.toThrow('limit')
   await expect(list({ cursor: 'x' })).rejects.toThrow('cursor')
-  const fault = await broker.kick('a', { reasonCode: Reason.success as Reason }).catch((error: unknown) => error)
+  const fault = await broker.kick('a', { reasonCode: Reason.success }).catch((error: unknown) => error)
   expect(fault).toBeInstanceOf(AdminProblem)
   expect((fault as Error).message).toContain('reasonCode')
 })

@@ -121,7 +121,12 @@ function brokerWithManyWildcards() {
     return client
   })
   let { nowMs } = server
-  Object.defineProperty(server, 'nowMs', { get: () => nowMs++, set: (value: number) => (nowMs = value) })
+  Object.defineProperty(server, 'nowMs', {
+    get: () => nowMs++,
+    set(value: number) {
+      nowMs = value
+    },
+  })
   const topics = ['x', 'y', 'z'].map((last) => 'a/'.repeat(13) + last)
   return { server, handled, subscribers, topics }
 }

@@ -1,7 +1,7 @@
 // Loaded before a broker: at SIGUSR2 it takes every descriptor that there is, and at the next one it gives them back.
 import { closeSync, openSync } from 'node:fs'
 
-let held = []
+const held = []
 process.on('SIGUSR2', () => {
   if (held.length > 0) for (const descriptor of held.splice(0)) closeSync(descriptor)
   else

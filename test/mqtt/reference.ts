@@ -90,6 +90,6 @@ export function decodeProperties(block: Uint8Array | undefined): object | undefi
         : [(length & 127) | 128, ((length >> 7) & 127) | 128, length >> 14]
   const content = 3 + prefix.length + length
   const header = [0x30, (content & 127) | 128, ((content >> 7) & 127) | 128, content >> 14, 0, 1, 0x61]
-  return (reference(Buffer.concat([Buffer.from([...header, ...prefix]), block]), 5)?.packet as { properties?: object })
+  return (reference(Buffer.concat([Buffer.from([...header, ...prefix]), block]), 5)!.packet as { properties?: object })
     .properties
 }

@@ -31,7 +31,7 @@ patch(
   'open',
   (open) =>
     function (this: Sessions, ...client) {
-      // eslint-disable-next-line @typescript-eslint/no-this-alias
+      // oxlint-disable-next-line typescript/no-this-alias
       sessions = this
       return open.apply(this, client)
     },

@@ -30,7 +30,7 @@ export class Probe {
   readonly timed = new Set<Timed>()
 
   watch<T>(make: () => T): T {
-    // eslint-disable-next-line @typescript-eslint/no-this-alias
+    // oxlint-disable-next-line typescript/no-this-alias
     current = this
     return make()
   }

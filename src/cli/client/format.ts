@@ -84,7 +84,7 @@ const escapes: Record<string, string> = {
 }
 
 // A field: flags, width, precision with a separator for hexadecimal digits, and letter.
-const piece = /%([-0]*)([0-9]*)(?:\.([0-9]+)([ -/:-@\[-`{-~](?=[xX]))?)?(.)|@(.)|\\(.)|[^%@\\]+|(.)/gsu
+const piece = /%([-0]*)([0-9]*)(?:\.([0-9]+)([ -/:-@[-`{-~](?=[xX]))?)?(.)|@(.)|\\(.)|[^%@\\]+|(.)/gsu
 
 /** Parses a format. @throws Error that names the unknown part */
 export function parseFormat(text: string): Format {
