@@ -76,7 +76,7 @@ class Side {
       store: new MemoryStore(),
       cluster: alone,
       hooks: {},
-      rulebook: { policies, named: (user) => ({ user }) },
+      policySet: { policies, named: (user) => ({ user }) },
       observer: {},
       version: 'bench',
       heapBytes: () => 0,

@@ -119,7 +119,7 @@ const [a, b] = [first.replica, joiner.replica]
 const payload = Buffer.alloc(size, 'x')
 for (let i = 0; i < count; i++) {
   const topic = a.topics.named(`site/${i % 1000}/device/${i}/temperature`)
-  const message = new Message(topic, 1, true, payload, 0, size, undefined, Infinity, undefined, 5)
+  const message = new Message(topic, 1, true, payload, 0, size)
   message.stamp = { ms: Date.now(), count: i % 65_536, node: 'first' }
   a.retained.set(message.keep())
 }

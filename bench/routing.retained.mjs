@@ -27,7 +27,7 @@ const payload = Buffer.alloc(50, '-')
 const messages = Array.from({ length: count }, (_, i) => {
   const name = `site/${i % 100}/device/${i}/temp`
   const expiresAtMs = i % 5 ? Infinity : 1000 + ((i * 7919) % count)
-  return new Message(new Topic(name, Buffer.from(name)), 0, true, payload, 0, 50, undefined, expiresAtMs, undefined, 5)
+  return new Message(new Topic(name, Buffer.from(name)), 0, true, payload, 0, 50, undefined, expiresAtMs)
 })
 const store = new RetainedStore({ messages: count, bytes: Infinity })
 collect()

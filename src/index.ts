@@ -196,7 +196,7 @@ class BrokerEmitter {
   }
 
   #observe(name: keyof BrokerEvents): void {
-    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#tellers[name] })
+    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#emitters[name] })
   }
 
   tell<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {
@@ -208,7 +208,7 @@ class BrokerEmitter {
       }
   }
 
-  readonly #tellers: Required<Pick<Observer, ObservedEvent>> = {
+  readonly #emitters: Required<Pick<Observer, ObservedEvent>> = {
     connected: (client) => this.tell('connected', client),
     disconnected: (client) => this.tell('disconnected', client),
     subscribed: (id, filter, qos) => this.tell('subscribed', { id, filter, qos }),

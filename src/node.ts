@@ -9,7 +9,7 @@ import type { ConfigurationControl } from './admin/configuration.ts'
 import { createDashboard, type Dashboard } from './admin/dashboard/dashboard.ts'
 import { logInLink } from './admin/dashboard/link.ts'
 import { type AdminOptions, openAdmin, type OpenAdmin } from './admin/listener.ts'
-import type { Measured } from './admin/metrics/scrape.ts'
+import type { MetricSources } from './admin/metrics/scrape.ts'
 import type { LogComponent } from './admin/log-level.ts'
 import type { LogLevels } from './admin/log-levels.ts'
 import type { AccessInUse } from './admin/routes/access.ts'
@@ -32,7 +32,7 @@ import type { ClusterHost, OpenCluster, StandIn } from './node/cluster.ts'
 import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
-import { rulebookOf } from './node/rulebook.ts'
+import { policySetOf } from './node/policy-set.ts'
 import { openStore, type OpenStore } from './node/store.ts'
 import type { OpenTracing } from './node/tracing.ts'
 import { nodeHost } from './platform/host.ts'
@@ -211,8 +211,8 @@ class BrokerNode implements RunningNode {
       maxSockets: maxSockets(),
     }))
     const tracing = parts.tracing?.tracing
-    const rulebook = rulebookOf(config, hooks)
-    this.#accessInUse = accessInUse(config, rulebook.policies)
+    const policySet = policySetOf(config, hooks)
+    this.#accessInUse = accessInUse(config, policySet.policies)
     const broker = (this.broker = new Broker({
       ...{ host, limits, hooks, version, heapBytes, tracing },
       observer: tracing?.observe(observer) ?? observer,
@@ -225,7 +225,7 @@ class BrokerNode implements RunningNode {
       memory: config.memory && { ...config.memory, gauge: nodeMemory() },
       cluster: parts.cluster?.node ?? alone,
       access: parts.access.access,
-      rulebook,
+      policySet,
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
     broker.restore(parts.recovered)
@@ -335,7 +335,7 @@ class BrokerNode implements RunningNode {
     }
   }
 
-  #measured(): Measured {
+  #measured(): MetricSources {
     const { cluster, storeFigures } = this.#parts
     return {
       process: () => this.#meter.read(),
@@ -369,9 +369,9 @@ class BrokerNode implements RunningNode {
       memoryLimitBytes: next.memory?.limitBytes,
     })
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
-    const rulebook = rulebookOf(next, this.#hooks)
-    broker.replacePermissions(rulebook)
-    this.#accessInUse = accessInUse(next, rulebook.policies)
+    const policySet = policySetOf(next, this.#hooks)
+    broker.replacePermissions(policySet)
+    this.#accessInUse = accessInUse(next, policySet.policies)
     disconnect()
     await this.#parts.replication?.reload(next)
   }
@@ -379,9 +379,9 @@ class BrokerNode implements RunningNode {
   /** What a reload of this configuration would do to clients. */
   effectsOf(next: Config): Promise<ReloadEffects> {
     const { auth, tenants } = next
-    const rulebook = rulebookOf(next, this.#hooks)
+    const policySet = policySetOf(next, this.#hooks)
     const judge = this.#parts.access.judge(next)
-    const access = { requiresLogIn: auth !== undefined, judge, rulebook, tenants }
+    const access = { requiresLogIn: auth !== undefined, judge, policySet, tenants }
     return inSlices(reloadEffects(this.broker.parts, access), this.#host.clock)
   }
 

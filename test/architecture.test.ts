@@ -5,14 +5,25 @@ import { version } from '../src/version.ts'
 
 // The rules between folders that docs/architecture.md describes. `npm run ok:layers` checks the imports.
 
+const files = readdirSync('src', { recursive: true, encoding: 'utf8' })
+  .filter((name) => name.endsWith('.ts'))
+  .map((name) => join('src', name))
+
+test('each type name is declared once, apart from the dashboard, which is a separate program', () => {
+  const names = files
+    .filter((file) => !file.startsWith(join('src', 'dashboard')))
+    .flatMap(
+      (file) => readFileSync(file, 'utf8').match(/(?<=^(export )?(abstract )?(class|interface|type) )\w+/gm) ?? [],
+    )
+  expect(names).toContain('Message')
+  expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([])
+})
+
 const exempt = /^src[/\\](platform|cli|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =
   /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date|Math\.random|crypto\.\w+)\b/
 
 test('only platform, cli, dashboard, testing and main use clocks, timers, random numbers and the process', () => {
-  const files = readdirSync('src', { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.ts'))
-    .map((name) => join('src', name))
   expect(files.length).toBeGreaterThan(40)
   const found = files
     .filter((file) => !exempt.test(file))

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
-import { PasswordAuthenticator, PasswordBook, PasswordCheck } from '../../dist/access/passwords.js'
+import { PasswordAuthenticator, PasswordTable, PasswordCheck } from '../../dist/access/passwords.js'
 import { Chain } from '../../dist/access/chain.js'
 import { hashPassword, parseHash } from '../../dist/access/password-hash.js'
 import { createBroker } from '../../dist/index.js'
@@ -23,7 +23,7 @@ const timing = {
     const hash = parseHash(await hashPassword(pool, random, Buffer.from('right')))
     const check = new PasswordCheck(pool, digests, random)
     const chain = new Chain(
-      [new PasswordAuthenticator('users', new PasswordBook([['known', { password: hash }]]), check)],
+      [new PasswordAuthenticator('users', new PasswordTable([['known', { password: hash }]]), check)],
       check,
     )
     const times = { known: [], unknown: [] }

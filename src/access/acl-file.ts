@@ -46,7 +46,7 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
   const topics = new TopicLines(source)
   const patterns: Statement[] = []
   let user = ''
-  let sound = true
+  let isValid = true
   let at = 0
   for (const whole of linesOf(pieces)) {
     if (++at % itemsPerStep === 0) yield
@@ -59,11 +59,11 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
       else if (keyword === 'pattern') patterns.push(patternLine(rest, { source, line: at }, line))
       else throw new Error(`a line begins with topic, pattern or user, not with ${JSON.stringify(keyword)}`)
     } catch (fault) {
-      sound = false
+      isValid = false
       problems.push({ line: at, message: (fault as Error).message })
     }
   }
-  if (!sound) return undefined
+  if (!isValid) return undefined
   return { stages: [topics, yield* RuleStage.of(patterns)], always: Act.subscribe | Act.shared }
 }
 

@@ -58,7 +58,7 @@ export class Audit {
   readonly #kinds = new Map<string, { readonly event: RefusalEvent; more: number }>()
   #unlisted = 0
   #lost = 0
-  #unsaid = 0
+  #unreportedLosses = 0
 
   /** @param time returns the current time in ISO 8601 */
   constructor(sink: AuditSink, time: () => string) {
@@ -97,15 +97,15 @@ export class Audit {
 
   write(event: AuditEvent): void {
     const { party, event: name, ...more } = event
-    const lost = this.#unsaid > 0 ? { lostBefore: this.#unsaid } : {}
+    const lost = this.#unreportedLosses > 0 ? { lostBefore: this.#unreportedLosses } : {}
     const { clientId, user, tenant, remote, protocol } = party
     const who = { client: clientId, user, tenant, remote, protocol }
     if (this.#sink.write(`${escaped({ time: this.#time(), event: name, ...who, ...more, ...lost })}\n`)) {
-      this.#unsaid = 0
+      this.#unreportedLosses = 0
       return
     }
     this.#lost++
-    this.#unsaid++
+    this.#unreportedLosses++
   }
 }
 

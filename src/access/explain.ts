@@ -3,7 +3,7 @@ import { RequestedTopic } from './rule-tree.ts'
 import { Act, type Action, type Policy, type RulePlace, type Statement, unusable } from './rules.ts'
 
 /** Why an action is allowed or denied. */
-export interface Explanation {
+export interface RuleExplanation {
   readonly action: Action
   readonly allowed: boolean
   /** The rule that has decided; undefined when no rule applies. */
@@ -23,7 +23,7 @@ export interface Receiving {
  * is the same as that of `ClientPermissions`.
  * @param topic a topic or filter, without `$share/group/`
  */
-export function explain(policies: readonly Policy[], subject: Subject, action: Action, topic: string): Explanation {
+export function explain(policies: readonly Policy[], subject: Subject, action: Action, topic: string): RuleExplanation {
   if (policies.length === 0) return { action, allowed: true, rule: undefined, why: noRules }
   const said = policies.flatMap((policy) => deciding(policy, subject, Act[action], new RequestedTopic(topic)) ?? [])
   const rule = said.find(({ allows }) => !allows) ?? said[0]
@@ -71,10 +71,11 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
         ...(pattern.text.includes('%c') ? ['client id'] : []),
         ...(pattern.text.includes('%u') ? ['user name'] : []),
       ]
-      const guilty =
+      const invalidField =
         used.length === 1 ? used[0]! : isUsable(pattern, { ...subject, clientId: 'x' }) ? 'client id' : 'user name'
-      const value = guilty === 'client id' ? subject.clientId : (subject.user ?? '')
-      const what = value === '' ? `there is no ${guilty}` : `the ${guilty} ${JSON.stringify(value)} cannot stand`
+      const value = invalidField === 'client id' ? subject.clientId : (subject.user ?? '')
+      const what =
+        value === '' ? `there is no ${invalidField}` : `the ${invalidField} ${JSON.stringify(value)} cannot stand`
       return `${placeText(statement.place)}${what} in ${pattern.text}, so that this topic ${statement.allows ? 'allows' : 'denies'} nothing`
     }),
   )

@@ -89,7 +89,7 @@ export interface PasswordUser {
  * The users of a password file by name and index, with hashes that were replaced since. The original map is not copied,
  * as it can have a million users.
  */
-export class PasswordBook {
+export class PasswordTable {
   readonly #users: ShardedMap<BookUser>
   readonly #changed = new Map<string, PasswordUser>()
 
@@ -128,7 +128,7 @@ function withPassword(user: BookUser | undefined): PasswordUser | undefined {
 export class PasswordAuthenticator implements Authenticator {
   readonly source: CredentialSource
   readonly decoys: Decoys
-  readonly #book: PasswordBook
+  readonly #book: PasswordTable
   readonly #check: PasswordCheck
   readonly #proved: (username: string, hash: PasswordHash, password: Bytes) => void
 
@@ -138,7 +138,7 @@ export class PasswordAuthenticator implements Authenticator {
    */
   constructor(
     source: CredentialSource,
-    book: PasswordBook,
+    book: PasswordTable,
     check: PasswordCheck,
     proved: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
   ) {
@@ -168,10 +168,10 @@ function identityOf(name: string, { tenant, groups }: PasswordUser, source: Cred
 }
 
 class BookDecoys implements Decoys {
-  readonly #book: PasswordBook
+  readonly #book: PasswordTable
   readonly #check: PasswordCheck
 
-  constructor(book: PasswordBook, check: PasswordCheck) {
+  constructor(book: PasswordTable, check: PasswordCheck) {
     this.#book = book
     this.#check = check
   }

@@ -63,8 +63,8 @@ export class Permissions {
   for(identity: Holder | undefined, clientId: string): ClientPermissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
     const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
-    const brought = identity?.source === 'jwt' || identity?.source === 'http'
-    return new ClientPermissions(this, subject, own, brought)
+    const hasExternalRules = identity?.source === 'jwt' || identity?.source === 'http'
+    return new ClientPermissions(this, subject, own, hasExternalRules)
   }
 
   /** @internal The parsed topic, which is shared by all recipients of a message. */
@@ -102,7 +102,7 @@ export class ClientPermissions {
     subject: Subject,
     own: readonly Policy[],
     /** Its groups and rules come from a token or HTTP hook, not from a file. */
-    readonly brought: boolean,
+    readonly hasExternalRules: boolean,
   ) {
     this.#all = all
     this.#subject = subject

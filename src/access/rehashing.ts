@@ -1,6 +1,6 @@
 import { BusyError, type Bytes, type Log, type PasswordHasher, type Random } from '../host.ts'
 import { hashPassword, parseHash, type PasswordHash } from './password-hash.ts'
-import type { PasswordBook } from './passwords.ts'
+import type { PasswordTable } from './passwords.ts'
 
 export interface NewHash {
   readonly old: string
@@ -14,12 +14,12 @@ export type SaveHashes = (hashes: ReadonlyMap<string, NewHash>) => Promise<void>
  * Replaces weak password hashes when their users log in. The log-in does not wait for this. A failed replacement is
  * tried again at the next log-in.
  *
- *   correct password ─▶ new argon2id hash ─▶ one write for all new hashes ─▶ `PasswordBook`
+ *   correct password ─▶ new argon2id hash ─▶ one write for all new hashes ─▶ `PasswordTable`
  */
 export class Rehashing {
   readonly #hasher: PasswordHasher
   readonly #random: Random
-  readonly #book: PasswordBook
+  readonly #book: PasswordTable
   readonly #save: SaveHashes
   readonly #log: Log
   /** Users whose hash is being replaced. */
@@ -27,7 +27,7 @@ export class Rehashing {
   #ready = new Map<string, NewHash>()
   #saving: Promise<void> | undefined
 
-  constructor(hasher: PasswordHasher, random: Random, book: PasswordBook, save: SaveHashes, log: Log) {
+  constructor(hasher: PasswordHasher, random: Random, book: PasswordTable, save: SaveHashes, log: Log) {
     this.#hasher = hasher
     this.#random = random
     this.#book = book

@@ -1,5 +1,5 @@
 import { parseFilter, parseTopicName } from '../mqtt/topic.ts'
-import { explain, explainReceiving, explainUnusable, type Explanation, type Receiving } from './explain.ts'
+import { explain, explainReceiving, explainUnusable, type RuleExplanation, type Receiving } from './explain.ts'
 import type { Subject } from './placeholders.ts'
 import type { Action, Policy, RulePlace, Statement } from './rules.ts'
 
@@ -14,7 +14,7 @@ export interface Question {
 interface Decided {
   readonly allowed: boolean
   /** One for each action that must be allowed. */
-  readonly decisions: readonly Explanation[]
+  readonly decisions: readonly RuleExplanation[]
   /** For sub: the messages that the client receives. */
   readonly receiving?: Receiving | undefined
 }

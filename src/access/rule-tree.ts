@@ -58,7 +58,7 @@ class Branch<T> implements RuleBranch<T> {
   }
 
   /** As `below`, but creates the child if necessary. */
-  grown(word: string): Branch<T> {
+  ensureChild(word: string): Branch<T> {
     const known = this.below(word)
     if (known) return known
     const below = new Branch<T>()
@@ -68,7 +68,7 @@ class Branch<T> implements RuleBranch<T> {
     return below
   }
 
-  pierced(level: string, denies: boolean): Branch<T> {
+  ensurePlaceholderChild(level: string, denies: boolean): Branch<T> {
     const known = this.placeholders?.find((placeholder) => placeholder.level === level && placeholder.denies === denies)
     if (known) return known.below
     const below = new Branch<T>()
@@ -175,7 +175,7 @@ export class RuleTree<T> extends RuleSearch<T, Branch<T>> {
     for (const [at, level] of levels.entries()) {
       if (level === '#') return void (branch.opens = joined(branch.opens, said))
       if (level === '+') branch = branch.any ??= new Branch<T>()
-      else branch = placeholders.includes(at) ? branch.pierced(level, denies) : branch.grown(level)
+      else branch = placeholders.includes(at) ? branch.ensurePlaceholderChild(level, denies) : branch.ensureChild(level)
     }
     branch.ends = joined(branch.ends, said)
   }

@@ -99,7 +99,7 @@ function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<
 }
 
 function userOf(fields: EntryFields): FileUser | undefined {
-  const found: Found = {}
+  const found: ParsedUserFields = {}
   for (const [key, value] of Object.entries(fields)) if (take(found, key, value) !== undefined) return undefined
   return found.password || found.scram ? { ...found, password: found.password, scram: found.scram } : undefined
 }
@@ -210,9 +210,9 @@ function nodeOf(document: Document, value: string | readonly string[]): unknown 
   return node
 }
 
-type Fault = (offset: number, message: string) => void
+type ReportFault = (offset: number, message: string) => void
 
-function readUsers(document: Document, fault: Fault): ReadonlyMap<string, FileUser> {
+function readUsers(document: Document, fault: ReportFault): ReadonlyMap<string, FileUser> {
   const users = new Map<string, FileUser>()
   const top = document.contents
   if (top === null || (isScalar(top) && top.value === null)) return users
@@ -230,7 +230,7 @@ function readUsers(document: Document, fault: Fault): ReadonlyMap<string, FileUs
   return users
 }
 
-function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, FileUser>, fault: Fault): void {
+function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, FileUser>, fault: ReportFault): void {
   const seen = new Set<string>()
   for (const { key, value } of entries.items) {
     const name = isScalar(key) ? key.value : undefined
@@ -249,15 +249,15 @@ function twice(name: string): string {
   return `"${name}" is listed twice`
 }
 
-interface Found {
+interface ParsedUserFields {
   password?: PasswordHash
   scram?: ScramVerifier
   tenant?: string
   groups?: readonly string[]
 }
 
-function readUser(document: Document, map: YAMLMap, fault: Fault): FileUser | undefined {
-  const found: Found = {}
+function readUser(document: Document, map: YAMLMap, fault: ReportFault): FileUser | undefined {
+  const found: ParsedUserFields = {}
   let sound = true
   const wrong = (node: unknown, message: string): void => {
     sound = false
@@ -280,7 +280,7 @@ function readUser(document: Document, map: YAMLMap, fault: Fault): FileUser | un
 const known = new Set<unknown>(['password', 'scram', 'tenant', 'groups'])
 
 /** Checks a field of a user and adds it to `found`. @returns an error text */
-function take(found: Found, name: unknown, value: unknown): string | undefined {
+function take(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
   if (name === 'password' || name === 'scram') {
     const read =
       typeof value !== 'string' ? 'must be text' : name === 'password' ? parseHash(value) : parseVerifier(value)

@@ -14,7 +14,7 @@ export const changeSchema = z.object({
   after: z.unknown().optional(),
 })
 /** A setting that differs between two configurations. */
-export type Change = Readonly<z.output<typeof changeSchema>>
+export type ConfigChange = Readonly<z.output<typeof changeSchema>>
 
 export const reloadSchema = z.object({
   changes: z.array(changeSchema).describe('Settings that the reload changes.'),

@@ -68,7 +68,7 @@ export function contentOf(message: Message): ShownContent {
 }
 
 /** Converts between messages and JSON, and checks topics. */
-export class MessageReader {
+export class RequestMessageReader {
   readonly #broker: Broker
 
   constructor(broker: Broker) {
@@ -106,7 +106,7 @@ export class MessageReader {
     const leftMs = expiresAt === undefined ? messageExpiryInterval * 1000 : Date.parse(expiresAt) - clock.wall()
     if (leftMs <= 0) return undefined
     const expiresAtMs = clock.now() + leftMs
-    return new Message(topic, qos, retain, payload, 0, payload.length, block, expiresAtMs, undefined, 5).keep()
+    return new Message(topic, qos, retain, payload, 0, payload.length, block, expiresAtMs).keep()
   }
 
   /** The expiry of a message for answers. */

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
 import { type Lsn, type Store, whyFull } from '../store/port.ts'
-import { messageFields, MessageReader, tenantName } from './messages.ts'
+import { messageFields, RequestMessageReader, tenantName } from './messages.ts'
 import { AdminProblem, checkedBy } from './problem.ts'
 import { Slices } from './slices.ts'
 
@@ -41,11 +41,11 @@ export interface AcceptOptions {
 /** Publishes messages for operators. Permissions and limits of clients do not apply. */
 export class AdminPublishing {
   readonly #broker: Broker
-  readonly #reader: MessageReader
+  readonly #reader: RequestMessageReader
 
   constructor(broker: Broker) {
     this.#broker = broker
-    this.#reader = new MessageReader(broker)
+    this.#reader = new RequestMessageReader(broker)
   }
 
   /** Publishes the messages in their order. Resolves when they are on disk. */

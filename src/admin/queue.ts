@@ -5,7 +5,7 @@ import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
 import type { Outbox } from '../sessions/outbox.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry, type Lsn } from '../store/port.ts'
-import { contentOf, messageFields, MessageReader, refusing, type ShownContent } from './messages.ts'
+import { contentOf, messageFields, RequestMessageReader, refusing, type ShownContent } from './messages.ts'
 import { AdminProblem, checkedBy } from './problem.ts'
 import { acceptAll, type Accepted, type AcceptOptions, storeFull } from './publishing.ts'
 import type { SessionAdmin, SessionName } from './sessions.ts'
@@ -81,12 +81,12 @@ const searchMs = 1000
 export class QueueAdmin {
   readonly #broker: Broker
   readonly #sessions: SessionAdmin
-  readonly #reader: MessageReader
+  readonly #reader: RequestMessageReader
 
   constructor(broker: Broker, sessions: SessionAdmin) {
     this.#broker = broker
     this.#sessions = sessions
-    this.#reader = new MessageReader(broker)
+    this.#reader = new RequestMessageReader(broker)
   }
 
   /** Queued and in-flight messages in their order. @throws AdminProblem */

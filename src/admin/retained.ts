@@ -5,8 +5,8 @@ import { parseFilter, type QoS, type TopicFilter } from '../mqtt/topic.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
-import type { RetainedMessage } from '../store/records/packed-message.ts'
-import { contentOf, type MessageContent, MessageReader, refusing, type ShownContent } from './messages.ts'
+import type { PackedRetained } from '../store/records/packed-message.ts'
+import { contentOf, type MessageContent, RequestMessageReader, refusing, type ShownContent } from './messages.ts'
 import { AdminProblem } from './problem.ts'
 import { type AdminPublishing, whenDurable } from './publishing.ts'
 import { Slices } from './slices.ts'
@@ -57,12 +57,12 @@ const stride = 16
 export class RetainedAdmin {
   readonly #broker: Broker
   readonly #publishing: AdminPublishing
-  readonly #reader: MessageReader
+  readonly #reader: RequestMessageReader
 
   constructor(broker: Broker, publishing: AdminPublishing) {
     this.#broker = broker
     this.#publishing = publishing
-    this.#reader = new MessageReader(broker)
+    this.#reader = new RequestMessageReader(broker)
   }
 
   /** One page, sorted by topic. @throws AdminProblem for an invalid filter */
@@ -137,11 +137,11 @@ export class RetainedAdmin {
     return { deleted, ...(deleted === limit && { next: cursorOf(last) }) }
   }
 
-  #clear({ name }: RetainedMessage): Lsn {
+  #clear({ name }: PackedRetained): Lsn {
     return this.#publishing.publish(clearingMessage(this.#broker.parts.topics.named(name), undefined))
   }
 
-  #find(topic: string, tenant: string | undefined): RetainedMessage {
+  #find(topic: string, tenant: string | undefined): PackedRetained {
     const filter = this.#filter(topic, tenant)
     const { retained, now } = this.#broker.parts
     const found = /[+#]/.test(topic) ? undefined : retained.entries(filter, '', now(), Infinity).next().value
@@ -162,7 +162,7 @@ export class RetainedAdmin {
   async #each(
     search: RetainedSearch,
     cursor: string | undefined,
-    visit: (kept: RetainedMessage) => boolean,
+    visit: (kept: PackedRetained) => boolean,
   ): Promise<void> {
     const { retained, clock } = this.#broker.parts
     const filter = this.#filter(search.filter, search.tenant)
@@ -174,7 +174,7 @@ export class RetainedAdmin {
     }
   }
 
-  #isWanted(kept: RetainedMessage, search: RetainedSearch): boolean {
+  #isWanted(kept: PackedRetained, search: RetainedSearch): boolean {
     const { bytesAbove, bytesBelow, olderSeconds, newerSeconds } = search
     if (olderSeconds !== undefined || newerSeconds !== undefined) {
       const ageSeconds = this.#ageMs(kept) / 1000
@@ -188,7 +188,7 @@ export class RetainedAdmin {
   }
 
   /** In a cluster, messages have the time of their last change. */
-  #ageMs(kept: RetainedMessage): number {
+  #ageMs(kept: PackedRetained): number {
     const { retained, clock } = this.#broker.parts
     const { stamp } = kept
     if (stamp !== undefined && stamp.ms > 0) return Math.max(0, clock.wall() - stamp.ms)
@@ -196,7 +196,7 @@ export class RetainedAdmin {
     return nowMs - retained.setAtMs(kept, nowMs)
   }
 
-  #show(kept: RetainedMessage, payload: boolean): RetainedItem {
+  #show(kept: PackedRetained, payload: boolean): RetainedItem {
     const message = this.#broker.retained.unpack(kept)
     const { topic, qos, payloadLength } = message
     const publisher = message.publisher as { readonly clientId: string } | undefined

@@ -1,7 +1,7 @@
 import type { Session } from '../sessions/session.ts'
 
 /** One field of all sessions. It may only depend on what `Sessions.onChange` reports. */
-export interface Column<Value> {
+export interface SessionColumn<Value> {
   of(session: Session): Value
   /**
    * Reads the objects that the values refer to. A search mostly waits for memory, and in a short loop without calls the
@@ -13,12 +13,12 @@ export interface Column<Value> {
 
 /** A function of a session that needs only one column. */
 export interface Expression<Result> {
-  readonly column: Column<unknown>
+  readonly column: SessionColumn<unknown>
   readonly evaluate: (value: unknown) => Result
 }
 
 export function expression<Value, Result>(
-  column: Column<Value>,
+  column: SessionColumn<Value>,
   evaluate: (value: Value) => Result,
 ): Expression<Result> {
   return { column, evaluate: evaluate as (value: unknown) => Result }
@@ -26,14 +26,14 @@ export function expression<Value, Result>(
 
 /** Consecutive rows of the `SessionIndex`. A column is built when it is first read. */
 export class SessionBlock {
-  readonly #columns = new Map<Column<unknown>, unknown[]>()
+  readonly #columns = new Map<SessionColumn<unknown>, unknown[]>()
 
   constructor(
     readonly positions: string[] = [],
     readonly sessions: Session[] = [],
   ) {}
 
-  values<Value>(column: Column<Value>): readonly Value[] {
+  values<Value>(column: SessionColumn<Value>): readonly Value[] {
     let values = this.#columns.get(column)
     if (values === undefined) this.#columns.set(column, (values = this.sessions.map((session) => column.of(session))))
     return values as Value[]

@@ -1,10 +1,10 @@
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Outbox } from '../sessions/outbox.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Column } from './session-block.ts'
+import type { SessionColumn } from './session-block.ts'
 
 /** Its counts change with each message, so the column has the object. */
-const outbox: Column<Outbox | undefined> = {
+const outbox: SessionColumn<Outbox | undefined> = {
   of: (session) => session.outbox,
   preload(values) {
     let sum = 0
@@ -29,7 +29,7 @@ export const columns = {
 const maxCopied = 100
 
 /** It has copies of the texts, because these are next to each other in memory. */
-function textColumn(textOf: (session: Session) => string | undefined): Column<string | undefined> {
+function textColumn(textOf: (session: Session) => string | undefined): SessionColumn<string | undefined> {
   return {
     preload: preloadTexts,
     of(session) {

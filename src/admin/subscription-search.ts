@@ -1,5 +1,5 @@
 import { hasTextAt } from '../mqtt/text.ts'
-import { type Column, type Expression, expression } from './session-block.ts'
+import { type SessionColumn, type Expression, expression } from './session-block.ts'
 import { columns, preloadTexts } from './session-columns.ts'
 
 export interface SubscriptionSearch {
@@ -12,7 +12,9 @@ export interface SubscriptionSearch {
 const shared = '$share/'
 
 /** One part of each subscription of a session, in one text:  length (one character) · part · length · part … */
-function partsColumn(partOf: (subscribed: string) => string): Column<string> & { readonly partOf: typeof partOf } {
+function partsColumn(
+  partOf: (subscribed: string) => string,
+): SessionColumn<string> & { readonly partOf: typeof partOf } {
   return {
     partOf,
     preload: preloadTexts,

@@ -339,7 +339,7 @@ function messageOf(
 ): Message {
   try {
     const name = parts.topics.named(tenant === undefined ? topic : tenant.topicPrefix.topic(topic))
-    return new Message(name, qos, retain, new Uint8Array(size), 0, size, undefined, Infinity, publisher, 5)
+    return new Message(name, qos, retain, new Uint8Array(size), 0, size, undefined, Infinity, publisher)
   } catch (fault) {
     if (!(fault instanceof MqttError)) throw fault
     throw new AdminProblem(400, 'malformed', `topic: ${fault.message}`)

@@ -1,7 +1,7 @@
 import type { TopicTable } from '../mqtt/topic.ts'
 import type { Lsn, Store } from '../store/port.ts'
 import { type AedesPacket, messageOf, packetOf, queuedPacket } from './packet.ts'
-import type { QueueItem } from './queue.ts'
+import type { AedesQueueItem } from './queue.ts'
 import { readPacket } from './read-packet.ts'
 import { NoSuchPacketError } from './outgoing.ts'
 import { entryOf, flagsOf, type AedesSession, type AedesSessions } from './sessions.ts'
@@ -76,14 +76,14 @@ export class AedesIncoming {
     return session.lastChange
   }
 
-  #release(session: AedesSession, item: QueueItem): Lsn {
+  #release(session: AedesSession, item: AedesQueueItem): Lsn {
     session.incomingIds.delete(item.messageId!)
     session.lastChange = this.#store.pubrel(session.number, item.messageId!)
     this.#sessions.settle(session, item)
     return session.lastChange
   }
 
-  #find(clientId: string, messageId: number | undefined): { session: AedesSession; item: QueueItem } {
+  #find(clientId: string, messageId: number | undefined): { session: AedesSession; item: AedesQueueItem } {
     const session = this.#sessions.getInFlight(clientId)
     if (session) this.#readIds(session)
     const item = messageId === undefined ? undefined : session?.queue.withId(messageId)

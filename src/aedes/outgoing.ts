@@ -1,7 +1,7 @@
 import type { TopicTable } from '../mqtt/topic.ts'
 import { Entry, type Lsn, type Store } from '../store/port.ts'
 import { type AedesPacket, type AedesPubrel, identityOf, messageOf, queuedPacket } from './packet.ts'
-import type { QueueItem } from './queue.ts'
+import type { AedesQueueItem } from './queue.ts'
 import { readPacket } from './read-packet.ts'
 import { entryOf, flagsOf, type AedesSession, type AedesSessions } from './sessions.ts'
 
@@ -115,7 +115,7 @@ export class AedesOutgoing {
   }
 
   /** Finds a packet by its identity. Reads messages from before the start if necessary. */
-  async #find(session: AedesSession, identity: string): Promise<QueueItem | undefined> {
+  async #find(session: AedesSession, identity: string): Promise<AedesQueueItem | undefined> {
     const { queue } = session
     const known = queue.withIdentity(identity)
     if (known) return known
@@ -127,7 +127,7 @@ export class AedesOutgoing {
     return undefined
   }
 
-  #assign(clientId: string, session: AedesSession, item: QueueItem, messageId: number): Lsn {
+  #assign(clientId: string, session: AedesSession, item: AedesQueueItem, messageId: number): Lsn {
     const isNew = item.messageId !== messageId
     if (isNew) session.queue.assign(item, messageId)
     if ((item.entry & Entry.qos2) === 0) return 0
@@ -155,7 +155,7 @@ export class AedesOutgoing {
   }
 
   /** The packet to send for an item; undefined: it is damaged. */
-  async #packet(session: AedesSession, item: QueueItem): Promise<AedesPacket | AedesPubrel | undefined> {
+  async #packet(session: AedesSession, item: AedesQueueItem): Promise<AedesPacket | AedesPubrel | undefined> {
     if (isReleased(item)) return { cmd: 'pubrel', messageId: item.messageId! }
     const packet = await readPacket(this.#store, session, item)
     if (packet === undefined) return undefined
@@ -165,6 +165,6 @@ export class AedesOutgoing {
   }
 }
 
-function isReleased({ entry }: QueueItem): boolean {
+function isReleased({ entry }: AedesQueueItem): boolean {
   return (entry & Entry.stateBits) === Entry.released
 }

@@ -59,7 +59,7 @@ export function messageOf(packet: AedesPacket, retained: boolean, topics: TopicT
   const topic = topics.named(packet.topic)
   const payload = bytesOf(packet.payload)
   const note = noteOf(packet)
-  return new Message(topic, packet.qos ?? 0, retained, payload, 0, payload.length, note, Infinity, undefined, 5)
+  return new Message(topic, packet.qos ?? 0, retained, payload, 0, payload.length, note)
 }
 
 /** Converts a message back to a packet, with a copy of the payload. */

@@ -1,7 +1,7 @@
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 
 /** A message in a queue, without its content. */
-export interface QueueItem {
+export interface AedesQueueItem {
   readonly seq: number
   lsn: Lsn
   /** See `Entry`. */
@@ -27,9 +27,9 @@ export interface QueueItem {
 export class AedesQueue implements QueueView {
   #head = 0
   #next = 0
-  readonly #items = new Map<number, QueueItem>()
-  readonly #unsent = new Map<string, QueueItem[]>()
-  readonly #sent = new Map<number, QueueItem[]>()
+  readonly #items = new Map<number, AedesQueueItem>()
+  readonly #unsent = new Map<string, AedesQueueItem[]>()
+  readonly #sent = new Map<number, AedesQueueItem[]>()
 
   /** Copies a queue that was read from the store. */
   restore(kept: QueueView): void {
@@ -69,42 +69,42 @@ export class AedesQueue implements QueueView {
     return 0
   }
 
-  get(seq: number): QueueItem | undefined {
+  get(seq: number): AedesQueueItem | undefined {
     return this.#items.get(seq)
   }
 
   /** In order. */
-  items(): Iterable<QueueItem> {
+  items(): Iterable<AedesQueueItem> {
     return this.#items.values()
   }
 
-  push(lsn: Lsn, entry: number): QueueItem {
+  push(lsn: Lsn, entry: number): AedesQueueItem {
     const item = { seq: this.#next++, lsn, entry, identity: undefined, messageId: undefined, isEnding: false }
     this.#items.set(item.seq, item)
     return item
   }
 
   /** Sets the identity, if it is not known yet. */
-  identify(item: QueueItem, identity: string): void {
+  identify(item: AedesQueueItem, identity: string): void {
     if (item.identity !== undefined) return
     item.identity = identity
     if (item.messageId === undefined) add(this.#unsent, identity, item)
   }
 
   /** Sets or replaces the packet id. */
-  assign(item: QueueItem, messageId: number): void {
+  assign(item: AedesQueueItem, messageId: number): void {
     this.#forget(item)
     item.messageId = messageId
     add(this.#sent, messageId, item)
   }
 
   /** The first message with this packet id. */
-  withId(messageId: number): QueueItem | undefined {
+  withId(messageId: number): AedesQueueItem | undefined {
     return this.#sent.get(messageId)?.[0]
   }
 
   /** The first message with this identity, preferably one without a packet id. */
-  withIdentity(identity: string): QueueItem | undefined {
+  withIdentity(identity: string): AedesQueueItem | undefined {
     const unsent = this.#unsent.get(identity)?.[0]
     if (unsent) return unsent
     for (const item of this.#items.values()) if (item.identity === identity && !item.isEnding) return item
@@ -112,18 +112,18 @@ export class AedesQueue implements QueueView {
   }
 
   /** Hides an item from lookups until `remove` is called. */
-  beginRemoval(item: QueueItem): void {
+  beginRemoval(item: AedesQueueItem): void {
     this.#forget(item)
     item.isEnding = true
   }
 
-  remove(item: QueueItem): void {
+  remove(item: AedesQueueItem): void {
     if (!item.isEnding) this.#forget(item)
     this.#items.delete(item.seq)
     this.#trim()
   }
 
-  #forget(item: QueueItem): void {
+  #forget(item: AedesQueueItem): void {
     if (item.messageId !== undefined) drop(this.#sent, item.messageId, item)
     else if (item.identity !== undefined) drop(this.#unsent, item.identity, item)
   }
@@ -133,13 +133,13 @@ export class AedesQueue implements QueueView {
   }
 }
 
-function add<K>(lists: Map<K, QueueItem[]>, key: K, item: QueueItem): void {
+function add<K>(lists: Map<K, AedesQueueItem[]>, key: K, item: AedesQueueItem): void {
   const list = lists.get(key)
   if (list) list.push(item)
   else lists.set(key, [item])
 }
 
-function drop<K>(lists: Map<K, QueueItem[]>, key: K, item: QueueItem): void {
+function drop<K>(lists: Map<K, AedesQueueItem[]>, key: K, item: AedesQueueItem): void {
   const list = lists.get(key)
   const at = list?.indexOf(item) ?? -1
   if (!list || at < 0) return

@@ -1,13 +1,13 @@
 import type { Store } from '../store/port.ts'
 import { type AedesPacket, packetOf } from './packet.ts'
-import type { QueueItem } from './queue.ts'
+import type { AedesQueueItem } from './queue.ts'
 import type { AedesSession } from './sessions.ts'
 
 /** Reads the packet of an item without blocking. Undefined: it is damaged. */
 export async function readPacket(
   store: Store,
   session: AedesSession,
-  item: QueueItem,
+  item: AedesQueueItem,
 ): Promise<AedesPacket | undefined> {
   const { number } = session
   const { lsn, seq } = item

@@ -1,7 +1,7 @@
 import type { WillPacket } from '../mqtt/packets.ts'
 import { Entry, type Lsn, type RecoveredSession, type SessionState, type Store } from '../store/port.ts'
 import type { Message } from '../mqtt/message.ts'
-import { type QueueItem, AedesQueue } from './queue.ts'
+import { type AedesQueueItem, AedesQueue } from './queue.ts'
 
 /** A session of the store for Aedes, which handles expiry and connections itself. */
 export class AedesSession implements SessionState {
@@ -106,7 +106,7 @@ export class AedesSessions {
   }
 
   /** Removes a message from a queue. The caller need not wait for the record. */
-  settle(session: AedesSession, item: QueueItem): void {
+  settle(session: AedesSession, item: AedesQueueItem): void {
     session.queue.remove(item)
     this.#store.settled(session.number, session.queue.head, item.seq, item.lsn)
   }

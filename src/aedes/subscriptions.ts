@@ -119,21 +119,21 @@ export class AedesSubscriptions {
 
   #insert(clientId: string, topic: string, grant: Grant): void {
     if (grant.qos === 0) return this.#remove(clientId, topic)
-    let seats = this.#byClient.get(clientId)
-    if (seats === undefined) this.#byClient.set(clientId, (seats = new Map<string, AedesSubscriber>()))
-    let seat = seats.get(topic)
-    if (seat === undefined) seats.set(topic, (seat = { clientId, topic, grant, ...noMember }))
-    seat.grant = grant
-    this.#tree.subscribe(seat, parseFilter(topic), grant)
+    let recipients = this.#byClient.get(clientId)
+    if (recipients === undefined) this.#byClient.set(clientId, (recipients = new Map<string, AedesSubscriber>()))
+    let recipient = recipients.get(topic)
+    if (recipient === undefined) recipients.set(topic, (recipient = { clientId, topic, grant, ...noMember }))
+    recipient.grant = grant
+    this.#tree.subscribe(recipient, parseFilter(topic), grant)
   }
 
   #remove(clientId: string, topic: string): void {
-    const seats = this.#byClient.get(clientId)
-    const seat = seats?.get(topic)
-    if (!seats || !seat) return
-    this.#tree.unsubscribe(seat, parseFilter(topic))
-    seats.delete(topic)
-    if (seats.size === 0) this.#byClient.delete(clientId)
+    const recipients = this.#byClient.get(clientId)
+    const recipient = recipients?.get(topic)
+    if (!recipients || !recipient) return
+    this.#tree.unsubscribe(recipient, parseFilter(topic))
+    recipients.delete(topic)
+    if (recipients.size === 0) this.#byClient.delete(clientId)
   }
 }
 

@@ -27,8 +27,8 @@ export class AckGate {
   readonly #store: Store
   /** Of acknowledgements for anything but a message. */
   readonly #changeDurability: Durability
-  readonly #written = new AckLine()
-  readonly #synced = new AckLine()
+  readonly #written = new AckRingBuffer()
+  readonly #synced = new AckRingBuffer()
   readonly #queues = new Map<Client, AckQueue>()
   /** Those of `#queues` whose first acknowledgement waits for the store. */
   #blocked: AckQueue[] = []
@@ -209,7 +209,7 @@ const needsDisk = 0x400
  *   #clients  c1   c2   c1
  *   #sends    puback …
  */
-class AckLine {
+class AckRingBuffer {
   #lsns = new Float64Array(1024)
   #codes = new Uint32Array(1024)
   #clients: (Client | undefined)[] = new Array<undefined>(1024).fill(undefined)

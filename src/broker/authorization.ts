@@ -8,14 +8,14 @@ import type { Client } from './client.ts'
 import type { ClientIdentities } from './identities.ts'
 
 /** Permissions of all users; a reload replaces it. */
-export interface Rulebook {
+export interface PolicySet {
   /** Empty: every client may do everything that its token does not limit. */
   readonly policies: readonly Policy[]
   /** Whose permissions a user has who is not connected; undefined: they may depend on the next log-in. */
   named(user: string): Holder | undefined
 }
 
-export const openToAll: Rulebook = { policies: [], named: (user) => ({ user }) }
+export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
 
 /** Shared, because a client may be refused a million times. */
 export const notAllowed = {
@@ -38,13 +38,13 @@ const sessionsPerTick = 1000
 export class SessionPermissions {
   readonly #permissions: Permissions
   readonly #identities: Pick<ClientIdentities, 'holderOf'>
-  #rulebook: Rulebook
+  #policySet: PolicySet
   /** Sessions that have not been renewed since the last reload. */
   #outdated: Iterator<Session> | undefined = undefined
 
-  constructor(rulebook: Rulebook, identities: Pick<ClientIdentities, 'holderOf'>) {
-    this.#rulebook = rulebook
-    this.#permissions = new Permissions(rulebook.policies)
+  constructor(policySet: PolicySet, identities: Pick<ClientIdentities, 'holderOf'>) {
+    this.#policySet = policySet
+    this.#permissions = new Permissions(policySet.policies)
     this.#identities = identities
   }
 
@@ -56,19 +56,19 @@ export class SessionPermissions {
   /** @param before the permissions of the session before the reload */
   renewed(session: Session, before: Rights | undefined): Rights | undefined {
     if (session.connection) return this.of(session.connection)
-    return before instanceof ClientPermissions && before.brought ? before : this.#ofOffline(session)
+    return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
   }
 
   #ofOffline({ username, clientId: key }: Session): Rights | undefined {
     const clientId = clientIdOf(key)
     if (username === undefined) return this.#permissions.limiting(undefined, clientId)
-    const holder = this.#rulebook.named(username)
+    const holder = this.#policySet.named(username)
     return holder === undefined ? untilLogIn : this.#permissions.limiting(holder, clientId)
   }
 
-  reload(rulebook: Rulebook, sessions: Iterable<Session>): void {
-    this.#rulebook = rulebook
-    this.#permissions.reload(rulebook.policies)
+  reload(policySet: PolicySet, sessions: Iterable<Session>): void {
+    this.#policySet = policySet
+    this.#permissions.reload(policySet.policies)
     this.#outdated = sessions[Symbol.iterator]()
   }
 

@@ -27,13 +27,13 @@ import type { Sessions } from '../sessions/sessions.ts'
 import { type SessionEffects } from '../sessions/sessions.ts'
 import type { Durability, Lsn, Recovered, RecoveredSession, StateSource } from '../store/port.ts'
 import { ClientAuthentication, type LogInCounts } from './authentication.ts'
-import type { Rulebook } from './authorization.ts'
+import type { PolicySet } from './authorization.ts'
 import type { Client } from './client.ts'
 import type { BrokerSide, ForwardedMessage } from './cluster-port.ts'
 import { ConnectHandshake } from './connect.ts'
 import { DisconnectHistory } from './disconnects.ts'
 import { readFigures } from './counters.ts'
-import type { BrokerOptions } from './options.ts'
+import type { BrokerCoreOptions } from './options.ts'
 import { OrphanedNodeQueues } from './orphaned-queues.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import { Publishing } from './publishing.ts'
@@ -60,7 +60,7 @@ export interface OwnMessage {
 
 /** What a reload of the configuration changes besides log-ins and permissions. */
 export interface BrokerSettings extends Pick<
-  BrokerOptions,
+  BrokerCoreOptions,
   'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'sources'
 > {
   /** Default: unlimited. */
@@ -97,7 +97,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly #sys: SysTopics
   readonly #orphanedQueues = new OrphanedNodeQueues()
   readonly #tracing: Tracing
-  readonly #options: BrokerOptions
+  readonly #options: BrokerCoreOptions
   readonly #stopTicking: () => void
   readonly #startedMs: number
   #lastTickMs: number
@@ -105,7 +105,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   #connects = 0
   #draining = false
 
-  constructor(options: BrokerOptions) {
+  constructor(options: BrokerCoreOptions) {
     this.#options = options
     const parts = (this.parts = createParts(options, this.#sessionEffects(options)))
     const { clock, store, sessions, limits, topics, turn, pace, wheel } = parts
@@ -158,7 +158,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     }
   }
 
-  #sessionEffects({ cluster }: BrokerOptions): SessionEffects {
+  #sessionEffects({ cluster }: BrokerCoreOptions): SessionEffects {
     return {
       takenOver: (connection, node) => this.parts.events.takenOver(connection, `node ${node}`),
       publishWill: (session, will) => this.#wills.publish(session, will),
@@ -383,7 +383,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   #inject(own: OwnMessage, durability: Durability | undefined): void {
     const topic = this.#context.topics.named(own.topic)
     const { qos, retain, payload } = own
-    const message = new Message(topic, qos, retain, payload, 0, payload.length, undefined, Infinity, undefined, 5)
+    const message = new Message(topic, qos, retain, payload)
     this.#publishing.inject(message.keep(), durability)
   }
 
@@ -461,9 +461,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   /** Replaces all permissions. */
-  replacePermissions(rulebook: Rulebook): void {
+  replacePermissions(policySet: PolicySet): void {
     this.sessions.rulesVersion++
-    this.parts.permissions.reload(rulebook, this.sessions.values())
+    this.parts.permissions.reload(policySet, this.sessions.values())
   }
 
   /**

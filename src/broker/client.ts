@@ -7,8 +7,8 @@ import type { Session } from '../sessions/session.ts'
 export type Client = Connection<Session>
 
 /** What hooks learn about a client. */
-export function clientInfo({ clientId: id, username, topicPrefix: root, remote, version }: Client): ClientInfo {
-  return { id, username, tenant: root?.tenant, remote, version }
+export function clientInfo({ clientId: id, username, topicPrefix, remote, version }: Client): ClientInfo {
+  return { id, username, tenant: topicPrefix?.tenant, remote, version }
 }
 
 /** The address by which failed log-ins are counted. */

@@ -54,8 +54,8 @@ export class ConnectHandshake {
 
   #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
     if (!will) return then(undefined)
-    const { topicPrefix: root } = client
-    const prefixed = root ? { ...will, topic: root.topic(will.topic) } : will
+    const { topicPrefix } = client
+    const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
     this.#parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
   }
 
@@ -89,8 +89,8 @@ export class ConnectHandshake {
   }
 
   /** Client ids are separate for each tenant, and for each user if so configured. */
-  #sessionIdOf({ clientId, username, topicPrefix: root }: Client): string {
-    return sessionKey(root?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
+  #sessionIdOf({ clientId, username, topicPrefix }: Client): string {
+    return sessionKey(topicPrefix?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
   }
 
   #refuses(client: Client, sessionId: string): boolean {

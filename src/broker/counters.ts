@@ -1,6 +1,6 @@
 import { Traffic } from '../mqtt/output.ts'
 import type { HeldMemory } from './memory.ts'
-import type { BrokerOptions } from './options.ts'
+import type { BrokerCoreOptions } from './options.ts'
 import type { BrokerParts } from './parts.ts'
 import type { SysFigures } from './sys.ts'
 
@@ -33,7 +33,7 @@ export function heldMemory({
 /** Counts and sizes for `$SYS` and metrics. */
 export function readFigures(
   parts: BrokerParts,
-  options: BrokerOptions,
+  options: BrokerCoreOptions,
 ): Omit<SysFigures, 'uptimeSeconds' | 'logInsDenied'> {
   const { sessions, ledger, retained, tree, memory, tenants, turn } = parts
   const traffic = new Traffic()

@@ -50,7 +50,7 @@ export interface EventPage {
   readonly missed: boolean
 }
 
-type Fields = Omit<BrokerEvent, 'number' | 'wallMs' | 'count'>
+type EventFields = Omit<BrokerEvent, 'number' | 'wallMs' | 'count'>
 
 /** Events of connections do not push out those of messages, and vice versa. */
 const ringEvents = 4096
@@ -85,7 +85,7 @@ class EventRing {
 interface Repeated {
   /** Topic or address. */
   readonly detail: string | undefined
-  readonly fields: Fields
+  readonly fields: EventFields
   more: number
 }
 
@@ -220,7 +220,7 @@ export class EventLog {
     return true
   }
 
-  #addFirst(key: string, detail: string | undefined, fields: Fields): void {
+  #addFirst(key: string, detail: string | undefined, fields: EventFields): void {
     if (this.#windowEvents++ === 0) this.#windowEndMs = this.#clock.now() + windowMs
     const known = this.#window.get(key)
     const first = { detail, fields, more: 0 }
@@ -229,7 +229,7 @@ export class EventLog {
     this.#add(fields)
   }
 
-  #add(fields: Fields, count = 1): void {
+  #add(fields: EventFields, count = 1): void {
     const { type, packet, client, topic } = fields
     const ofMessage = packet === undefined ? type === 'dropped' || type === 'limit' : packet !== 'CONNECT'
     const ring = ofMessage ? this.#messages : this.#connections

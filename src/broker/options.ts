@@ -7,15 +7,15 @@ import type { Definitions } from '../queues/definition.ts'
 import type { Store } from '../store/port.ts'
 import type { Access } from './authentication.ts'
 import type { Cluster } from './cluster-port.ts'
-import type { Rulebook } from './authorization.ts'
+import type { PolicySet } from './authorization.ts'
 import type { Limits } from './limits.ts'
 import type { Observer } from './observer.ts'
 import type { DurabilityPolicy } from './publishing.ts'
 import type { Rates } from './rates.ts'
 import type { TenantBook } from './tenants.ts'
-import type { Tracing } from './tracing/traced-events.ts'
+import type { SpanTracing } from './tracing/traced-events.ts'
 
-export interface BrokerOptions {
+export interface BrokerCoreOptions {
   readonly host: Host
   readonly limits: Limits
   /** Default: fsync for all messages; a full queue drops the newest. */
@@ -34,14 +34,14 @@ export interface BrokerOptions {
   readonly access?: Access
   readonly hooks: Hooks
   /** Default: every client may do everything. */
-  readonly rulebook?: Rulebook
+  readonly policySet?: PolicySet
   readonly observer: Observer
   /** Default: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** The queues and streams of the configuration. */
   readonly sources?: Definitions | undefined
   /** Default: messages are not traced. */
-  readonly tracing?: Tracing | undefined
+  readonly tracing?: SpanTracing | undefined
   readonly version: string
   /** Default: memory is not limited. */
   readonly memory?: { readonly gauge: MemoryGauge; readonly limitBytes: number } | undefined

@@ -30,7 +30,7 @@ import { LimitWarnings } from './limit-warnings.ts'
 import type { Limits } from './limits.ts'
 import { MemoryGuard } from './memory.ts'
 import type { Observer } from './observer.ts'
-import type { BrokerOptions } from './options.ts'
+import type { BrokerCoreOptions } from './options.ts'
 import type { DurabilityPolicy } from './publishing.ts'
 import { noRates, Throttle } from './rates.ts'
 import { SessionTree } from './session-tree.ts'
@@ -96,7 +96,7 @@ const defaultDurabilityPolicy: DurabilityPolicy = {
  * Each part gets those that it needs.
  * @param effects what changes of a session cause in other parts
  */
-export function createParts(options: BrokerOptions, effects: SessionEffects): BrokerParts {
+export function createParts(options: BrokerCoreOptions, effects: SessionEffects): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
   const access = options.access ?? { logIns: undefined, audit: undefined }
@@ -173,7 +173,7 @@ export function createParts(options: BrokerOptions, effects: SessionEffects): Br
     gate,
     identities,
     memory,
-    permissions: new SessionPermissions(options.rulebook ?? openToAll, identities),
+    permissions: new SessionPermissions(options.policySet ?? openToAll, identities),
     audit: new ClientAudit(access, identities),
     hookRunner: new HookRunner(wheel, now, limits),
     throttle: new Throttle(options.rates ?? noRates, { wheel, ledger, events, log, tenants, now }),

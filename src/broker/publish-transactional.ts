@@ -7,7 +7,7 @@ import { isDelayed } from '../queues/delayed-topic.ts'
 import type { AddReceipt } from '../queues/receipts.ts'
 import { ClusterTransactions } from '../queues/transactions/cluster-transactions.ts'
 import { LocalTransactions } from '../queues/transactions/local-transactions.ts'
-import { Action, Outcome, type TransactionRequest } from '../queues/transactions/requests.ts'
+import { Action, TransactionOutcome, type TransactionRequest } from '../queues/transactions/requests.ts'
 import { isTransactional, mostIdBytes, parseTransactional } from '../queues/transactions/topic.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
@@ -32,29 +32,32 @@ const wrongTopic = error(
 const nested = error(Reason.topicNameInvalid, 'topics in a transaction cannot begin with $tx or $delayed')
 const wrongCount = error(Reason.payloadFormatInvalid, 'the payload of $commit must be empty or the number of messages')
 const unavailable = error(Reason.unspecifiedError, 'a node that may have the transaction does not answer: try again')
-const failures = new Map<Outcome, MqttError>([
-  [Outcome.unknown, error(Reason.implementationError, 'the transaction is not known')],
-  [Outcome.committed, error(Reason.implementationError, 'the transaction is already committed')],
-  [Outcome.aborted, error(Reason.implementationError, 'the transaction was aborted')],
-  [Outcome.incomplete, error(Reason.implementationError, 'aborted: messages are missing, repeated or expired')],
+const failures = new Map<TransactionOutcome, MqttError>([
+  [TransactionOutcome.unknown, error(Reason.implementationError, 'the transaction is not known')],
+  [TransactionOutcome.committed, error(Reason.implementationError, 'the transaction is already committed')],
+  [TransactionOutcome.aborted, error(Reason.implementationError, 'the transaction was aborted')],
   [
-    Outcome.needsCount,
+    TransactionOutcome.incomplete,
+    error(Reason.implementationError, 'aborted: messages are missing, repeated or expired'),
+  ],
+  [
+    TransactionOutcome.needsCount,
     error(Reason.payloadFormatInvalid, 'a message may be repeated: commit with the number of messages'),
   ],
   [
-    Outcome.noRoom,
+    TransactionOutcome.noRoom,
     error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
   ],
   [
-    Outcome.tooMany,
+    TransactionOutcome.tooMany,
     error(Reason.quotaExceeded, 'aborted: limits.transactions or limits.transactionsPerUser is reached'),
   ],
   [
-    Outcome.tooLarge,
+    TransactionOutcome.tooLarge,
     error(Reason.quotaExceeded, 'aborted: over limits.transactionMessages or limits.transactionBytes'),
   ],
   [
-    Outcome.storeFull,
+    TransactionOutcome.storeFull,
     error(
       Reason.quotaExceeded,
       'aborted: the disk is full, the replica is not reachable, or limits.queueBytesTotal is reached',
@@ -120,7 +123,7 @@ export class PublishTransactional {
       if (denied) return this.#fail({ ...received, message: half }, denied)
       if (checkTopic === undefined) return add()
       const id = Buffer.from(request.id)
-      const check = new Message(checkTopic, 1, false, id, 0, id.length, undefined, Infinity, undefined, 5)
+      const check = new Message(checkTopic, 1, false, id)
       this.#steps.authorize(from, check, (fault) =>
         fault ? this.#fail(received, error(fault.reason, `response topic: ${fault.message}`)) : add(),
       )
@@ -150,8 +153,8 @@ export class PublishTransactional {
     let lsn = 0
     const record = (half: Message): Lsn => (lsn = this.#steps.record(from, half, packetId, 'fsync', true))
     const outcome = this.#local.add(request, false, record)
-    if (outcome === Outcome.open) return this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
-    whileHeld<Outcome>(
+    if (outcome === TransactionOutcome.open) return this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
+    whileHeld<TransactionOutcome>(
       from,
       (answer) => this.#local.whenDurable(() => answer(outcome)),
       () => this.#answer(received, outcome, false),
@@ -159,13 +162,13 @@ export class PublishTransactional {
   }
 
   #addThere(received: Received, node: string): void {
-    whileHeld<Outcome>(
+    whileHeld<TransactionOutcome>(
       received.from,
       (answer) => this.#cluster.send(node, received.request, answer),
       (outcome) => {
         // The node may have stored the message or not, so no acknowledgement would be true.
-        if (outcome === Outcome.unavailable) received.from.fail(unavailable)
-        else this.#answer(received, outcome, outcome === Outcome.open)
+        if (outcome === TransactionOutcome.unavailable) received.from.fail(unavailable)
+        else this.#answer(received, outcome, outcome === TransactionOutcome.open)
       },
     )
   }
@@ -175,15 +178,17 @@ export class PublishTransactional {
     const commits = request.action === Action.commit
     const count = commits ? countIn(message) : 0
     if (count === undefined) return this.#refuse(received, wrongCount)
-    const wanted: readonly Outcome[] = commits ? [Outcome.committed] : [Outcome.aborted, Outcome.unknown]
-    whileHeld<Outcome>(
+    const wanted: readonly TransactionOutcome[] = commits
+      ? [TransactionOutcome.committed]
+      : [TransactionOutcome.aborted, TransactionOutcome.unknown]
+    whileHeld<TransactionOutcome>(
       from,
       (answer) => this.#cluster.decide({ ...request, count }, answer),
       (outcome) => this.#answer(received, outcome, wanted.includes(outcome)),
     )
   }
 
-  #answer(received: Received, outcome: Outcome, isSuccess: boolean): void {
+  #answer(received: Received, outcome: TransactionOutcome, isSuccess: boolean): void {
     const { from, message, packetId } = received
     if (!isSuccess) return this.#refuse(received, failures.get(outcome) ?? unavailable, outcome)
     const lsn = this.#steps.record(from, message, packetId, 'fsync', false)
@@ -192,7 +197,7 @@ export class PublishTransactional {
 
   /** Refuses a half message, after its transaction is aborted on disk. */
   #fail(received: Received, fault: MqttError): void {
-    whileHeld<Outcome>(
+    whileHeld<TransactionOutcome>(
       received.from,
       (answer) => this.#cluster.fail(received.request, answer),
       (outcome) => this.#refuse(received, fault, outcome),
@@ -200,9 +205,13 @@ export class PublishTransactional {
   }
 
   /** A 3.x client gets an acknowledgement only if its commit will fail. Otherwise its connection is closed. */
-  #refuse({ from, message, packetId, request }: Received, fault: MqttError, outcome?: Outcome): void {
+  #refuse({ from, message, packetId, request }: Received, fault: MqttError, outcome?: TransactionOutcome): void {
     const { refusals } = this.#steps
-    if (request.action === Action.add && outcome !== Outcome.committed && fault.reason !== Reason.messageRateTooHigh)
+    if (
+      request.action === Action.add &&
+      outcome !== TransactionOutcome.committed &&
+      fault.reason !== Reason.messageRateTooHigh
+    )
       refusals.deny(from, message, packetId, fault)
     else refusals.reject(from, message, packetId, fault.message, fault.reason)
   }
@@ -213,7 +222,7 @@ export class PublishTransactional {
     // The limits of the tenant hold also when the session has ended or is on another node.
     const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant) }
     const { topic, qos, retain, source, payloadStart: start, payloadEnd: end, properties, expiresAtMs } = half
-    const message = new Message(topic, qos, retain, source, start, end, properties, expiresAtMs, publisher, 5).keep()
+    const message = new Message(topic, qos, retain, source, start, end, properties, expiresAtMs, publisher).keep()
     observer.published?.(message, clientIdOf(client))
     return this.#steps.route(message, undefined, 0, addReceipt)
   }

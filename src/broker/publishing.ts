@@ -220,9 +220,14 @@ export class Publishing {
   }
 
   /** Moves a queued message of an ended session to another member of the shared subscription. False: there is none. */
-  redeliver(message: Message, terms: DeliveryOptions | undefined, filter: string | undefined, from: Session): boolean {
+  redeliver(
+    message: Message,
+    options: DeliveryOptions | undefined,
+    filter: string | undefined,
+    from: Session,
+  ): boolean {
     const { tree, now, ledger, store, cluster } = this.#parts
-    const group = filter === undefined ? (terms as Delivery<Session>).group : tree.group(parseFilter(filter))
+    const group = filter === undefined ? (options as Delivery<Session>).group : tree.group(parseFilter(filter))
     // An expired message must not be delivered to another member [MQTT-3.3.2-5].
     if (message.expiresAtMs <= now()) return false
     const next = group?.pick(message.topic, from)
@@ -569,8 +574,12 @@ const dollar = 0x24
 export const reservedTopic = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'such topics belong to the broker')
 
 /** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$". */
-export function isReserved({ name, wire }: Topic, retain: boolean, root: TenantTopicPrefix | undefined): boolean {
-  if (root !== undefined) return wire[0] === dollar
+export function isReserved(
+  { name, wire }: Topic,
+  retain: boolean,
+  topicPrefix: TenantTopicPrefix | undefined,
+): boolean {
+  if (topicPrefix !== undefined) return wire[0] === dollar
   return (
     (isBelow(name, '$SYS') && !(retain && bridgeState.test(name))) || isBelow(name, '$share') || isTenantTopic(name)
   )

@@ -43,9 +43,9 @@ export class Throttle {
 
   /** A client gets its session. */
   begin(client: Client): void {
-    const { username, clientId, topicPrefix: root } = client
+    const { username, clientId, topicPrefix } = client
     const { tenants, now } = this.#parts
-    const tenant = root && { name: root.tenant, rates: tenants.rates(root.tenant) }
+    const tenant = topicPrefix && { name: topicPrefix.tenant, rates: tenants.rates(topicPrefix.tenant) }
     const rate = this.#accounts.open(username, clientId, now(), tenant)
     client.allowance = rate && new ClientRate(client, rate, this.#rates.over, this.#parts)
   }

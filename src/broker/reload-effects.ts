@@ -3,7 +3,7 @@ import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Rulebook, SessionPermissions } from './authorization.ts'
+import { type PolicySet, SessionPermissions } from './authorization.ts'
 import type { Client } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import type { TenantBook } from './tenants.ts'
@@ -13,7 +13,7 @@ export interface NextAccess {
   readonly requiresLogIn: boolean
   /** Gives the next identity for a current one; undefined: the client must log in again. */
   readonly judge: (identity: Identity) => Identity | undefined
-  readonly rulebook: Rulebook
+  readonly policySet: PolicySet
   readonly tenants: TenantBook
 }
 
@@ -40,7 +40,7 @@ export function* reloadEffects(parts: BrokerParts, next: NextAccess): Steps<Relo
     if (stays === false) leaving.add(client)
     else if (stays) identities.set(client, stays)
   }
-  const permissions = new SessionPermissions(next.rulebook, {
+  const permissions = new SessionPermissions(next.policySet, {
     holderOf: (client): Holder | undefined => identities.get(client) ?? parts.identities.holderOf(client),
   })
   let subscriptions = 0

@@ -40,7 +40,7 @@ interface RequestedFilter {
 }
 
 /** A SUBACK while it is put together. */
-interface Answer {
+interface SubscribeAnswer {
   readonly codes: number[]
   why: string | undefined
   lsn: Lsn
@@ -122,7 +122,7 @@ export class Subscribing {
   #grant(from: Client, packet: SubscribePacket, requests: readonly RequestedFilter[]): void {
     const { gate, cluster } = this.#parts
     const session = from.session!
-    const answer: Answer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
+    const answer: SubscribeAnswer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
     // Retained messages are sent after SUBACK.
     session.holdRetained()
     // Replaces what earlier subscriptions to these filters have not sent yet.
@@ -138,7 +138,7 @@ export class Subscribing {
     gate.sendWhenDurable(from, answer.lsn, suback, 0, 0, undefined, cluster.subscribeBarrier())
   }
 
-  #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: Answer): void {
+  #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, source } = request
     const denied = request.denied ?? source?.needs.find((need) => need.denied)?.denied ?? this.#noRoom(session, filter)
@@ -159,7 +159,7 @@ export class Subscribing {
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
-  #consume(from: Client, { entry, filter, source }: RequestedFilter, existed: boolean, answer: Answer): void {
+  #consume(from: Client, { entry, filter, source }: RequestedFilter, existed: boolean, answer: SubscribeAnswer): void {
     const at = answer.codes.push(grantedQos(from.session!, filter, entry.qos)) - 1
     const wait = (answer.wait ??= new RemoteAckCounter())
     const { start, create } = source!
@@ -262,13 +262,13 @@ function tooMany(why: string): MqttError {
   return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why)
 }
 
-function requestOf(entry: SubscribeEntry, { topicPrefix: root, version }: Client): RequestedFilter {
+function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): RequestedFilter {
   const { filter } = entry
   try {
     const written = parseFilter(filter)
-    if (isReserved(written.filter, root)) return { entry, filter, parsed: written, denied: reserved }
-    if (!root) return { entry, filter, parsed: written, denied: undefined }
-    const within = root.filter(filter)
+    if (isReserved(written.filter, topicPrefix)) return { entry, filter, parsed: written, denied: reserved }
+    if (!topicPrefix) return { entry, filter, parsed: written, denied: undefined }
+    const within = topicPrefix.filter(filter)
     return { entry, filter: within, parsed: parseFilter(within), denied: undefined }
   } catch (fault) {
     return { entry, filter, parsed: undefined, denied: refusalOf(fault, version) }
@@ -308,10 +308,10 @@ function withOptions(
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */
-function prefixedFilter(filter: string, { topicPrefix: root, version }: Client): string | undefined {
+function prefixedFilter(filter: string, { topicPrefix, version }: Client): string | undefined {
   try {
     parseFilter(filter)
-    return root ? root.filter(filter) : filter
+    return topicPrefix ? topicPrefix.filter(filter) : filter
   } catch (fault) {
     refusalOf(fault, version)
     return undefined
@@ -331,8 +331,8 @@ function refusalOf(fault: unknown, version: ProtocolVersion): MqttError {
 }
 
 /** Clients without a tenant cannot subscribe to topics of tenants. Tenants have no topics that begin with "$". */
-function isReserved(filter: string, root: TenantTopicPrefix | undefined): boolean {
-  return root === undefined ? isTenantTopic(filter) : filter.startsWith('$')
+function isReserved(filter: string, topicPrefix: TenantTopicPrefix | undefined): boolean {
+  return topicPrefix === undefined ? isTenantTopic(filter) : filter.startsWith('$')
 }
 
 const reserved = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'topics that begin with this belong to the broker')

@@ -31,7 +31,7 @@ export function tenantFigures(tenants: Tenants, retained: RetainedStore): Tenant
   const names = new Set([
     ...tenants.named,
     ...known.keys(),
-    ...Array.from(retained.tenantPrefixes(), (root) => TenantTopicPrefix.tenantOf(root)),
+    ...Array.from(retained.tenantPrefixes(), (tenantPrefix) => TenantTopicPrefix.tenantOf(tenantPrefix)),
   ])
   const rows = [...names].sort().map((name) => figuresOf(name, known.get(name), retained))
   return { forgotten: tenants.forgotten, tenants: rows }

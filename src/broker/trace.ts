@@ -77,7 +77,7 @@ export interface TraceParts {
 }
 
 /** What happens to one recipient: compared after the delivery. */
-interface Recipient {
+interface TracedRecipient {
   readonly session: Session
   readonly qos: number
   /** `outbox.next` before the delivery; -1: there was no outbox. */
@@ -196,7 +196,7 @@ export class Tracing {
    */
   route<T>(message: Message, from: Session | undefined, match: Match<Session>, route: () => T): T {
     const { topic, qos, retain, payloadLength, origin } = message
-    const recipients: Recipient[] = []
+    const recipients: TracedRecipient[] = []
     for (const { subscriber, own, qos: granted } of match.deliveries) {
       if (recipients.length >= maxRecipients) break
       if (subscriber !== from || own !== undefined) recipients.push(recipientOf(subscriber, Math.min(qos, granted)))
@@ -211,7 +211,7 @@ export class Tracing {
     const traces = [...this.#traces.values()].filter(
       (trace) => wants(trace, from, topic.shown) || involved.some((session) => wants(trace, session, topic.shown)),
     )
-    const add = (session: Session | undefined, fields: Omit<Fields, 'topic' | 'qos'>): void => {
+    const add = (session: Session | undefined, fields: Omit<StepFields, 'topic' | 'qos'>): void => {
       for (const trace of traces) this.#append(trace, whoIs(session), { ...about, ...fields }, message)
     }
     add(from, {
@@ -274,17 +274,22 @@ export class Tracing {
     return message?.topic.shown
   }
 
-  #add(client: Client, step: TraceStep['step'], fields: Omit<Fields, 'step'>): void {
+  #add(client: Client, step: TraceStep['step'], fields: Omit<StepFields, 'step'>): void {
     this.#record(client.clientId, client, { step, ...fields }, undefined)
   }
 
-  #record(clientId: string, client: Client | undefined, fields: Fields, message: Message | undefined): void {
+  #record(clientId: string, client: Client | undefined, fields: StepFields, message: Message | undefined): void {
     const who = { client: clientId, remote: client?.remote }
     for (const trace of this.#traces.values())
       if (trace.wants(clientId, client && hostOf(client), fields.topic)) this.#append(trace, who, fields, message)
   }
 
-  #append(trace: Trace, who: Pick<TraceStep, 'client' | 'remote'>, fields: Fields, message: Message | undefined): void {
+  #append(
+    trace: Trace,
+    who: Pick<TraceStep, 'client' | 'remote'>,
+    fields: StepFields,
+    message: Message | undefined,
+  ): void {
     const { steps } = trace
     if (steps.length >= maxSteps) {
       // Half at once: removing one by one would move all others each time.
@@ -302,7 +307,7 @@ export class Tracing {
   }
 }
 
-type Fields = Omit<TraceStep, 'number' | 'wallMs' | 'client' | 'remote' | 'payload'>
+type StepFields = Omit<TraceStep, 'number' | 'wallMs' | 'client' | 'remote' | 'payload'>
 
 const versions = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
@@ -319,7 +324,7 @@ function whoIs(session: Session | undefined): Pick<TraceStep, 'client' | 'remote
   return { client: session ? clientIdOf(session.clientId) : '', remote: session?.connection?.remote }
 }
 
-function recipientOf(session: Session, qos: number): Recipient {
+function recipientOf(session: Session, qos: number): TracedRecipient {
   return {
     session,
     qos,
@@ -330,7 +335,7 @@ function recipientOf(session: Session, qos: number): Recipient {
 }
 
 /** What has changed in the session since `recipientOf`. */
-function outcomeOf({ session, qos, next, losses: before }: Recipient): Pick<Fields, 'step' | 'detail'> {
+function outcomeOf({ session, qos, next, losses: before }: TracedRecipient): Pick<StepFields, 'step' | 'detail'> {
   const { outbox, losses: after } = session
   if (qos > 0 && outbox !== undefined && outbox.next > Math.max(next, next < 0 ? outbox.head : 0)) {
     const isWaiting = (outbox.entryOf(outbox.next - 1) & Entry.stateBits) === Entry.waiting

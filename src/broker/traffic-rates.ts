@@ -2,7 +2,7 @@ import { Traffic } from '../mqtt/output.ts'
 import type { BrokerParts } from './parts.ts'
 
 /** Per second. */
-export interface Rates {
+export interface TrafficPerSecond {
   readonly messagesIn: number
   readonly messagesOut: number
   readonly bytesIn: number
@@ -10,7 +10,7 @@ export interface Rates {
 }
 
 /** Since the start of the node. */
-export interface TrafficTotals extends Rates {
+export interface TrafficTotals extends TrafficPerSecond {
   readonly atMs: number
 }
 
@@ -34,7 +34,7 @@ export class TrafficRates {
     if (this.#samples.length > samples) this.#samples.shift()
   }
 
-  read(): Rates {
+  read(): TrafficPerSecond {
     return ratesBetween(this.#samples[0]!, this.totals())
   }
 
@@ -48,9 +48,9 @@ export class TrafficRates {
   }
 }
 
-export function ratesBetween(before: TrafficTotals, now: TrafficTotals): Rates {
+export function ratesBetween(before: TrafficTotals, now: TrafficTotals): TrafficPerSecond {
   const seconds = (now.atMs - before.atMs) / 1000
-  const rate = (total: keyof Rates): number => (seconds > 0 ? (now[total] - before[total]) / seconds : 0)
+  const rate = (total: keyof TrafficPerSecond): number => (seconds > 0 ? (now[total] - before[total]) / seconds : 0)
   return {
     messagesIn: rate('messagesIn'),
     messagesOut: rate('messagesOut'),

@@ -65,7 +65,7 @@ export class Wills {
   #messageOf(session: Session, will: WillPacket, topic: Topic): Message {
     const { payload, qos, retain, properties, expirySeconds } = will
     const expiresAtMs = expirySeconds < 0 ? Infinity : this.#parts.now() + expirySeconds * 1000
-    return new Message(topic, qos, retain, payload, 0, payload.length, properties, expiresAtMs, session, 5).keep()
+    return new Message(topic, qos, retain, payload, 0, payload.length, properties, expiresAtMs, session).keep()
   }
 
   #refuse(session: Session, message: Message, denied: MqttError): void {

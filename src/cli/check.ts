@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import type { ConnectFlags, NodeFlags } from './check/measure.ts'
-import { conclude, type Measured, performanceData, stateOf, type Thresholds } from './check/result.ts'
+import { conclude, type CheckMeasurement, performanceData, stateOf, type Thresholds } from './check/result.ts'
 import { adminCommand } from './admin/client.ts'
 import { byteSize, decimal, usage, whole } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
@@ -24,7 +24,7 @@ export function checkCommand(io: Io): Command {
     .addCommand(lagCommand(io))
 }
 
-type Limits = Omit<Thresholds, 'low'>
+type CheckLimits = Omit<Thresholds, 'low'>
 
 const measures = () => import('./check/measure.ts')
 
@@ -36,14 +36,15 @@ function connCommand(io: Io): Command {
     .option('--pw-file <file>', 'file with the password in its first line')
     .option('--cafile <file>', 'certificates of trusted authorities (PEM), for mqtts:// and wss://')
     .option('--timeout <seconds>', 'time limit', decimal(0.1, 3600), 10)
-  return thresholds(command, 'seconds', decimal(0, 3600), [1, 5]).action((url: string, flags: ConnectFlags & Limits) =>
-    run('conn', flags, false, io, async () => (await measures()).connection(url, flags, io)),
+  return thresholds(command, 'seconds', decimal(0, 3600), [1, 5]).action(
+    (url: string, flags: ConnectFlags & CheckLimits) =>
+      run('conn', flags, false, io, async () => (await measures()).connection(url, flags, io)),
   )
 }
 
 function clusterCommand(io: Io): Command {
   const command = nodeCommand('cluster', 'count the nodes that this one cannot reach')
-  return thresholds(command, 'nodes', whole(0, 10_000), [1, 2]).action((flags: NodeFlags & Limits) =>
+  return thresholds(command, 'nodes', whole(0, 10_000), [1, 2]).action((flags: NodeFlags & CheckLimits) =>
     run('cluster', flags, false, io, async () => (await measures()).cluster(flags, io)),
   )
 }
@@ -51,7 +52,7 @@ function clusterCommand(io: Io): Command {
 function diskCommand(io: Io): Command {
   const command = nodeCommand('disk', 'check the free space for the data directory')
   const defaults = [2 * 2 ** 30, 512 * 2 ** 20] as const
-  return thresholds(command, 'size', byteSize, defaults, bytesText).action((flags: NodeFlags & Limits) =>
+  return thresholds(command, 'size', byteSize, defaults, bytesText).action((flags: NodeFlags & CheckLimits) =>
     run('disk', flags, true, io, async () => (await measures()).disk(flags, io)),
   )
 }
@@ -60,21 +61,21 @@ function queueCommand(io: Io): Command {
   const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client')
   command.option('--client <id>', 'only those for this client, on any node')
   return thresholds(command, 'messages', whole(0, 1e12), [100_000, 1_000_000]).action(
-    (flags: NodeFlags & Limits & { readonly client?: string }) =>
+    (flags: NodeFlags & CheckLimits & { readonly client?: string }) =>
       run('queue', flags, false, io, async () => (await measures()).queue(flags, io)),
   )
 }
 
 function certCommand(io: Io): Command {
   const command = nodeCommand('cert', 'check when the first certificate of the node expires')
-  return thresholds(command, 'days', whole(0, 10_000), [21, 7]).action((flags: NodeFlags & Limits) =>
+  return thresholds(command, 'days', whole(0, 10_000), [21, 7]).action((flags: NodeFlags & CheckLimits) =>
     run('cert', flags, true, io, async () => (await measures()).certificate(flags, io)),
   )
 }
 
 function lagCommand(io: Io): Command {
   const command = nodeCommand('lag', 'check the event loop delay, which every client waits for')
-  return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5]).action((flags: NodeFlags & Limits) =>
+  return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5]).action((flags: NodeFlags & CheckLimits) =>
     run('lag', flags, false, io, async () => (await measures()).lag(flags, io)),
   )
 }
@@ -102,13 +103,13 @@ function thresholds(
 /** @param low small values are bad */
 async function run(
   check: string,
-  { warning, critical }: Limits,
+  { warning, critical }: CheckLimits,
   low: boolean,
   io: Io,
-  measure: () => Promise<Measured>,
+  measure: () => Promise<CheckMeasurement>,
 ): Promise<void> {
   const limits = { warning, critical, low }
-  let measured: Measured
+  let measured: CheckMeasurement
   try {
     if (low ? critical > warning : critical < warning)
       throw usage(`the critical threshold must be ${low ? 'below' : 'above'} the one for warnings`)

@@ -24,7 +24,7 @@ interface Word {
 }
 
 /** A command, and what can follow it. */
-interface Place {
+interface CompletionContext {
   /** The words after `godwit`, each with a space before it. */
   readonly path: string
   readonly commands: readonly Word[]
@@ -36,7 +36,7 @@ interface Place {
   readonly choices: readonly string[]
 }
 
-function placesOf(command: Command, path = ''): readonly Place[] {
+function placesOf(command: Command, path = ''): readonly CompletionContext[] {
   const shown = command.createHelp()
   const commands = shown.visibleCommands(command)
   const options = shown
@@ -61,12 +61,12 @@ function quoted(text: string): string {
 }
 
 /** Lines of `case` that find the command among the words of the line. */
-function pathCases(places: readonly Place[]): string {
+function pathCases(places: readonly CompletionContext[]): string {
   return places.flatMap(({ path }) => (path === '' ? [] : [quoted(path)])).join(' | ')
 }
 
 /** Options with a value, for `case`: those with choices, and the others, which take a file name. */
-function valueCases(places: readonly Place[], run: (choices: readonly string[]) => string): string {
+function valueCases(places: readonly CompletionContext[], run: (choices: readonly string[]) => string): string {
   const lines = places.flatMap(({ path, options }) =>
     options
       .filter(({ takesValue }) => takesValue)
@@ -75,7 +75,7 @@ function valueCases(places: readonly Place[], run: (choices: readonly string[]) 
   return lines.join('\n')
 }
 
-function bash(places: readonly Place[]): string {
+function bash(places: readonly CompletionContext[]): string {
   const words = places.map(({ path, commands, options, choices }) => {
     const all = [...commands.map(({ text }) => text), ...choices, ...options.map(({ text }) => text)]
     return `    ${quoted(path)}) words=${quoted(all.join(' '))} ;;`
@@ -100,7 +100,7 @@ complete -o default -F _godwit godwit
 `
 }
 
-function zsh(places: readonly Place[]): string {
+function zsh(places: readonly CompletionContext[]): string {
   const item = ({ text, description }: Word): string => quoted(`${text.replaceAll(':', '\\:')}:${description}`)
   const items = places.map(({ path, commands, options, choices }) => {
     const words = [...commands.map(item), ...choices.map(quoted)]
@@ -133,7 +133,7 @@ if [ "$funcstack[1]" = _godwit ]; then _godwit "$@"; else compdef _godwit godwit
 `
 }
 
-function fish(places: readonly Place[]): string {
+function fish(places: readonly CompletionContext[]): string {
   const text = (words: string): string => `'${words.replace(/[\\']/g, '\\$&')}'`
   const lines = places.flatMap(({ path, commands, options, choices }) => {
     const here = `complete -c godwit -n ${text(`test "$(__godwit_place)" = "${path}"`)}`

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { logInLink } from '../admin/dashboard/link.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import type { Io } from './io.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 /** `godwit dashboard`: prints a new log-in link. */
 export function dashboardCommand(io: Io): Command {
@@ -12,6 +12,6 @@ export function dashboardCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const { code, ...rest } = await client.post<{ readonly code: string }>('/v1/login/codes', {})
       const url = logInLink(client.origin, code)
-      io.stdout.write(`${flags.json ? JSON.stringify({ ...rest, url }) : inert(url)}\n`)
+      io.stdout.write(`${flags.json ? JSON.stringify({ ...rest, url }) : escapeControls(url)}\n`)
     })
 }

@@ -9,7 +9,7 @@ import { confirm } from './confirm.ts'
 import { whole } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { many } from './store/text.ts'
-import { inert, inertLines } from './terminal.ts'
+import { escapeControls, inertLines } from './terminal.ts'
 
 interface DeadLetterItem {
   readonly id: number
@@ -123,8 +123,8 @@ function letterOf(client: AdminClient, id: number, flags: LetterFlags): Promise<
 }
 
 function show({ payload, encoding, properties, ...letter }: FullLetter, io: Io): void {
-  const fields = columns.map(({ head, plain }) => `${head.toLowerCase()}\t${inert(String(plain(letter)))}\n`)
-  const more = properties ? `properties\t${inert(JSON.stringify(properties))}\n` : ''
+  const fields = columns.map(({ head, plain }) => `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`)
+  const more = properties ? `properties\t${escapeControls(JSON.stringify(properties))}\n` : ''
   io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${inertLines(payload)}\n`)
 }
 
@@ -140,7 +140,7 @@ async function replay(
       ? await addToSource(client, letter)
       : await addToSession(client, letter, flags.toClient)
   await client.delete(pathOf(id, flags))
-  note(io, `message ${id} was sent to ${inert(to)}`)
+  note(io, `message ${id} was sent to ${escapeControls(to)}`)
 }
 
 function messageOf({ topic, qos, payload, encoding, properties }: FullLetter): object {
@@ -161,6 +161,10 @@ async function addToSession(client: AdminClient, letter: FullLetter, to = letter
   const body = { id: to, tenant, messages: [messageOf(letter)] }
   const { refused, stopped } = await client.post<Accepted>('/v1/session/queue/add', body)
   const problem = refused[0] ?? stopped
-  if (problem) throw new CliError(Exit.refused, `message ${id} was not sent to ${inert(to)}: ${inert(problem.reason)}`)
+  if (problem)
+    throw new CliError(
+      Exit.refused,
+      `message ${id} was not sent to ${escapeControls(to)}: ${escapeControls(problem.reason)}`,
+    )
   return to
 }

@@ -6,7 +6,7 @@ import { type Column, rowsText, type ShowFlags } from './admin/table.ts'
 import { decimal, whole } from './flags.ts'
 import { follow, Positions } from './follow.ts'
 import { type Io, note } from './io.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 interface EventFlags extends AdminFlags, ShowFlags {
   readonly type?: string
@@ -20,7 +20,7 @@ interface EventFlags extends AdminFlags, ShowFlags {
 
 type ShownEvent = EventRecord & { readonly node: string }
 
-interface Answer {
+interface EventsResponse {
   readonly nodes: readonly {
     readonly node: string
     readonly events: readonly EventRecord[]
@@ -66,12 +66,12 @@ async function showEvents(flags: EventFlags, io: Io): Promise<void> {
   await follow(io, flags.interval * 1000, async () => {
     const { after } = positions
     const limit = after === undefined ? flags.last : 1000
-    const answer = await client.get<Answer>(`/v1/events?${queryText({ type, client: id, node, after, limit })}`)
+    const answer = await client.get<EventsResponse>(`/v1/events?${queryText({ type, client: id, node, after, limit })}`)
     if (node !== undefined && !flags.follow && answer.unreachable?.includes(node)) throw noAnswer(node)
     positions.update(answer)
     tellSilent(answer.unreachable ?? [], silent, io)
     for (const { node: name, missed } of answer.nodes)
-      if (missed) note(io, `node ${inert(name)}: some events came too fast and are missing here`)
+      if (missed) note(io, `node ${escapeControls(name)}: some events came too fast and are missing here`)
     const events = answer.nodes.flatMap(({ node: name, events: own }) => own.map((event) => ({ node: name, ...event })))
     events.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
     io.stdout.write(textOf(events, { ...flags, headers }, io))
@@ -83,12 +83,12 @@ async function showEvents(flags: EventFlags, io: Io): Promise<void> {
 /** Notes nodes that stop or begin to answer. */
 export function tellSilent(unreachable: readonly string[], silent: Set<string>, io: Io): void {
   for (const node of unreachable) {
-    if (!silent.has(node)) note(io, `node ${inert(node)} does not answer`)
+    if (!silent.has(node)) note(io, `node ${escapeControls(node)} does not answer`)
     silent.add(node)
   }
   for (const node of silent)
     if (!unreachable.includes(node)) {
-      note(io, `node ${inert(node)} answers again`)
+      note(io, `node ${escapeControls(node)} answers again`)
       silent.delete(node)
     }
 }
@@ -96,7 +96,7 @@ export function tellSilent(unreachable: readonly string[], silent: Set<string>, 
 function textOf(events: readonly ShownEvent[], flags: ShowFlags, io: Io): string {
   if (flags.json) return jsonLines(events)
   return io.stdout.isTTY
-    ? events.map((event) => `${inert(sentence(event))}\n`).join('')
+    ? events.map((event) => `${escapeControls(sentence(event))}\n`).join('')
     : rowsText(events, columns, flags, io)
 }
 

@@ -6,7 +6,7 @@ import { jsonLines, noAnswer, queryText } from './admin/list.ts'
 import { type Column, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
 import { duration, usage } from './flags.ts'
 import { type Io, note } from './io.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 /** `godwit log`: shows and changes what a running node logs. */
 export function logCommand(io: Io): Command {
@@ -22,7 +22,7 @@ interface LevelFlags extends AdminFlags, ShowFlags {
   readonly node?: string
 }
 
-interface Answer {
+interface LogLevelResponse {
   readonly nodes: readonly { readonly node: string; readonly levels: readonly LevelReport[] }[]
   readonly unreachable?: readonly string[]
 }
@@ -53,8 +53,8 @@ async function changeLevel(level: string | undefined, flags: LevelFlags, io: Io)
   const client = await AdminClient.of(flags, io.env)
   const path = `/v1/log-level?${queryText({ node })}`
   const { nodes, unreachable = [] } = await (level === undefined
-    ? client.get<Answer>(path)
-    : client.put<Answer>(path, { level, component, seconds }))
+    ? client.get<LogLevelResponse>(path)
+    : client.put<LogLevelResponse>(path, { level, component, seconds }))
   if (node !== undefined && unreachable.includes(node)) throw noAnswer(node)
   const rows = nodes.flatMap(({ node: name, levels }) =>
     levels
@@ -63,7 +63,7 @@ async function changeLevel(level: string | undefined, flags: LevelFlags, io: Io)
   )
   io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
   const unchanged = level === undefined ? '' : ': its level is unchanged'
-  for (const name of unreachable) note(io, `node ${inert(name)} does not answer${unchanged}`)
+  for (const name of unreachable) note(io, `node ${escapeControls(name)} does not answer${unchanged}`)
 }
 
 const columns: readonly Column<LevelReport & { readonly node: string }>[] = [

@@ -3,7 +3,7 @@ import { LogLevels } from '../admin/log-levels.ts'
 import type { LogLevel } from '../admin/log-level.ts'
 import { clock } from '../platform/host.ts'
 import type { Screen } from './io.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 /** The log of a node: JSON lines, or short lines on a terminal. */
 export function createLog(level: LogLevel, stderr: Screen): Logger {
@@ -26,7 +26,7 @@ function shortLine(json: string): string {
   const { level, time, msg, ...fields } = JSON.parse(json) as { level: string; time: string; msg?: string }
   const clock = new Date(time).toTimeString().slice(0, 8)
   const details = Object.entries(fields).map(([name, value]) => ` ${name}=${shortValue(value)}`)
-  return `${clock} ${level.padEnd(5)} ${inert(`${msg ?? ''}${details.join('')}`)}\n`
+  return `${clock} ${level.padEnd(5)} ${escapeControls(`${msg ?? ''}${details.join('')}`)}\n`
 }
 
 function shortValue(value: unknown): string {

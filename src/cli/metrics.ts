@@ -3,7 +3,7 @@ import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { jsonLines } from './admin/list.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
 import { CliError, Exit, type Io } from './io.ts'
-import { inert, inertLines } from './terminal.ts'
+import { escapeControls, inertLines } from './terminal.ts'
 
 interface MetricsFlags extends AdminFlags, ShowFlags {
   readonly prometheus?: true
@@ -24,7 +24,7 @@ export function metricsCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const lines = (await client.text('/metrics')).split('\n').filter((line) => matches(line, texts))
       if (lines.length === 0)
-        throw new CliError(Exit.notFound, `no metric has ${inert(texts.join(' or '))} in its name`)
+        throw new CliError(Exit.notFound, `no metric has ${escapeControls(texts.join(' or '))} in its name`)
       if (flags.prometheus) return void io.stdout.write(inertLines(`${lines.join('\n')}\n`))
       const rows = lines.flatMap(rowOf)
       io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))

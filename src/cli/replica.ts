@@ -3,7 +3,7 @@ import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Io, note } from './io.ts'
 import type { CopyFlags } from './replica/copy.ts'
 import { statusCommand } from './replica/status.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 /** `godwit replica`: the copies of stores in PostgreSQL. */
 export function replicaCommand(io: Io): Command {
@@ -52,7 +52,10 @@ function rebuildCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const query = flags.node === undefined ? '' : `?node=${encodeURIComponent(flags.node)}`
       const { copy } = await client.post<{ copy: string }>(`/v1/replica/rebuild${query}`, {})
-      note(io, `rebuilding the copy of ${inert(copy)}; it is complete when godwit replica status shows replicating`)
+      note(
+        io,
+        `rebuilding the copy of ${escapeControls(copy)}; it is complete when godwit replica status shows replicating`,
+      )
     })
 }
 

@@ -14,7 +14,7 @@ import { configFlags } from './config-flags.ts'
 import { CliError, Exit, type Io, type Signal } from './io.ts'
 import { readTextFile, readTextPieces } from './read-file.ts'
 import { startScreen } from './screen.ts'
-import { inert, shellWord } from './terminal.ts'
+import { escapeControls, shellWord } from './terminal.ts'
 
 /** `godwit start`: runs a node until a signal ends it. */
 export function startCommand(io: Io): Command {
@@ -82,7 +82,7 @@ async function start(flags: Flags, io: Io): Promise<void> {
   // The disk may also have failed during the shutdown.
   const failed = await Promise.race([node.failed, Promise.resolve()])
   if (failed?.name === 'ReplicaError')
-    throw new CliError(Exit.failure, `this broker was replaced: ${inert(failed.message)}. ${afterReplacement}`)
+    throw new CliError(Exit.failure, `this broker was replaced: ${escapeControls(failed.message)}. ${afterReplacement}`)
   if (failed) throw new CliError(Exit.failure, `the disk has failed: ${failed.message}`)
   if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${textOf(closeFault)}`)
 }
@@ -125,7 +125,7 @@ function identityFault(fault: unknown): CliError | undefined {
 /** Not `Exit.data`: a service manager should try again, because the database may return. */
 function replicaFault(fault: unknown, { replica }: Config): CliError | undefined {
   const { name, message } = fault as Error
-  return name === 'ReplicaError' ? new CliError(Exit.failure, inert(`${replica!.url}: ${message}`)) : undefined
+  return name === 'ReplicaError' ? new CliError(Exit.failure, escapeControls(`${replica!.url}: ${message}`)) : undefined
 }
 
 const listenCauses = new Map([

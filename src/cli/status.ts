@@ -4,7 +4,7 @@ import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
 import { type Io, note } from './io.ts'
 import { bytesText, countText } from './store/text.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 type Overview = NodeOverview & { readonly node: string }
 
@@ -36,15 +36,17 @@ Examples:
         io.stdout.write(
           rowsText(answer.nodes, [...general, ...messages, alarms, ...replicaColumn(answer.nodes)], flags, io),
         )
-      for (const node of answer.unreachable ?? []) note(io, `node ${inert(node)} does not answer`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
     })
 }
 
 export function screenOf({ nodes }: StatusAnswer, flags: ShowFlags, io: Io): string {
-  const lines = nodes.flatMap((node) => node.alarms.map(({ text }) => `alarm on ${inert(node.node)}: ${inert(text)}\n`))
+  const lines = nodes.flatMap((node) =>
+    node.alarms.map(({ text }) => `alarm on ${escapeControls(node.node)}: ${escapeControls(text)}\n`),
+  )
   const drops = nodes.flatMap(({ node, messages: { dropped } }) => {
     const reasons = Object.entries(dropped).map(([reason, count]) => `${reason} ${countText(count)}`)
-    return reasons.length === 0 ? [] : [`dropped on ${inert(node)}: ${inert(reasons.join(', '))}\n`]
+    return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
   })
   const parts = [
     rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io),

@@ -28,7 +28,7 @@ function verifyCommand(io: Io): Command {
     })
 }
 
-export interface ListFlags {
+export interface StoreListFlags {
   readonly sessions?: true
   readonly retained?: true
   readonly limit?: number
@@ -44,7 +44,7 @@ function listCommand(io: Io): Command {
     .option('--limit <number>', 'entries to list of each kind (default: 100, with --json all)', whole(0, 4_294_967_295))
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (directory: string, flags: ListFlags) => {
+    .action(async (directory: string, flags: StoreListFlags) => {
       const { list } = await import('./store/list.ts')
       setExitCode(await list(directory, flags, io))
     })

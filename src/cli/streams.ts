@@ -12,7 +12,7 @@ import { parsePosition, positionRule } from './sources/position.ts'
 import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
 import { listCommand, peekCommand, showCommand } from './sources/show.ts'
 import { many } from './store/text.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 const groupColumns: readonly Column<GroupSummary>[] = [
   { head: 'GROUP', plain: ({ group }) => group },
@@ -48,9 +48,9 @@ function removeCommand(io: Io): Command {
     .option('--group <name>', 'delete only this consumer group')
     .action(async (name: string, { group, ...flags }: SourceFlags & { readonly group?: string }) => {
       if (group === undefined) return removeSource('stream', name, flags, io)
-      const client = await confirmedClient('stream', name, `Delete the group ${inert(group)}?`, flags, io)
+      const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
       await client.post(pathOf('stream', name, flags, '/groups/delete'), { group })
-      note(io, `group ${inert(group)} was deleted`)
+      note(io, `group ${escapeControls(group)} was deleted`)
     })
 }
 
@@ -102,7 +102,7 @@ function distance(text: string): { messages: number } | { seconds: number } {
 async function moveGroup(path: string, body: object, flags: SourceFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { group, offset, lag } = await client.post<GroupSummary>(path, body)
-  note(io, `group ${inert(group)} continues at offset ${offset}, with a lag of ${many(lag, 'message')}`)
+  note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${many(lag, 'message')}`)
 }
 
 function replayCommand(io: Io): Command {
@@ -117,8 +117,9 @@ function replayCommand(io: Io): Command {
         const path = pathOf('stream', name, flags, '/replay')
         const body = { client: id, user: flags.user, since: flags.since }
         const { messages, problem } = await client.post<ReplayResult>(path, body, Infinity)
-        note(io, `${many(messages, 'message was', 'messages were')} replayed to ${inert(id)}`)
-        if (problem !== undefined) throw new CliError(Exit.failure, `the replay is not complete: ${inert(problem)}`)
+        note(io, `${many(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
+        if (problem !== undefined)
+          throw new CliError(Exit.failure, `the replay is not complete: ${escapeControls(problem)}`)
       },
     )
 }

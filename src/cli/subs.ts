@@ -21,7 +21,7 @@ Examples:
   godwit subs match plant/1/temperature
   godwit subs match plant/1/temperature --tenant north`
 
-interface Flags extends ListFlags {
+interface SubsFlags extends ListFlags {
   readonly filter?: string
   readonly client?: string
   readonly group?: string
@@ -45,7 +45,7 @@ function listCommand(io: Io): Command {
     .option('--tenant <name>', 'tenant of the clients')
   return listFlags(command)
     .addHelpText('after', listHelp)
-    .action((flags: Flags) => {
+    .action((flags: SubsFlags) => {
       const { filter, client, group, tenant } = flags
       return showList('/v1/subscriptions', { filter, client, group, tenant }, subscriptionColumns, flags, io)
     })
@@ -57,7 +57,7 @@ function matchCommand(io: Io): Command {
     .option('--tenant <name>', 'tenant of the topic')
   return listFlags(command)
     .addHelpText('after', matchHelp)
-    .action((topic: string, flags: Flags) =>
+    .action((topic: string, flags: SubsFlags) =>
       showList('/v1/subscriptions/match', { topic, tenant: flags.tenant }, recipientColumns, flags, io),
     )
 }

@@ -4,7 +4,7 @@ const active = /[\u0000-\u001f\u007f-\u009f\u200e\u200f\u2028-\u202e\u2066-\u206
 const activeButLayout = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u2028-\u202e\u2066-\u2069]/g
 
 /** Escapes text from clients for a terminal: control characters become escapes such as `\u001b`. */
-export function inert(text: string): string {
+export function escapeControls(text: string): string {
   return text.replace(active, escaped)
 }
 

@@ -8,7 +8,7 @@ import { follow } from './follow.ts'
 import type { Io } from './io.ts'
 import { screenOf, type StatusAnswer } from './status.ts'
 import { bytesText, cell } from './store/text.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 interface TopFlags extends AdminFlags {
   readonly interval: number
@@ -85,7 +85,7 @@ function textOf(status: StatusAnswer, { nodes }: TopAnswer, { items }: SlowAnswe
   const most = rows === undefined ? usualRows : Math.max(3, Math.floor((rows - 12 - 2 * status.nodes.length) / 3))
   const clients = nodes.flatMap((node) => node.clients.map((one) => ({ node: node.node, ...one })))
   const flags = { headers: true }
-  const silent = (status.unreachable ?? []).map((node) => `node ${inert(node)} does not answer\n`).join('')
+  const silent = (status.unreachable ?? []).map((node) => `node ${escapeControls(node)} does not answer\n`).join('')
   return [
     silent + screenOf(status, flags, io),
     rowsText(busiest(clients).slice(0, most), [...clientColumns, ...rates], flags, io),

@@ -6,7 +6,7 @@ import { tellSilent } from './events.ts'
 import { decimal, duration } from './flags.ts'
 import { follow, Positions } from './follow.ts'
 import { type Io, note } from './io.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 interface TraceFlags extends AdminFlags {
   readonly for: number
@@ -15,7 +15,7 @@ interface TraceFlags extends AdminFlags {
   readonly json?: true
 }
 
-interface Answer {
+interface TraceResponse {
   readonly nodes: readonly {
     readonly node: string
     readonly steps: readonly TraceStepRecord[]
@@ -56,17 +56,21 @@ async function trace(target: { kind: string; value: string }, flags: TraceFlags,
   const endMs = Date.now() + flags.for * 1000
   const start = async (): Promise<void> => {
     const seconds = Math.max(1, Math.ceil((endMs - Date.now()) / 1000))
-    const started = await client.post<Answer>('/v1/trace', { ...target, seconds, payloads: flags.payload === true })
+    const started = await client.post<TraceResponse>('/v1/trace', {
+      ...target,
+      seconds,
+      payloads: flags.payload === true,
+    })
     positions.begin(started)
   }
   await start()
-  note(io, `following ${target.kind} ${inert(target.value)} for ${flags.for} s; Ctrl-C ends it`)
+  note(io, `following ${target.kind} ${escapeControls(target.value)} for ${flags.for} s; Ctrl-C ends it`)
   await follow(io, flags.interval * 1000, async () => {
-    const answer = await client.get<Answer>(`/v1/trace?${queryText({ ...target, after: positions.after })}`)
+    const answer = await client.get<TraceResponse>(`/v1/trace?${queryText({ ...target, after: positions.after })}`)
     positions.update(answer)
     tellSilent(answer.unreachable ?? [], silent, io)
     for (const { node, missed } of answer.nodes)
-      if (missed) note(io, `node ${inert(node)}: some steps came too fast and are missing here`)
+      if (missed) note(io, `node ${escapeControls(node)}: some steps came too fast and are missing here`)
     const steps = answer.nodes.flatMap(({ node, steps: own }) => own.map((step) => ({ node, ...step })))
     steps.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
     io.stdout.write(flags.json ? jsonLines(steps) : steps.map(lineOf).join(''))
@@ -86,5 +90,5 @@ function lineOf({ at, node, step, client, remote, topic, qos, detail, payload }:
     ...(qos === undefined ? [] : [`QoS ${qos}`]),
   ]
   const more = [detail, payload].filter((text) => text !== undefined).join(': ')
-  return `${inert(words.join(' ') + (more === '' ? '' : `: ${more}`))}\n`
+  return `${escapeControls(words.join(' ') + (more === '' ? '' : `: ${more}`))}\n`
 }

@@ -24,13 +24,13 @@ export interface PasswordFlags {
   readonly passwordFile?: string
 }
 
-export interface AddFlags extends FileFlags, PasswordFlags {
+export interface AddUserFlags extends FileFlags, PasswordFlags {
   readonly tenant?: string
   readonly group?: readonly string[]
   readonly scram?: true
 }
 
-export interface ImportFlags extends FileFlags {
+export interface ImportUsersFlags extends FileFlags {
   readonly replace?: true
   readonly dryRun?: true
 }
@@ -57,7 +57,7 @@ function addCommand(io: Io): Command {
     .option('--group <name>', 'group of the user; may be repeated', gathered)
     .option('--scram', 'also let the user log in by SCRAM-SHA-256')
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddFlags) => (await import('./users/change.ts')).add(name, flags, io))
+    .action(async (name: string, flags: AddUserFlags) => (await import('./users/change.ts')).add(name, flags, io))
 }
 
 function passwdCommand(io: Io): Command {
@@ -66,7 +66,7 @@ function passwdCommand(io: Io): Command {
     .option('--password-file <file>', 'file that contains the password in one line')
     .option('--scram', 'also let the user log in by SCRAM-SHA-256')
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddFlags) => (await import('./users/change.ts')).passwd(name, flags, io))
+    .action(async (name: string, flags: AddUserFlags) => (await import('./users/change.ts')).passwd(name, flags, io))
 }
 
 function removeCommand(io: Io): Command {
@@ -97,7 +97,7 @@ function importCommand(io: Io): Command {
     .option('--replace', 'replace the passwords of users who exist already')
     .option('--dry-run', 'show what would be imported, and change nothing')
     .addHelpText('after', importHelp)
-    .action(async (from: string, flags: ImportFlags) =>
+    .action(async (from: string, flags: ImportUsersFlags) =>
       (await import('./users/import.ts')).importUsers(from, flags, io),
     )
 }

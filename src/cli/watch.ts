@@ -7,7 +7,7 @@ import { follow } from './follow.ts'
 import { type Io, note } from './io.ts'
 import type { StatusAnswer } from './status.ts'
 import { sum } from './store/figures.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 interface WatchFlags extends AdminFlags, ShowFlags {
   readonly interval: number
@@ -43,7 +43,7 @@ async function watch(flags: WatchFlags, io: Io): Promise<void> {
   await follow(io, flags.interval * 1000, async () => {
     const now = { ...(await client.get<StatusAnswer>('/v1/status')), atMs: performance.now() }
     for (const node of now.unreachable ?? [])
-      if (!before?.unreachable?.includes(node)) note(io, `node ${inert(node)} does not answer`)
+      if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} does not answer`)
     if (before) print(figuresBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)
     before = now
     return lines === flags.count

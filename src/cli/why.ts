@@ -6,7 +6,7 @@ import { queryText } from './admin/list.ts'
 import { qos, topicName, whole } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { table } from './store/text.ts'
-import { inert } from './terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 interface WhyFlags extends AdminFlags {
   readonly qos: number
@@ -17,7 +17,7 @@ interface WhyFlags extends AdminFlags {
   readonly json?: true
 }
 
-interface Found {
+interface NodeExplanation {
   readonly node?: string | undefined
   readonly checks: readonly Check[]
   readonly recent: readonly RecentMessageRecord[]
@@ -67,9 +67,9 @@ async function found(
   path: string,
   query: Parameters<typeof queryText>[0],
   client: string,
-): Promise<Found> {
+): Promise<NodeExplanation> {
   try {
-    const { recent = [], ...answer } = await admin.get<Omit<Found, 'recent'> & Partial<Found>>(
+    const { recent = [], ...answer } = await admin.get<Omit<NodeExplanation, 'recent'> & Partial<NodeExplanation>>(
       `${path}?${queryText(query)}`,
     )
     return { ...answer, recent }
@@ -81,20 +81,24 @@ async function found(
   }
 }
 
-function textOf({ node, checks, recent }: Found, { answer, text }: Verdict, { stdout }: Io): string {
+function textOf({ node, checks, recent }: NodeExplanation, { answer, text }: Verdict, { stdout }: Io): string {
   if (!stdout.isTTY) {
     const rows = [
       ...checks.map(({ check, result, found: what, change = '' }) => [check, result, what, change]),
       ...recent.map(({ state, text: what, at = '' }) => ['recent', state, what, at]),
       ['answer', answer, text, node ?? ''],
     ]
-    return rows.map((row) => `${row.map(inert).join('\t')}\n`).join('')
+    return rows.map((row) => `${row.map(escapeControls).join('\t')}\n`).join('')
   }
-  const rows = checks.map(({ check, result, found: what }) => [check, result === 'ok' ? '' : result, inert(what)])
+  const rows = checks.map(({ check, result, found: what }) => [
+    check,
+    result === 'ok' ? '' : result,
+    escapeControls(what),
+  ])
   const earlier = recent.map(({ state, text: what, at }) => {
-    return ['', at === undefined ? '' : new Date(at).toTimeString().slice(0, 8), state, inert(what)]
+    return ['', at === undefined ? '' : new Date(at).toTimeString().slice(0, 8), state, escapeControls(what)]
   })
-  const where = node === undefined ? '' : `on node ${inert(node)}\n`
+  const where = node === undefined ? '' : `on node ${escapeControls(node)}\n`
   const past = earlier.length === 0 ? '' : `\nrecent messages on this topic:\n${table(earlier)}`
-  return `${where}${table(rows)}${past}\n${inert(text)}\n`
+  return `${where}${table(rows)}${past}\n${escapeControls(text)}\n`
 }

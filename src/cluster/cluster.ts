@@ -108,7 +108,7 @@ export class ClusterNode implements Cluster {
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
-    this.persistedTables = new PersistedTables(store, this.forwarding.archive)
+    this.persistedTables = new PersistedTables(store, this.forwarding.internalSessions)
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
     this.#missedMoves = new MissedMoves({
       own: this.gossip.own,
@@ -120,7 +120,7 @@ export class ClusterNode implements Cluster {
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
     this.#self = new NodeSession(stored?.number ?? store.newSessionNumber(), this.incarnation)
-    this.forwarding.archive.add(this.#self)
+    this.forwarding.internalSessions.add(this.#self)
     if (this.#self.number !== 0) store.session(this.#self)
     const { links, membership, nodes, persistedTables } = this
     const { clock, log } = host
@@ -251,11 +251,11 @@ export class ClusterNode implements Cluster {
   }
 
   state(number: number): SessionState | undefined {
-    return this.forwarding.archive.get(number)
+    return this.forwarding.internalSessions.get(number)
   }
 
   moved(number: number, seq: number, lsn: Lsn): void {
-    this.forwarding.archive.get(number)?.moved(seq, lsn)
+    this.forwarding.internalSessions.get(number)?.moved(seq, lsn)
   }
 
   subscriptionChanged(session: Session, filter: ParsedFilter, present: boolean): void {
@@ -380,7 +380,7 @@ export class ClusterNode implements Cluster {
       log: host.log,
       store,
       topics,
-      archive: forwarding.archive,
+      internalSessions: forwarding.internalSessions,
       epochs: new Epochs(node, host.random, () => nodes.all()),
       claims: new SessionClaims(gossip.own, clusterId),
       absentOwner: this.#settings.absentOwner,

@@ -15,7 +15,7 @@ export class NoAnswerError extends Error {
   }
 }
 
-interface OpenRequest {
+interface PendingRequest {
   readonly node: NodeId
   readonly dueMs: number
   readonly resolve: (answer: Bytes) => void
@@ -32,7 +32,7 @@ export class NodeRequests implements ClusterModule {
   readonly family = 0x60
   readonly #peers: Peers
   readonly #clock: Clock
-  readonly #open = new Map<number, OpenRequest>()
+  readonly #open = new Map<number, PendingRequest>()
   #number = 0
   #stopTicking: (() => void) | undefined = undefined
   #answer: ((request: Bytes, from: NodeId) => Promise<Bytes>) | undefined = undefined
@@ -87,7 +87,7 @@ export class NodeRequests implements ClusterModule {
     this.#peers.end()
   }
 
-  #take(number: number, node: NodeId): OpenRequest | undefined {
+  #take(number: number, node: NodeId): PendingRequest | undefined {
     const request = this.#open.get(number)
     if (request?.node !== node) return undefined
     this.#open.delete(number)

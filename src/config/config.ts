@@ -86,7 +86,7 @@ export interface AuditConfig {
   readonly inData?: string
 }
 
-export interface Sources {
+export interface ConfigSources {
   readonly flags: Flags
   /** Names of the options in messages. Default: as flags of the command line. */
   readonly nameOf?: NameOf
@@ -106,12 +106,12 @@ export interface Sources {
  * Merges the sources of the configuration: flags take precedence over the environment, the file and the defaults.
  * @throws ConfigError with all mistakes and their places
  */
-export function loadConfig(sources: Sources): Config {
+export function loadConfig(sources: ConfigSources): Config {
   return finish(readConfig(sources))
 }
 
 /** `loadConfig` in steps, because long files with users and rules take seconds. */
-export function* readConfig(sources: Sources): Steps<Config> {
+export function* readConfig(sources: ConfigSources): Steps<Config> {
   const { flags, nameOf = flagOf, env, readFile, readPieces, memory, adminByDefault = true, running } = sources
   const problems: Problem[] = []
   const fromFlags = readFlags(flags, nameOf, problems)
@@ -180,7 +180,7 @@ export function* readConfig(sources: Sources): Steps<Config> {
  * Only the replica and the data directory. The rest may need flags of `start`, or files of another machine.
  * @throws ConfigError
  */
-export function loadReplica(sources: Sources): Pick<Config, 'replica' | 'data'> {
+export function loadReplica(sources: ConfigSources): Pick<Config, 'replica' | 'data'> {
   const { flags, env, readFile } = sources
   const problems: Problem[] = []
   const fromEnv = readEnvironment(env, problems)
@@ -192,7 +192,7 @@ export function loadReplica(sources: Sources): Pick<Config, 'replica' | 'data'> 
   return { replica, data: flags.data ?? fromEnv.data ?? dataOf(file) }
 }
 
-function replicaUrlOf({ flags, nameOf = flagOf, env }: Sources): { url: string | undefined; source: string } {
+function replicaUrlOf({ flags, nameOf = flagOf, env }: ConfigSources): { url: string | undefined; source: string } {
   if (flags.replica !== undefined) return { url: flags.replica, source: nameOf('replica') }
   return { url: env['GODWIT_REPLICA'] || undefined, source: 'GODWIT_REPLICA' }
 }
@@ -206,7 +206,7 @@ function auditOf(source: string, named: string): AuditConfig {
   return file === named ? { file } : { file, inData: named.replace(/^.*[/\\]/, '') }
 }
 
-function openFile({ flags, nameOf = flagOf, env, readFile }: Sources, problems: Problem[]): TextFile | undefined {
+function openFile({ flags, nameOf = flagOf, env, readFile }: ConfigSources, problems: Problem[]): TextFile | undefined {
   const name = flags.config ?? (env['GODWIT_CONFIG'] || undefined)
   if (name === undefined) return undefined
   try {

@@ -1,6 +1,6 @@
-import type { Change, Setting } from '../admin/configuration.ts'
+import type { ConfigChange, Setting } from '../admin/configuration.ts'
 import { durabilityClass } from '../broker/durability.ts'
-import type { Config, Sources } from './config.ts'
+import type { Config, ConfigSources } from './config.ts'
 import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'
 import { type ConfigKey, flagFor, keysOf } from './keys.ts'
@@ -17,7 +17,7 @@ const hidden = '(hidden)'
  */
 export function settingsOf(
   config: Config,
-  given: Pick<Sources, 'flags' | 'env'>,
+  given: Pick<ConfigSources, 'flags' | 'env'>,
   withLines = true,
 ): readonly Setting[] {
   const { file } = config
@@ -50,7 +50,7 @@ export function settingsOf(
 }
 
 /** What differs between two configurations, by key. The secrets are not compared. */
-export function changesOf(before: readonly Setting[], after: readonly Setting[]): readonly Change[] {
+export function changesOf(before: readonly Setting[], after: readonly Setting[]): readonly ConfigChange[] {
   const was = new Map(before.map((setting) => [setting.key, setting.value]))
   const is = new Map(after.map((setting) => [setting.key, setting.value]))
   return [...new Set([...was.keys(), ...is.keys()])].flatMap((key) => {
@@ -106,7 +106,7 @@ function isWithin(key: string, parent: string): boolean {
   return key === parent || key.startsWith(`${parent}.`)
 }
 
-function overrideOf({ key, schema, flag, variable }: ConfigKey, given: Pick<Sources, 'flags' | 'env'>) {
+function overrideOf({ key, schema, flag, variable }: ConfigKey, given: Pick<ConfigSources, 'flags' | 'env'>) {
   const name = flagFor(key)
   const byFlag = name && given.flags[name]
   if (byFlag !== undefined) return { key, value: byFlag, source: flag! }

@@ -45,7 +45,7 @@ export interface ConnectionContext<S> {
 //  opened ── CONNECT ──▶ connecting ── accept ──▶ connected ── DISCONNECT, error, close ──▶ closed
 //                         │  ▲ AUTH
 //                         └──┘
-type State = 'opened' | 'connecting' | 'connected' | 'closed'
+type ConnectionState = 'opened' | 'connecting' | 'connected' | 'closed'
 
 /** The broker has closed a connection with a reason code. */
 export class ClosedByBroker extends Error {
@@ -99,7 +99,7 @@ export class Connection<S> implements StreamEvents {
   readonly #stream: Stream
   readonly #frames: FrameDecoder
   readonly #limits: ConnectionContext<S>['limits']
-  #state: State = 'opened'
+  #state: ConnectionState = 'opened'
   #maxUnacked = Infinity
   #unacked = 0
   #holds = 0
@@ -141,7 +141,7 @@ export class Connection<S> implements StreamEvents {
     return this.#holds > 0
   }
 
-  get state(): State {
+  get state(): ConnectionState {
     return this.#state
   }
 
@@ -340,11 +340,11 @@ export class Connection<S> implements StreamEvents {
       properties,
       expiresAtMs,
       this.session as object | undefined,
-      this.version,
     )
     if (whole) {
       message.frameStart = start
       message.frameEnd = end
+      message.frameVersion = this.version
       message.packetIdOffset = topicEnd - start
     }
     this.#context.events.publish(this, message, packetId)

@@ -2,7 +2,7 @@ import { CheckedProperties, checkProperties, type PropertyLimits, PropertyPlace 
 import { ByteReader, malformed } from './reader.ts'
 
 /** The properties of a message that a broker forwards unchanged (MQTT 5.0, 3.3.2.3). */
-export interface MessageProperties {
+export interface ApplicationProperties {
   /** The payload is text in UTF-8. */
   readonly payloadFormatIndicator?: boolean | undefined
   readonly contentType?: string | undefined
@@ -20,12 +20,12 @@ const Id = {
 } as const
 
 /** Decodes `Message.properties`. Undefined when there are none. */
-export function decodeMessageProperties(block: Uint8Array | undefined): MessageProperties | undefined {
+export function decodeMessageProperties(block: Uint8Array | undefined): ApplicationProperties | undefined {
   if (block === undefined) return undefined
   const reader = new ByteReader().over(block, 0, block.length)
   // `ByteReader.text` refuses control characters, which these texts may contain.
   const text = (): string => Buffer.from(reader.binary()).toString('utf8')
-  const properties: { -readonly [Name in keyof MessageProperties]: MessageProperties[Name] } = {}
+  const properties: { -readonly [Name in keyof ApplicationProperties]: ApplicationProperties[Name] } = {}
   const pairs: [string, string][] = []
   while (reader.left > 0) {
     const id = reader.u8()
@@ -45,7 +45,10 @@ export function decodeMessageProperties(block: Uint8Array | undefined): MessageP
  * Encodes properties for `Message.properties`. Undefined when there are none.
  * @throws MqttError as for a PUBLISH with these properties
  */
-export function encodeMessageProperties(properties: MessageProperties, limits: PropertyLimits): Uint8Array | undefined {
+export function encodeMessageProperties(
+  properties: ApplicationProperties,
+  limits: PropertyLimits,
+): Uint8Array | undefined {
   const { payloadFormatIndicator, contentType, responseTopic, correlationData, userProperties = [] } = properties
   const parts: Uint8Array[] = []
   const add = (id: number, ...values: (string | Uint8Array)[]): void => {

@@ -26,6 +26,8 @@ export class Message {
   frameEnd = -1
   /** Position of the packet id in that packet; 0 for QoS 0. */
   packetIdOffset = 0
+  /** MQTT version of that packet. */
+  frameVersion = 0
   /** Whether the store keeps the message for persistent sessions. */
   persistent = false
   /** Fields that only a cluster needs. One more field in each message would make a single broker 1 % slower. */
@@ -46,20 +48,18 @@ export class Message {
   readonly expiresAtMs: number
   /** The publishing session, for No Local; undefined when the broker itself publishes. */
   declare readonly publisher: object | undefined
-  /** MQTT version of the packet in `source`. */
-  declare readonly version: number
 
+  /** The arguments are positional, because an options object would be a second allocation for each PUBLISH. */
   constructor(
     topic: Topic,
     qos: QoS,
     retain: boolean,
     source: Uint8Array,
-    payloadStart: number,
-    payloadEnd: number,
-    properties: Uint8Array | undefined,
-    expiresAtMs: number,
-    publisher: object | undefined,
-    version: number,
+    payloadStart = 0,
+    payloadEnd = source.length,
+    properties?: Uint8Array,
+    expiresAtMs = Infinity,
+    publisher?: object,
   ) {
     this.topic = topic
     this.qos = qos
@@ -70,7 +70,6 @@ export class Message {
     this.properties = properties
     this.expiresAtMs = expiresAtMs
     this.publisher = publisher
-    this.version = version
   }
 
   /** For changes of retained messages in a cluster. */
@@ -137,19 +136,8 @@ export class Message {
 
   /** A copy of the message that expires at another time. */
   withExpiry(atMs: number): Message {
-    const { topic, qos, retain, source, payloadStart, payloadEnd, properties, publisher, version } = this
-    const other = new Message(
-      topic,
-      qos,
-      retain,
-      source,
-      payloadStart,
-      payloadEnd,
-      properties,
-      atMs,
-      publisher,
-      version,
-    )
+    const { topic, qos, retain, source, payloadStart, payloadEnd, properties, publisher } = this
+    const other = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, atMs, publisher)
     other.stamp = this.stamp
     other.#isOwnCopy = this.#isOwnCopy
     return other

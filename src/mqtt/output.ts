@@ -32,8 +32,8 @@ export class OutputPages {
 
   release(page: Uint8Array): void {
     this.lentBytes -= page.length
-    const shelf = page.length === largePageBytes ? this.#large : this.#small
-    if (shelf.length < 256) shelf.push(page)
+    const freeList = page.length === largePageBytes ? this.#large : this.#small
+    if (freeList.length < 256) freeList.push(page)
   }
 }
 

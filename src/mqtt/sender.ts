@@ -65,7 +65,7 @@ export class PacketSender {
     if (
       message.frameStart >= 0 &&
       message.qos === qos &&
-      v5 === (message.version === 5) &&
+      v5 === (message.frameVersion === 5) &&
       !retain &&
       !dup &&
       subscriptionIds === undefined &&

@@ -224,10 +224,10 @@ export class TopicTable {
    * The topic whose name is a tenant prefix followed by `bytes[start, end)`.
    * @throws MqttError as `at`, and 0x90 when the name is too long with the prefix
    */
-  atPrefix(root: Uint8Array, bytes: Uint8Array, start: number, end: number): Topic {
+  atPrefix(tenantPrefix: Uint8Array, bytes: Uint8Array, start: number, end: number): Topic {
     // An empty name must be refused, but with a prefix it would look valid.
     if (start === end) return this.at(bytes, start, end)
-    const length = root.length + end - start
+    const length = tenantPrefix.length + end - start
     if (length > maxTopicBytes)
       throw new MqttError(
         Reason.topicNameInvalid,
@@ -235,8 +235,8 @@ export class TopicTable {
         'with the root of its tenant the topic name is too long',
       )
     if (length > this.#prefixedName.length) this.#prefixedName = new Uint8Array(maxTopicBytes)
-    this.#prefixedName.set(root)
-    copyInto(this.#prefixedName, root.length, bytes, start, end)
+    this.#prefixedName.set(tenantPrefix)
+    copyInto(this.#prefixedName, tenantPrefix.length, bytes, start, end)
     return this.at(this.#prefixedName, 0, length)
   }
 

@@ -3,7 +3,7 @@ import { Chain } from '../access/chain.ts'
 import { HttpHook } from '../access/http-hook.ts'
 import type { Authenticator } from '../access/identity.ts'
 import { JwtAuthenticator } from '../access/jwt.ts'
-import { PasswordAuthenticator, PasswordBook, type PasswordCheck } from '../access/passwords.ts'
+import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../access/passwords.ts'
 import { Rehashing } from '../access/rehashing.ts'
 import { ScramExchange, ScramUsers } from '../access/scram.ts'
 import { inSlices } from '../access/steps.ts'
@@ -41,7 +41,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
   const client = auth.http && new HttpClient({ ...auth.http, sockets: auth.http.concurrency })
   const made: Record<AuthStep, () => Authenticator> = {
     users: () => usersOf(auth.users!, host),
-    mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordBook(auth.mosquitto), host.check),
+    mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
     jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall())),
     certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
     http: () => new HttpHook(client!, digests, random, clock, auth.http!),
@@ -59,7 +59,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
 }
 
 function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInHost): Authenticator {
-  const book = new PasswordBook(users)
+  const book = new PasswordTable(users)
   const rehashing = new Rehashing(
     host.hasher,
     host.random,

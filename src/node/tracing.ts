@@ -1,12 +1,12 @@
 import { SpanExporter } from '../broker/tracing/exporter.ts'
-import { Tracing } from '../broker/tracing/traced-events.ts'
+import { SpanTracing } from '../broker/tracing/traced-events.ts'
 import { Tracer } from '../broker/tracing/tracer.ts'
 import type { TracingConfig } from '../config/tracing.ts'
 import type { Host } from '../host.ts'
 import { HttpClient } from '../platform/http/client.ts'
 
 export interface OpenTracing {
-  readonly tracing: Tracing
+  readonly tracing: SpanTracing
   /** Sends the last spans. */
   close(): Promise<void>
 }
@@ -29,7 +29,7 @@ export function openTracing(
   }
   const exporter = new SpanExporter({ collector, clock, log, resource })
   return {
-    tracing: new Tracing(new Tracer({ clock, random, exporter, sampleRatio })),
+    tracing: new SpanTracing(new Tracer({ clock, random, exporter, sampleRatio })),
     async close() {
       await exporter.close()
       collector.close()

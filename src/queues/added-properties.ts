@@ -43,7 +43,7 @@ export class AddedProperties {
     if (this.#length === 0) return message
     const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = message
     const properties = this.#followedBy(message.properties)
-    return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, undefined, 5)
+    return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
   }
 
   #followedBy(own: Uint8Array | undefined): Uint8Array {

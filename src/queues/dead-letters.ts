@@ -200,5 +200,5 @@ function isDeadLetter({ shown }: Topic): boolean {
 /** Not retained, as subscribers get it later than the retained message of its topic. */
 function copyOf(message: Message, topic: Topic, properties: Uint8Array | undefined, expiresAtMs: number): Message {
   const { qos, source, payloadStart, payloadEnd } = message
-  return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, undefined, 5)
+  return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
 }

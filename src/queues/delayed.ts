@@ -197,8 +197,8 @@ export class DelayedMessages extends StoredMessages {
 }
 
 export function withTopic(message: Message, topic: Topic, expiresAtMs: number, publisher = message.publisher): Message {
-  const { qos, retain, source, payloadStart, payloadEnd, properties, version } = message
-  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher, version)
+  const { qos, retain, source, payloadStart, payloadEnd, properties } = message
+  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
 }
 
 /** The messages that are due in one second. */

@@ -140,7 +140,7 @@ export class RecentKeys extends StoredMessages {
       writer.varint(expiries[at]!)
     }
     const topic = this.#context.topics.named('$keys')
-    const message = new Message(topic, 1, false, writer.view(), 0, writer.length, undefined, Infinity, undefined, 5)
+    const message = new Message(topic, 1, false, writer.view(), 0, writer.length)
     message.persistent = store.next !== 0
     this.#blocks.set(this.next, block)
     if (this.addMessage(message, 0)) store.message(message, false, 0, 0, 'fsync')

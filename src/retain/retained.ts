@@ -4,7 +4,7 @@ import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import type { TopicFilter } from '../mqtt/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
-import { MessagePacker, type RetainedMessage } from '../store/records/packed-message.ts'
+import { MessagePacker, type PackedRetained } from '../store/records/packed-message.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
@@ -54,8 +54,8 @@ const maxConsecutiveMisses = 8
  * that was cleared keeps the stamp in a tombstone, so that an older message that arrives late is not stored again.
  */
 export class RetainedStore {
-  readonly #messages = new OrderedItems<RetainedMessage>()
-  readonly #expiry = new ExpiryHeap<RetainedMessage>()
+  readonly #messages = new OrderedItems<PackedRetained>()
+  readonly #expiry = new ExpiryHeap<PackedRetained>()
   readonly #packer = new MessagePacker()
   readonly #limits: RetainedLimits
   readonly #tombstones = new Tombstones()
@@ -157,8 +157,8 @@ export class RetainedStore {
   }
 
   #refusal(
-    message: RetainedMessage,
-    kept: RetainedMessage | undefined,
+    message: PackedRetained,
+    kept: PackedRetained | undefined,
     quota?: RetainedLimits,
   ): RetainedRefusal | undefined {
     const { name } = message
@@ -175,13 +175,13 @@ export class RetainedStore {
   }
 
   /** Restores a message or tombstone that was read from the store, whatever the limits are now. */
-  restore(message: RetainedMessage): void {
+  restore(message: PackedRetained): void {
     if (message.isEmpty) this.clear(message, message.stamp)
     else this.#store(message, this.#messages.find(message.name))
   }
 
   /** @param kept the topic's current message */
-  #store(message: RetainedMessage, kept: RetainedMessage | undefined): void {
+  #store(message: PackedRetained, kept: PackedRetained | undefined): void {
     const { name, bytes, stamp, expiresAtMs } = message
     this.#count(name, kept === undefined ? 1 : 0, bytes - (kept?.bytes ?? 0))
     if (this.#tombstones.size > 0) this.removeTombstone(name)
@@ -269,19 +269,19 @@ export class RetainedStore {
     after: string,
     nowMs: number,
     stride: number,
-  ): Generator<RetainedMessage | undefined, void, void> {
+  ): Generator<PackedRetained | undefined, void, void> {
     const scan = new FilterScan(filter)
     // No topic contains U+0000, so none is between `after` and this text.
     const start = after < scan.start ? scan.start : `${after}\0`
     return this.#walk(scan, start, nowMs, stride, Infinity, (kept) => kept)
   }
 
-  unpack(kept: RetainedMessage): Message {
+  unpack(kept: PackedRetained): Message {
     return this.#packer.unpack(kept)
   }
 
   /** When the message was set; for one that was restored, when the broker was started. Accurate to a tick. */
-  setAtMs({ serial }: RetainedMessage, nowMs: number): number {
+  setAtMs({ serial }: PackedRetained, nowMs: number): number {
     return this.#setTimes.of(serial, nowMs)
   }
 
@@ -309,7 +309,7 @@ export class RetainedStore {
     nowMs: number,
     stride: number,
     lastSet: number,
-    show: (kept: RetainedMessage) => T,
+    show: (kept: PackedRetained) => T,
   ): Generator<T | undefined, void, void> {
     const messages = this.#messages
     const place: ItemPosition = { version: -1, leaf: 0, index: 0 }
@@ -344,7 +344,7 @@ export class RetainedStore {
   }
 
   /** In a cluster, adds a tombstone, so that an older message of another node is not stored again. */
-  #expireMessage(kept: RetainedMessage): void {
+  #expireMessage(kept: PackedRetained): void {
     this.#remove(kept)
     const { name, stamp } = kept
     if (this.#watcher && stamp !== undefined) this.#addTombstone(new Tombstone(name, stamp, true))
@@ -358,7 +358,7 @@ export class RetainedStore {
     this.removeTombstone(this.#tombstones.mostExpendable()!.name)
   }
 
-  #remove(kept: RetainedMessage): void {
+  #remove(kept: PackedRetained): void {
     this.#notifyRemoved(kept.name, kept.stamp)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)

@@ -21,7 +21,7 @@ export class Tombstone implements HeapItem {
 
 /** An empty message, which clears a topic. Without a stamp it leaves no tombstone. */
 export function clearingMessage(topic: Topic, stamp: Stamp | undefined): Message {
-  const message = new Message(topic, 0, true, emptyPayload, 0, 0, undefined, Infinity, undefined, 5)
+  const message = new Message(topic, 0, true, emptyPayload)
   message.stamp = stamp
   return message.keep()
 }

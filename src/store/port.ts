@@ -1,6 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
-import type { RetainedMessage } from './records/packed-message.ts'
+import type { PackedRetained } from './records/packed-message.ts'
 import type { PackedSubscriptions } from './records/subscriptions.ts'
 
 /**
@@ -103,7 +103,7 @@ export interface Recovered {
   /** Can be iterated once, because sessions are removed from it one by one to save memory. */
   readonly sessions: Iterable<RecoveredSession>
   /** Includes empty messages with a stamp, which record that a topic was cleared. Can be iterated once. */
-  readonly retained: Iterable<RetainedMessage>
+  readonly retained: Iterable<PackedRetained>
 }
 
 /** The state of the broker, which checkpoints write to the index. */

@@ -5,7 +5,7 @@ import { Dispatcher, type DispatchPolicy } from '../queues/dispatch/dispatcher.t
 import { Lane, type OpenMessage } from '../queues/dispatch/lane.ts'
 import type { MessageLog } from '../queues/log/message-log.ts'
 import type { StoredMessages } from '../queues/stored-messages.ts'
-import type { Stream } from './stream.ts'
+import type { MessageStream } from './stream.ts'
 
 /** What is stored of a position, as JSON. */
 export interface StoredOffset {
@@ -26,7 +26,7 @@ export class StreamReader implements DispatchPolicy {
   usedMs: number
   /** Reading ends before this offset. */
   end = Infinity
-  readonly #stream: Stream
+  readonly #stream: MessageStream
   readonly #lane: Lane
   /** Consumers from which a later one of the same client has taken the position. */
   readonly #displaced = new Set<Consumer>()
@@ -34,7 +34,7 @@ export class StreamReader implements DispatchPolicy {
 
   /** @param group undefined for a single client */
   constructor(
-    stream: Stream,
+    stream: MessageStream,
     readonly group: string | undefined,
     offset: number,
   ) {

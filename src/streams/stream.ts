@@ -23,7 +23,7 @@ const clientPrefix = 'client/'
 const maxStoredOffsets = 10_000
 
 /** `$stream/NAME`: messages stay until they are too old or too many, and each reader has its own position. */
-export class Stream extends Source<StreamDefinition> {
+export class MessageStream extends Source<StreamDefinition> {
   readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
   readonly rejects = false
   readonly log: MessageLog

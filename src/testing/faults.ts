@@ -1,6 +1,6 @@
 import { Broker } from '../broker/broker.ts'
 import type { Client } from '../broker/client.ts'
-import type { BrokerOptions } from '../broker/options.ts'
+import type { BrokerCoreOptions } from '../broker/options.ts'
 import type { Stream } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../mqtt/packets.ts'
@@ -60,7 +60,7 @@ export class FaultyBroker extends Broker {
   readonly #faults: Faults
   readonly #streams = new WeakMap<Client, DelayedStream>()
 
-  constructor(options: BrokerOptions, faults: Faults) {
+  constructor(options: BrokerCoreOptions, faults: Faults) {
     super(options)
     this.#faults = faults
   }

@@ -1,6 +1,6 @@
 import type { Disk, DiskFault, DiskFile } from '../host.ts'
 
-type Done = (fault: DiskFault | undefined) => void
+type DiskCallback = (fault: DiskFault | undefined) => void
 
 /** A disk in memory, which a restarted broker finds as it was. */
 export class MemoryDisk implements Disk {
@@ -42,7 +42,7 @@ export class MemoryDisk implements Disk {
     this.#files.set(to, file)
   }
 
-  syncFolder(_folder: string, done: Done): void {
+  syncFolder(_folder: string, done: DiskCallback): void {
     this.#later(() => done(undefined))
   }
 
@@ -60,7 +60,7 @@ class MemoryFile implements DiskFile {
     this.#later = later
   }
 
-  write(pieces: readonly Uint8Array[], position: number, done: Done): void {
+  write(pieces: readonly Uint8Array[], position: number, done: DiskCallback): void {
     const end = pieces.reduce((at, { length }) => at + length, position)
     if (end > this.#room.length) {
       const room = Buffer.alloc(end * 2)
@@ -76,7 +76,7 @@ class MemoryFile implements DiskFile {
     this.#later(() => done(undefined))
   }
 
-  sync(done: Done): void {
+  sync(done: DiskCallback): void {
     this.#later(() => done(undefined))
   }
 

@@ -4,7 +4,7 @@ import { Chain } from '../../src/access/chain.ts'
 import type { Authenticator } from '../../src/access/identity.ts'
 import { type LineFault, parseMosquittoPasswords } from '../../src/access/mosquitto-passwords.ts'
 import { hashPassword, parseHash, type PasswordHash } from '../../src/access/password-hash.ts'
-import { PasswordAuthenticator, PasswordBook } from '../../src/access/passwords.ts'
+import { PasswordAuthenticator, PasswordTable } from '../../src/access/passwords.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { SeededRandom } from '../support/random.ts'
 import { checkOf, CountingHasher, shows } from './kit.ts'
@@ -12,11 +12,11 @@ import { checkOf, CountingHasher, shows } from './kit.ts'
 // Created with mosquitto_passwd 2.0.11, -H sha512 and -H sha512-pbkdf2.
 const passwords = ['secret', 'a', 'pä$$wörd 日本', 'with:colon', ' spaces around ', 'x'.repeat(200)]
 
-function mosquitto(kind: 'sha512' | 'pbkdf2'): PasswordBook {
+function mosquitto(kind: 'sha512' | 'pbkdf2'): PasswordTable {
   const faults: LineFault[] = []
   const users = parseMosquittoPasswords(readFileSync(`test/access/mosquitto-${kind}.txt`, 'utf8'), faults)
   expect(faults).toEqual([])
-  return new PasswordBook(users)
+  return new PasswordTable(users)
 }
 
 function hashOf(text: string): PasswordHash {
@@ -184,7 +184,7 @@ const notMine: Authenticator = { source: 'jwt', authenticate: () => 'not-mine' }
 describe('the chain of authentication methods', () => {
   function chainOf(hasher: CountingHasher, ...more: Authenticator[]): Chain {
     const check = checkOf(hasher)
-    const users = new PasswordBook([['anna', { password: hashOf(argon2id), tenant: 't1', groups: ['g'] }]])
+    const users = new PasswordTable([['anna', { password: hashOf(argon2id), tenant: 't1', groups: ['g'] }]])
     return new Chain(
       [
         notMine,
@@ -217,7 +217,7 @@ describe('the chain of authentication methods', () => {
   test('only the first method that knows a user decides', async () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher)
-    const first = new PasswordBook([['u1', { password: hashOf(argon2id) }]])
+    const first = new PasswordTable([['u1', { password: hashOf(argon2id) }]])
     const chain = new Chain(
       [
         new PasswordAuthenticator('users', first, check),
@@ -271,7 +271,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
   test('with hashes of several kinds: unknown names are distributed over them like known ones', async () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher)
-    const users = new PasswordBook([['anna', { password: hashOf(argon2id.replace('m=256,t=2', 'm=8,t=1')) }]])
+    const users = new PasswordTable([['anna', { password: hashOf(argon2id.replace('m=256,t=2', 'm=8,t=1')) }]])
     const chain = new Chain(
       [
         new PasswordAuthenticator('users', users, check),
@@ -314,7 +314,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
   test('with an empty file, an attempt costs as much as a new hash', async () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher)
-    const chain = new Chain([new PasswordAuthenticator('users', new PasswordBook(), check)], check)
+    const chain = new Chain([new PasswordAuthenticator('users', new PasswordTable(), check)], check)
     await chain.authenticate(shows('nobody', 'wrong'))
     expect(hasher.take()).toEqual(['argon2id 19456 2 1 32 password 5 salt 16'])
   })

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parseMosquittoPasswords } from '../../src/access/mosquitto-passwords.ts'
-import { PasswordAuthenticator, PasswordBook } from '../../src/access/passwords.ts'
+import { PasswordAuthenticator, PasswordTable } from '../../src/access/passwords.ts'
 import { type NewHash, Rehashing } from '../../src/access/rehashing.ts'
 import { finish } from '../../src/access/steps.ts'
 import { parseUsers, withHashes } from '../../src/access/users-file.ts'
@@ -13,7 +13,7 @@ class RehashingSetup {
   readonly hasher = new CountingHasher()
   readonly warnings: object[] = []
   readonly saves: number[] = []
-  readonly book = new PasswordBook(
+  readonly book = new PasswordTable(
     parseMosquittoPasswords(readFileSync('test/access/mosquitto-sha512.txt', 'utf8'), []),
   )
   readonly check = checkOf(this.hasher)

@@ -249,7 +249,7 @@ for (const { name, answer, text, limits, overflow, rules, message, prepare } of 
     const hand = new InProcessBroker({
       ...(limits && { limits }),
       durabilityPolicy: { durability: 'fsync', rules: new DurabilityRules([]), overflow: overflow ?? 'drop-newest' },
-      ...(rules && { rulebook: { policies: [compileRules(rules)], named: (user: string) => ({ user }) } }),
+      ...(rules && { policySet: { policies: [compileRules(rules)], named: (user: string) => ({ user }) } }),
     })
     const pub = hand.client('pub')
     const sub = prepare(hand, pub)

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { Decisions } from '../../src/access/decisions.ts'
 import { actions, compileRules, type Rule } from '../../src/access/rules.ts'
-import type { Rulebook } from '../../src/broker/authorization.ts'
+import type { PolicySet } from '../../src/broker/authorization.ts'
 import { patch } from '../sim/patch.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
@@ -15,7 +15,7 @@ const others: Rule = { effect: 'allow', who: { everybody: true }, actions: ['pub
 let given: string[]
 beforeEach(() => (given = []))
 
-function rulebook(...rules: Rule[]): Rulebook {
+function policySet(...rules: Rule[]): PolicySet {
   return {
     policies: rules.length === 0 ? [] : [compileRules(rules)],
     named: (user) => {
@@ -27,7 +27,7 @@ function rulebook(...rules: Rule[]): Rulebook {
 
 /** Offline sessions, each with one queued message. */
 function crowd(count: number): InProcessBroker {
-  const server = new InProcessBroker({ hooks: { authenticate: () => true }, rulebook: rulebook() })
+  const server = new InProcessBroker({ hooks: { authenticate: () => true }, policySet: policySet() })
   for (let at = 0; at < count; at++) {
     const client = server.client(`c${at}`, { ...kept, username: `u${at}` }).subscribe('#', 1)
     client.discardPackets()
@@ -40,7 +40,7 @@ function crowd(count: number): InProcessBroker {
 test('a reload updates a thousand sessions per tick, each of them once', () => {
   const server = crowd(3500)
   given = []
-  server.broker.replacePermissions(rulebook(others))
+  server.broker.replacePermissions(policySet(others))
   expect(given).toEqual([])
   for (const sum of [1000, 2000, 3000]) {
     server.advance(100)
@@ -54,10 +54,10 @@ test('a reload updates a thousand sessions per tick, each of them once', () => {
 
 test('a reload during another one applies its rules to every session', () => {
   const server = crowd(1500)
-  server.broker.replacePermissions(rulebook(others))
+  server.broker.replacePermissions(policySet(others))
   server.advance(100)
   given = []
-  server.broker.replacePermissions(rulebook())
+  server.broker.replacePermissions(policySet())
   server.advance(1000)
   expect([given.length, new Set(given).size]).toEqual([1500, 1500])
 })
@@ -65,7 +65,7 @@ test('a reload during another one applies its rules to every session', () => {
 test('caches a permission for the same publisher, subscriber and topic, until a reload', () => {
   const all: Rule = { effect: 'allow', who: { everybody: true }, actions, topics: ['#'] }
   const except: Rule = { ...all, effect: 'deny', topics: ['secret'] }
-  const server = new InProcessBroker({ rulebook: rulebook(all, except) })
+  const server = new InProcessBroker({ policySet: policySet(all, except) })
   const [from, to] = [server.client('from'), server.client('to').subscribe('#', 1)]
   const asked: string[] = []
   const undo = patch(
@@ -83,9 +83,9 @@ test('caches a permission for the same publisher, subscriber and topic, until a 
   }
   try {
     expect(publish('a')).toEqual(['a', 'a'])
-    server.broker.replacePermissions(rulebook(all, except))
+    server.broker.replacePermissions(policySet(all, except))
     expect(publish('a')).toEqual(['a', 'a'])
-    server.broker.replacePermissions(rulebook(all))
+    server.broker.replacePermissions(policySet(all))
     // The rules allow all messages of its subscription, so deliveries are not checked one by one.
     expect(publish('secret')).toEqual(['secret'])
     // First with alternating topics, then with alternating publishers.
@@ -104,7 +104,7 @@ describe('before the first tick', () => {
     const server = crowd(10)
     const [from, to] = [server.client('from'), server.client('to').subscribe('#')]
     to.discardPackets()
-    server.broker.replacePermissions(rulebook(others))
+    server.broker.replacePermissions(policySet(others))
     from.publish('secret', 'x', { qos: 1, messageId: 1 }).publish('open', 'x', { qos: 1, messageId: 2 })
     expect(from.takePackets()).toMatchObject([{ reasonCode: 0x87 }, { reasonCode: 0 }])
     server.broker.inject({ topic: 'secret', payload: Buffer.of(1), qos: 0, retain: false })
@@ -113,7 +113,7 @@ describe('before the first tick', () => {
 
   test('checks queued messages again, and queues no denied ones', () => {
     const server = crowd(1)
-    server.broker.replacePermissions(rulebook(others))
+    server.broker.replacePermissions(policySet(others))
     const { ledger } = server.broker
     server.broker.inject({ topic: 'secret', payload: Buffer.of(1), qos: 1, retain: false })
     expect(ledger.lost['not-allowed']).toBe(1)
@@ -130,7 +130,7 @@ describe('before the first tick', () => {
     later.close()
     to.discardPackets()
     server.broker.replacePermissions(
-      rulebook(others, { ...others, effect: 'allow', actions: ['receive'], topics: ['#'] }),
+      policySet(others, { ...others, effect: 'allow', actions: ['receive'], topics: ['#'] }),
     )
     now.close()
     server.advance(6000)
@@ -142,7 +142,7 @@ describe('before the first tick', () => {
     const server = crowd(0)
     const client = server.client('c', { ...kept, username: 'u' })
     given = []
-    server.broker.replacePermissions(rulebook(others))
+    server.broker.replacePermissions(policySet(others))
     client.close()
     server.advance(1000)
     expect(server.broker.sessions.get('c')!.rights).toBeDefined()

@@ -101,7 +101,7 @@ class PermissionSimulation {
         },
         audit: undefined,
       },
-      rulebook: this.#rulebook(),
+      policySet: this.#policySet(),
       hooks: {},
       observer: {},
       version: 'matrix',
@@ -118,7 +118,7 @@ class PermissionSimulation {
         this.#balance()
       }
       this.#rules = this.#anyRules()
-      this.#broker.replacePermissions(this.#rulebook())
+      this.#broker.replacePermissions(this.#policySet())
     }
     this.#broker.stop()
   }
@@ -343,7 +343,7 @@ class PermissionSimulation {
 
   // ── random values ────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #rulebook() {
+  #policySet() {
     const known = new Map(this.#clients.map(({ identity }) => [identity.user, identity]))
     return {
       policies: this.#rules ? [compileRules(this.#rules)] : [],

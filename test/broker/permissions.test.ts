@@ -41,7 +41,7 @@ test('after a reload, applies the new rules to requests that waited for a hook',
   })
   const server = new InProcessBroker({
     hooks: { authorizePublish: later, authorizeSubscribe: later },
-    rulebook: policies([all]),
+    policySet: policies([all]),
   })
   const client = server.client('c')
   client.publish('a', 'x', { qos: 1, messageId: 1 })

@@ -8,13 +8,13 @@ const mutants: readonly Mutant[] = [
   [
     'sessions of different tenants share their client ids',
     'broker/connect.ts',
-    'sessionKey(root?.tenant, ',
+    'sessionKey(topicPrefix?.tenant, ',
     'sessionKey(undefined, ',
   ],
   [
     'a filter does not get the prefix of the tenant',
     'broker/subscribing.ts',
-    'const within = root.filter(filter)',
+    'const within = topicPrefix.filter(filter)',
     'const within = filter',
   ],
   [
@@ -26,10 +26,10 @@ const mutants: readonly Mutant[] = [
   [
     'UNSUBSCRIBE does not find a filter with the prefix',
     'broker/subscribing.ts',
-    'return root ? root.filter(filter) : filter',
+    'return topicPrefix ? topicPrefix.filter(filter) : filter',
     'return filter',
   ],
-  ['the topic of a will does not get the prefix', 'broker/connect.ts', 'root.topic(will.topic)', 'will.topic'],
+  ['the topic of a will does not get the prefix', 'broker/connect.ts', 'topicPrefix.topic(will.topic)', 'will.topic'],
   [
     'a published topic does not get the prefix',
     'mqtt/connection.ts',
@@ -59,8 +59,8 @@ const mutants: readonly Mutant[] = [
   [
     'clients without a tenant can subscribe to topics of a tenant',
     'broker/subscribing.ts',
-    'root === undefined ? isTenantTopic(filter)',
-    'root === undefined ? false',
+    'topicPrefix === undefined ? isTenantTopic(filter)',
+    'topicPrefix === undefined ? false',
   ],
   [
     'subscriptions of an ended session still count',

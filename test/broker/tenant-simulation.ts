@@ -113,7 +113,7 @@ class PersistentBroker {
       limits: { ...defaultLimits, sysSeconds: 0, queueMessages: 20, inflightMessages: 5, subscriptionsPerSession: 6 },
       ...{ store, topics, cluster: alone, hooks: {}, observer: {}, version: 'tenants', heapBytes: () => 0 },
       access: { logIns, audit: undefined },
-      rulebook: rulebook(rules),
+      policySet: policySet(rules),
       tenants: book,
     })
     this.broker.restore(recovered)
@@ -129,7 +129,7 @@ class PersistentBroker {
   }
 }
 
-function rulebook(rules: readonly Rule[] | undefined) {
+function policySet(rules: readonly Rule[] | undefined) {
   return { policies: rules ? [compileRules(rules)] : [], named: (user: string) => ({ user }) }
 }
 
@@ -418,7 +418,7 @@ class TenantSimulation {
 
   #reload(): void {
     this.#rules = this.#anyRules()
-    for (const { broker } of this.#machines()) broker.replacePermissions(rulebook(this.#rules))
+    for (const { broker } of this.#machines()) broker.replacePermissions(policySet(this.#rules))
   }
 
   // ── comparisons ──────────────────────────────────────────────────────────────────────────────────────────────────

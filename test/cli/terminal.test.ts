@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { inert, inertLines } from '../../src/cli/terminal.ts'
+import { escapeControls, inertLines } from '../../src/cli/terminal.ts'
 
 for (const [text, one, lines] of [
   ['plain, ünïcödé, 日本 🚀', 'plain, ünïcödé, 日本 🚀', undefined],
@@ -10,6 +10,6 @@ for (const [text, one, lines] of [
   ['a\u202eb\u2066c\u200f\u2028', 'a\\u202eb\\u2066c\\u200f\\u2028', undefined],
 ] as const)
   test(JSON.stringify(text), () => {
-    expect(inert(text)).toBe(one)
+    expect(escapeControls(text)).toBe(one)
     expect(inertLines(text)).toBe(lines ?? one)
   })

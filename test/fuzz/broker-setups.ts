@@ -1,6 +1,6 @@
 import { Denied, type Hooks } from '../../src/access/hooks.ts'
 import { compileRules, type Rule } from '../../src/access/rules.ts'
-import type { Rulebook } from '../../src/broker/authorization.ts'
+import type { PolicySet } from '../../src/broker/authorization.ts'
 import { defaultLimits, type Limits } from '../../src/broker/limits.ts'
 import type { Rates } from '../../src/broker/rates.ts'
 
@@ -11,7 +11,7 @@ export interface BrokerSetup {
   readonly hooks: Hooks
   /** Whether the hooks are asynchronous. */
   readonly later: boolean
-  readonly rulebook?: Rulebook
+  readonly policySet?: PolicySet
   readonly rates?: Rates
   /** Whether persistent data is stored on a disk. */
   readonly disk?: true
@@ -104,7 +104,7 @@ export const brokerSetups: readonly BrokerSetup[] = [
     limits: quick,
     hooks: {},
     later: false,
-    rulebook: { policies: [compileRules(rules)], named: (user) => ({ user }) },
+    policySet: { policies: [compileRules(rules)], named: (user) => ({ user }) },
   },
   {
     name: 'with rates',

@@ -80,7 +80,7 @@ export class Cores {
       if (err instanceof Finding) this.#ours ??= err
       else this.#ours ??= new Finding('a fault of ours', err?.message ?? message, { cause: err })
     }
-    const { limits, hooks, rulebook, rates } = this.#setup
+    const { limits, hooks, policySet, rates } = this.#setup
     const log = { debug() {}, info() {}, warn() {}, error }
     const disk = this.#disk?.open(this.#clock, log)
     this.broker = new Broker({
@@ -88,7 +88,7 @@ export class Cores {
       limits,
       store: disk?.store ?? new MemoryStore(),
       ...(disk && { topics: disk.topics }),
-      ...(rulebook && { rulebook }),
+      ...(policySet && { policySet }),
       rates,
       cluster: alone,
       hooks,
@@ -141,7 +141,7 @@ export class Cores {
     await this.#pass(3000)
     for (const peer of this.#peers) peer.check()
     this.#balance()
-    if (this.#setup.rulebook) this.#checkRules()
+    if (this.#setup.policySet) this.#checkRules()
     if (this.#setup.rates) this.#checkRates()
     if (this.#disk && this.#scripts % restartsEvery === 0) await this.#restart(this.#disk)
     await this.#clear()

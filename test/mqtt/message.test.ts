@@ -7,7 +7,7 @@ const topic = new TopicTable().named('topic')
 const slabBytes = 16 * 1024
 
 function messageIn(chunk: Uint8Array, start: number, end: number, expiresAtMs = Infinity): Message {
-  return new Message(topic, 1, false, chunk, start, end, undefined, expiresAtMs, undefined, 4)
+  return new Message(topic, 1, false, chunk, start, end, undefined, expiresAtMs)
 }
 
 describe('a stored message', () => {

@@ -28,7 +28,7 @@ function arrived(...lengths: number[]): { chunk: Buffer; messages: Message[] } {
   let start = 0
   const messages = frames.map((frame, at) => {
     const end = start + frame.length
-    const message = new Message(topic, 0, false, chunk, end - lengths[at]!, end, undefined, Infinity, undefined, 4)
+    const message = new Message(topic, 0, false, chunk, end - lengths[at]!, end)
     message.frameStart = start
     message.frameEnd = start = end
     return message

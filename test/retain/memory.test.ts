@@ -32,7 +32,7 @@ test.each([
   for (let at = 0; at < messages; at++) {
     const topic = topics.named(`${site}/${at % 100}/sensor/${at}/state`)
     const expiresAtMs = expires ? 1e9 + at / 3 : Infinity
-    store.set(new Message(topic, 0, true, source, 0, payloadBytes, undefined, expiresAtMs, undefined, 5))
+    store.set(new Message(topic, 0, true, source, 0, payloadBytes, undefined, expiresAtMs))
   }
   const share = store.bytes / (heldBytes() - before)
   expect(store.size).toBe(messages)

@@ -15,7 +15,7 @@ const messageOf = (name: string, size = 1, expiresAtMs = Infinity, stamp?: Stamp
   const payload = Buffer.alloc(size < 0 ? 0 : 4 + size)
   if (size >= 0) payload.writeUInt32LE(made.length)
   const topic = table.named(name)
-  const message = new Message(topic, 0, true, payload, 0, payload.length, undefined, expiresAtMs, undefined, 5)
+  const message = new Message(topic, 0, true, payload, 0, payload.length, undefined, expiresAtMs)
   message.stamp = stamp
   made.push(message)
   return message

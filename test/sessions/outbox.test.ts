@@ -15,7 +15,7 @@ const terms: DeliveryOptions = { subscriptionIds: undefined }
 
 function message(qos: QoS, payloadBytes = 1, expiresAtMs = Infinity): Message {
   const payload = new Uint8Array(payloadBytes)
-  return new Message(topic, qos, false, payload, 0, payloadBytes, undefined, expiresAtMs, undefined, 4)
+  return new Message(topic, qos, false, payload, 0, payloadBytes, undefined, expiresAtMs)
 }
 
 /** A connection that accepts `budget` packets, and no message in `tooLarge`. */

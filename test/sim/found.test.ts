@@ -168,6 +168,6 @@ test.each([
   [-5, 0],
 ])('a message with %d ms left is sent with %d s', (leftMs, seconds) => {
   const topic = new Topic('t', Buffer.from('t'))
-  const message = new Message(topic, 1, false, Buffer.alloc(0), 0, 0, undefined, 1000 + leftMs, undefined, 5)
+  const message = new Message(topic, 1, false, Buffer.alloc(0), 0, 0, undefined, 1000 + leftMs)
   expect(message.expirySecondsLeft(1000)).toBe(seconds)
 })

@@ -431,7 +431,7 @@ function outboxOf(window: number) {
   )
   outbox.resume(window, outlet)
   const payload = new Uint8Array(0)
-  const message = new Message(new Topic('t', payload), 1, false, payload, 0, 0, undefined, Infinity, undefined, 5)
+  const message = new Message(new Topic('t', payload), 1, false, payload, 0, 0)
   const push = (qos: 1 | 2) => outbox.push(message, qos, false, { subscriptionIds: undefined }, false, outlet)
   return { outbox, outlet, ids, push }
 }

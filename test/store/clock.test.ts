@@ -114,9 +114,7 @@ class TestStore implements StateSource {
 
   #message(retain: boolean, expiresAtMs: number): Message {
     const payload = Buffer.from('x')
-    return new Message(
-      ...([this.#topics.named('t'), 1, retain, payload, 0, 1, undefined, expiresAtMs, undefined, 5] as const),
-    )
+    return new Message(this.#topics.named('t'), 1, retain, payload, 0, 1, undefined, expiresAtMs)
   }
 
   #later(run: () => void): void {

@@ -53,7 +53,7 @@ const topics = new TopicTable()
 
 function message(payload: string, retain = false): Message {
   const bytes = Buffer.from(payload)
-  return new Message(topics.named('a/b'), 1, retain, bytes, 0, bytes.length, undefined, Infinity, { clientId: 'p' }, 5)
+  return new Message(topics.named('a/b'), 1, retain, bytes, 0, bytes.length, undefined, Infinity, { clientId: 'p' })
 }
 
 function head(number: number, clientId: string, epoch = 1): SessionHead {

@@ -18,7 +18,7 @@ import { SimDisk } from '../sim/disk.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { offsetMs, type Place, Queue } from './model-queue.ts'
 import { aliveIn } from './places.ts'
-import type { RetainedMessage } from '../../src/store/records/packed-message.ts'
+import type { PackedRetained } from '../../src/store/records/packed-message.ts'
 import { unpacked } from './unpacked.ts'
 import { clearingMessage } from '../../src/retain/tombstones.ts'
 
@@ -74,7 +74,7 @@ export class StoreSimulation implements StateSource {
   readonly topics = new TopicTable()
   disk: SimDisk
   store!: DiskStore
-  recovered!: { readonly sessions: readonly RecoveredSession[]; readonly retained: readonly RetainedMessage[] }
+  recovered!: { readonly sessions: readonly RecoveredSession[]; readonly retained: readonly PackedRetained[] }
   state = new State()
   /** All changes in order, without those whose records were certainly lost. */
   changes: Change[] = []
@@ -227,9 +227,7 @@ export class StoreSimulation implements StateSource {
     const properties = random.chance(0.3) ? Uint8Array.of(1, 1) : undefined
     const publisher = random.chance(0.5) ? { clientId: 'someone' } : undefined
     const qos = random.below(3) as QoS
-    const message = new Message(
-      ...([topic, qos, retain, source, 0, source.length, properties, expiresAtMs, publisher, 5] as const),
-    )
+    const message = new Message(topic, qos, retain, source, 0, source.length, properties, expiresAtMs, publisher)
     if (retain && random.chance(0.5))
       message.stamp = { ms: this.#messages, count: random.below(3), node: random.pick(['a', 'ü']) }
     const all = [...this.state.sessions.values()]
@@ -272,7 +270,7 @@ export class StoreSimulation implements StateSource {
     const { number, queue } = session
     const payload = `${++this.#messages}:`.padEnd(200, '.')
     const topic = this.topics.named('a')
-    const message = new Message(topic, 1, false, Buffer.from(payload), 0, 200, undefined, Infinity, undefined, 5)
+    const message = new Message(topic, 1, false, Buffer.from(payload), 0, 200)
     const seq = queue.next++
     const entry = (message.bytes << Entry.bytesShift) | Entry.waiting
     this.store.recipient(message, number, seq, 0, undefined, undefined)

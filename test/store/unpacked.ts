@@ -1,8 +1,8 @@
 import type { Message } from '../../src/mqtt/message.ts'
-import { MessagePacker, type RetainedMessage } from '../../src/store/records/packed-message.ts'
+import { MessagePacker, type PackedRetained } from '../../src/store/records/packed-message.ts'
 
 /** Unpacks the retained messages that a store returns. */
-export function unpacked(retained: Iterable<RetainedMessage>): Message[] {
+export function unpacked(retained: Iterable<PackedRetained>): Message[] {
   const packing = new MessagePacker()
   return Array.from(retained, (message) => packing.unpack(message))
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Stream } from '../../src/streams/stream.ts'
+import type { MessageStream } from '../../src/streams/stream.ts'
 import { numbers, SourceBroker } from '../queues/kit.ts'
 
 const earliest = { with: { 'stream-offset': 'earliest' } }
@@ -41,7 +41,7 @@ test.each(['', '-1', 'soon', '2030-13-01', '2030-01-01T14:00'])('stream-offset "
 test('closed segments are compressed, and read in order', () => {
   const hand = SourceBroker.stream({ compress: true })
   hand.fill(9000, () => 't/plant/line/machine/temperature')
-  const { log } = hand.source as Stream
+  const { log } = hand.source as MessageStream
   expect(log.storedBytes).toBeLessThan(log.bytes * 0.6)
   expect(hand.consumer('a', { ...earliest, qos: 0 }).take()).toEqual(numbers(0, 9000))
 })
@@ -64,7 +64,7 @@ test('compaction frees the space in a segment that keeps a message', () => {
   const hand = SourceBroker.stream({ compact: true, compactAfterSeconds: 1, compress: false })
   hand.fill(9000, (n) => (n === 5 ? 't/rare' : 't/a'))
   hand.advance(2000)
-  expect((hand.source as Stream).log.storedBytes).toBeLessThan(300)
+  expect((hand.source as MessageStream).log.storedBytes).toBeLessThan(300)
   expect(hand.consumer('a', earliest).take()).toEqual(['5', '8999'])
 })
 
@@ -94,7 +94,7 @@ test('a group can be moved while it reads', () => {
   const hand = SourceBroker.stream()
   const a = hand.consumer('a', group)
   hand.fill(5)
-  ;(hand.source as Stream).seekGroup('g', { offset: 3 })
+  ;(hand.source as MessageStream).seekGroup('g', { offset: 3 })
   expect(a.drain().join('')).toBe('0123434')
 })
 
@@ -122,6 +122,6 @@ test('stored packets for QoS 0 have the same content as single messages', () => 
     expect(reader.take()).toHaveLength(72)
     return reader.open.map(({ topic, payload, properties }) => [topic, payload.toString(), properties])
   })
-  expect((hand.source as Stream).log.segments).toHaveLength(2)
+  expect((hand.source as MessageStream).log.segments).toHaveLength(2)
   expect(inRuns).toEqual(single)
 })

@@ -17,7 +17,7 @@ const pollMs = 50
 /** When two nodes lose their link but a third one reaches both, they give up only after about 20 s. */
 const mostTries = 1000
 /** Queues must hold the whole load of an offline session; an overflow would not be a fault of the cluster. */
-const roomy = { GODWIT_LIMITS_QUEUE_MESSAGES: '1000000' }
+const largeQueueEnv = { GODWIT_LIMITS_QUEUE_MESSAGES: '1000000' }
 
 /** A cluster of real node processes, which end with the test. */
 export class Cluster {
@@ -41,7 +41,9 @@ export class Cluster {
     for (const name of names) {
       const place = placeOf(name)
       const [link, client] = [await freePort(), await freePort()]
-      nodes.push(new Node(name, place, { link, client }, join(folder, name), identity, flags, { ...roomy, ...env }))
+      nodes.push(
+        new Node(name, place, { link, client }, join(folder, name), identity, flags, { ...largeQueueEnv, ...env }),
+      )
     }
     for (const node of nodes) node.seeds = nodes.filter((other) => other !== node).map(({ linkAddress }) => linkAddress)
     const cluster = new Cluster(nodes)

@@ -1,6 +1,6 @@
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
 import { Broker } from '../../src/broker/broker.ts'
-import type { BrokerOptions } from '../../src/broker/options.ts'
+import type { BrokerCoreOptions } from '../../src/broker/options.ts'
 import { defaultLimits, type Limits } from '../../src/broker/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { Stream } from '../../src/host.ts'
@@ -17,7 +17,7 @@ export class InProcessBroker {
   #tick = () => {}
   #turns: (() => void)[] = []
 
-  constructor({ limits, ...options }: Partial<Omit<BrokerOptions, 'limits'>> & { limits?: Partial<Limits> } = {}) {
+  constructor({ limits, ...options }: Partial<Omit<BrokerCoreOptions, 'limits'>> & { limits?: Partial<Limits> } = {}) {
     const line = (fields: object, message: string) => void this.log.push({ fields: { ...fields }, message })
     this.broker = new Broker({
       host: {

@@ -5,7 +5,7 @@ import { connect, type MqttClient } from 'mqtt'
 //   a publisher for each node and QoS ─▶ load/<publisher> ─▶ a session for each node, subscribed to load/#
 
 const outstanding = 3
-const patienceMs = 45_000
+const timeoutMs = 45_000
 
 /** A listener that clients connect to. */
 export interface ClientEndpoint {
@@ -46,7 +46,12 @@ class Publisher {
     readonly qos: 1 | 2,
     readonly acknowledging: (publisher: Publisher, sequence: number) => void,
   ) {
-    this.#client = connect(url, { ...calm, clientId: id, clean: false, properties: { sessionExpiryInterval: 3600 } })
+    this.#client = connect(url, {
+      ...clientOptions,
+      clientId: id,
+      clean: false,
+      properties: { sessionExpiryInterval: 3600 },
+    })
     // The client reconnects by itself.
     this.#client.on('error', () => {})
     for (let at = 0; at < outstanding; at++) this.#publish()
@@ -99,16 +104,21 @@ class Subscriber {
     readonly id: string,
     url: string,
     /** Called at the first arrival of each message. */
-    readonly came: (publisher: string, sequence: number) => void,
+    readonly onReceived: (publisher: string, sequence: number) => void,
   ) {
-    this.client = connect(url, { ...calm, clientId: id, clean: false, properties: { sessionExpiryInterval: 3600 } })
+    this.client = connect(url, {
+      ...clientOptions,
+      clientId: id,
+      clean: false,
+      properties: { sessionExpiryInterval: 3600 },
+    })
     this.client.on('error', () => {})
     this.client.on('message', (topic, payload) => {
       const [publisher, sequence] = [topic.slice('load/'.length), Number(payload.toString())]
       const received = this.of(publisher)
       const known = received.once.has(sequence)
       received.add(sequence)
-      if (!known) came(publisher, sequence)
+      if (!known) onReceived(publisher, sequence)
     })
   }
 
@@ -119,30 +129,38 @@ class Subscriber {
   }
 }
 
-const calm = { protocolVersion: 5, reconnectPeriod: 200, connectTimeout: 5000, reconnectOnConnackError: true } as const
+const clientOptions = {
+  protocolVersion: 5,
+  reconnectPeriod: 200,
+  connectTimeout: 5000,
+  reconnectOnConnackError: true,
+} as const
 
 export class Load {
   #publishers: readonly Publisher[] = []
   readonly #subscribers: readonly Subscriber[]
   #acknowledged = 0
   /** Acknowledged messages that a session has not received yet. */
-  #owed = 0
+  #undelivered = 0
   #changed: () => void = () => {}
 
-  private constructor(doors: readonly ClientEndpoint[]) {
-    this.#subscribers = doors.map(
-      ({ name, url }) => new Subscriber(`sub-${name}`, url, (publisher, sequence) => this.#came(publisher, sequence)),
+  private constructor(endpoints: readonly ClientEndpoint[]) {
+    this.#subscribers = endpoints.map(
+      ({ name, url }) =>
+        new Subscriber(`sub-${name}`, url, (publisher, sequence) => this.#onReceived(publisher, sequence)),
     )
   }
 
   /** Subscribes at every node, then starts publishing. */
-  static async start(doors: readonly ClientEndpoint[]): Promise<Load> {
-    const load = new Load(doors)
+  static async start(endpoints: readonly ClientEndpoint[]): Promise<Load> {
+    const load = new Load(endpoints)
     await Promise.all(load.#subscribers.map(({ client }) => client.subscribeAsync('load/#', { qos: 2 })))
-    load.#publishers = doors.flatMap(({ name, url }) =>
+    load.#publishers = endpoints.flatMap(({ name, url }) =>
       ([1, 2] as const).map(
         (qos) =>
-          new Publisher(`pub-${name}-${qos}`, url, qos, (publisher, sequence) => load.#promised(publisher, sequence)),
+          new Publisher(`pub-${name}-${qos}`, url, qos, (publisher, sequence) =>
+            load.#onAcknowledged(publisher, sequence),
+          ),
       ),
     )
     return load
@@ -165,10 +183,10 @@ export class Load {
   /** Stops the load, waits for the missing messages and returns a description of each error. */
   async findErrors(): Promise<string[]> {
     const stopped = Promise.all(this.#publishers.map((publisher) => publisher.stop()))
-    await soon(stopped, () => this.#publishers.map(({ state }) => state).join('\n'))
+    await withTimeout(stopped, () => this.#publishers.map(({ state }) => state).join('\n'))
     await this.#until(
-      () => this.#owed === 0,
-      () => `${this.#owed} are owed`,
+      () => this.#undelivered === 0,
+      () => `${this.#undelivered} are owed`,
     ).catch(() => {})
     await Promise.all(this.#subscribers.map(({ client }) => client.endAsync()))
     return this.#subscribers.flatMap((subscriber) =>
@@ -181,15 +199,15 @@ export class Load {
     for (const { client } of this.#subscribers) client.end(true)
   }
 
-  #promised({ id }: Publisher, sequence: number): void {
+  #onAcknowledged({ id }: Publisher, sequence: number): void {
     this.#acknowledged++
-    for (const subscriber of this.#subscribers) if (!subscriber.of(id).once.has(sequence)) this.#owed++
+    for (const subscriber of this.#subscribers) if (!subscriber.of(id).once.has(sequence)) this.#undelivered++
     this.#changed()
   }
 
-  #came(publisher: string, sequence: number): void {
+  #onReceived(publisher: string, sequence: number): void {
     if (!this.#publishers.find(({ id }) => id === publisher)?.acknowledged.has(sequence)) return
-    this.#owed--
+    this.#undelivered--
     this.#changed()
   }
 
@@ -202,7 +220,7 @@ export class Load {
         resolve()
       }
     })
-    await soon(reached, what)
+    await withTimeout(reached, what)
   }
 }
 
@@ -230,11 +248,11 @@ function ranges(numbers: readonly number[]): string {
   )
 }
 
-/** @throws after `patienceMs`, the longest time that any operation of the cluster may take */
-async function soon(done: Promise<unknown>, what: () => string): Promise<void> {
+/** @throws after `timeoutMs`, the longest time that any operation of the cluster may take */
+async function withTimeout(done: Promise<unknown>, what: () => string): Promise<void> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`it took too long:\n${what()}`)), patienceMs)
+    timer = setTimeout(() => reject(new Error(`it took too long:\n${what()}`)), timeoutMs)
   })
   try {
     await Promise.race([done, late])

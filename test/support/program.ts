@@ -13,7 +13,7 @@ export const main = join(root, 'dist/main.js')
 
 // A shell process kills the started programs when this process ends in any way: it receives the process id of each
 // start and end, and its input closes when this process is gone.
-const undertaking = `running=' '
+const cleanupScript = `running=' '
 while read -r what pid; do
   case $what in
     start) running="$running$pid " ;;
@@ -21,16 +21,16 @@ while read -r what pid; do
   esac
 done
 for pid in $running; do kill -9 -- "$pid"; done 2>/dev/null`
-let undertaker: Socket | undefined
+let cleanupPipe: Socket | undefined
 
-function tell(what: 'start' | 'end', pid: number): void {
-  if (!undertaker) {
-    const shell = spawn('sh', ['-c', undertaking], { stdio: ['pipe', 'ignore', 'ignore'], detached: true })
+function reportToCleanup(what: 'start' | 'end', pid: number): void {
+  if (!cleanupPipe) {
+    const shell = spawn('sh', ['-c', cleanupScript], { stdio: ['pipe', 'ignore', 'ignore'], detached: true })
     shell.unref()
-    undertaker = shell.stdin as Socket
-    undertaker.unref()
+    cleanupPipe = shell.stdin as Socket
+    cleanupPipe.unref()
   }
-  undertaker.write(`${what} ${pid}\n`)
+  cleanupPipe.write(`${what} ${pid}\n`)
 }
 
 /** A folder that is removed when the test ends. */
@@ -43,7 +43,7 @@ export function temporary(): string {
 /** The output of a program so far. */
 export class Transcript {
   #text = ''
-  readonly #bell = new Condition()
+  readonly #changed = new Condition()
 
   get text(): string {
     return this.#text
@@ -51,7 +51,7 @@ export class Transcript {
 
   /** Resolves with the whole output as soon as it contains `text`. */
   async until(text: string): Promise<string> {
-    await this.#bell.until(
+    await this.#changed.until(
       () => this.#text.includes(text),
       () => `"${text}" in:\n${this.#text}`,
     )
@@ -60,7 +60,7 @@ export class Transcript {
 
   add(chunk: string): void {
     this.#text += chunk
-    this.#bell.notifyAll()
+    this.#changed.notifyAll()
   }
 }
 
@@ -97,12 +97,12 @@ export class Program {
     child.stdin.on('error', () => {}).end(input)
     onTestFinished(() => (this.#isOver ? undefined : this.kill()))
     const subject = child.pid === undefined ? undefined : group ? -child.pid : child.pid
-    if (subject !== undefined) tell('start', subject)
+    if (subject !== undefined) reportToCleanup('start', subject)
     this.code = new Promise((resolve, reject) => {
       child.once('error', reject)
       child.once('close', (code, signal) => {
         this.#isOver = true
-        if (subject !== undefined) tell('end', subject)
+        if (subject !== undefined) reportToCleanup('end', subject)
         resolve(code ?? signal!)
       })
     })

@@ -19,7 +19,7 @@ interface CredentialHost {
 const maxCredentials = 64
 
 /** Secrets that expire. When there are too many, the oldest one is revoked. */
-class Credentials {
+class CredentialSet {
   readonly #all = new Set<Credential>()
   readonly #host: CredentialHost
   readonly #lifetimeMs: number
@@ -54,12 +54,12 @@ class Credentials {
 
 /** Who is logged in to the dashboard. A restart logs everybody out. */
 export class DashboardLogIns {
-  readonly codes: Credentials
-  readonly cookies: Credentials
+  readonly codes: CredentialSet
+  readonly cookies: CredentialSet
 
   constructor(host: CredentialHost) {
-    this.codes = new Credentials(host, 10 * 60_000)
-    this.cookies = new Credentials(host, 12 * 3_600_000)
+    this.codes = new CredentialSet(host, 10 * 60_000)
+    this.cookies = new CredentialSet(host, 12 * 3_600_000)
   }
 
   /** The scope of a valid code, which cannot be used again. */

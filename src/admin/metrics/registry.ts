@@ -2,7 +2,7 @@ import { type Gauge, Registry } from 'prom-client'
 import { DurationHistogram, durationBounds } from '../../store/duration-histogram.ts'
 import type { Metric } from './metric.ts'
 
-interface Sample {
+interface MetricSample {
   readonly metricName?: string
   readonly labels: Readonly<Record<string, string>>
   readonly value: number
@@ -27,7 +27,7 @@ export class MetricsText {
   }
 }
 
-function samplesOf<Figures>({ name, label = '', read }: Metric<Figures>, figures: Figures): Sample[] {
+function samplesOf<Figures>({ name, label = '', read }: Metric<Figures>, figures: Figures): MetricSample[] {
   const values = read(figures)
   if (typeof values === 'number') return [{ labels: {}, value: values }]
   if (values instanceof DurationHistogram) return bucketsOf(name, values)
@@ -35,7 +35,7 @@ function samplesOf<Figures>({ name, label = '', read }: Metric<Figures>, figures
 }
 
 /** Each bucket includes the smaller ones. */
-function bucketsOf(name: string, { counts, sumSeconds }: DurationHistogram): Sample[] {
+function bucketsOf(name: string, { counts, sumSeconds }: DurationHistogram): MetricSample[] {
   let count = 0
   const buckets = counts.map((more, i) => {
     count += more

@@ -13,7 +13,7 @@ import { sourceFigures, sourceMetrics } from './source-metrics.ts'
 import { storeMetrics } from './store-metrics.ts'
 
 /** What is measured outside of the broker. */
-export interface Measured {
+export interface MetricSources {
   readonly process: () => ProcessFigures
   readonly certificates: () => NodeFigures['certificates']
   /** Undefined: nothing is stored. */
@@ -26,7 +26,7 @@ export interface ScrapedNode {
   readonly broker: Broker
   readonly control: ClusterControl
   readonly refusals: () => Refusals
-  readonly measured: Measured
+  readonly measured: MetricSources
   readonly replica?: ReplicaControl | undefined
 }
 

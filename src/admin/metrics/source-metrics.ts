@@ -1,5 +1,5 @@
 import type { HostedSource } from '../../broker/sources/hosted-source.ts'
-import { Stream } from '../../streams/stream.ts'
+import { MessageStream } from '../../streams/stream.ts'
 import { groupsOf, groupSummaryOf, type SourceSummary, summaryOf } from '../sources/figures.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
@@ -15,14 +15,14 @@ interface SourceFigures {
 /** Of the queues and streams with the most messages, and their groups with the largest lag. */
 export function sourceFigures(hosted: Iterable<HostedSource>): SourceFigures {
   const largest = [...hosted].sort((a, b) => b.source.messages - a.source.messages).slice(0, mostLabels)
-  const lags = largest.flatMap(({ source }) => (source instanceof Stream ? lagsOf(source) : []))
+  const lags = largest.flatMap(({ source }) => (source instanceof MessageStream ? lagsOf(source) : []))
   return {
     sources: largest.map((one) => [one.source.address, summaryOf(one, '')]),
     lags: lags.sort((a, b) => b[1] - a[1]).slice(0, mostLabels),
   }
 }
 
-function lagsOf(stream: Stream): SourceFigures['lags'] {
+function lagsOf(stream: MessageStream): SourceFigures['lags'] {
   return groupsOf(stream)
     .map((reader) => groupSummaryOf(stream, reader))
     .filter(({ group }) => group.length <= mostGroupLength)

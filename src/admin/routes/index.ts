@@ -3,7 +3,7 @@ import type { ConfigurationControl } from '../configuration.ts'
 import type { ClusterControl } from '../control.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
-import type { Measured } from '../metrics/scrape.ts'
+import type { MetricSources } from '../metrics/scrape.ts'
 import { openApiRoute } from '../openapi.ts'
 import { AdminPublishing } from '../publishing.ts'
 import { QueueAdmin } from '../queue.ts'
@@ -41,7 +41,7 @@ export interface Administered {
   readonly broker: Broker
   readonly control: ClusterControl
   readonly refusals: () => Refusals
-  readonly measured: Measured
+  readonly measured: MetricSources
   readonly replica?: ReplicaControl | undefined
   /** The name of its copy in the replica. */
   readonly copy?: string | undefined

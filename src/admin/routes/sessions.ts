@@ -75,7 +75,7 @@ const details = summary.extend({
 
 // U+0000 and lone surrogates cannot be sent, and other control characters could confuse the logs of the client.
 const sendable = /^[^\u0000-\u001f\u007f-\u009f\ud800-\udfff]*$/u
-const dismissal = {
+const disconnectFields = {
   reasonCode: z
     .literal([...disconnectReasons] as Reason[])
     .optional()
@@ -135,7 +135,7 @@ export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): read
       path: '/v1/sessions/:id/disconnect',
       summary: 'Disconnects a client. Its session is kept if it is persistent',
       scope: 'operate',
-      body: z.strictObject(dismissal),
+      body: z.strictObject(disconnectFields),
       answer: summary,
       handle: ({ path, query, body }) => sessions.disconnect({ ...path, ...query }, body),
     }),
@@ -167,7 +167,7 @@ export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): read
       scope: 'operate',
       nodes: 'first',
       bodyBytes,
-      body: z.strictObject({ ...named, ...dismissal }),
+      body: z.strictObject({ ...named, ...disconnectFields }),
       answer: summary,
       handle: ({ body }) => sessions.disconnect(body, body),
     }),
@@ -189,7 +189,7 @@ export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): read
       scope: 'operate',
       nodes: 'all',
       slow: true,
-      body: manySessions(dismissal),
+      body: manySessions(disconnectFields),
       answer: selected,
       handle: ({ body }) => sessions.disconnectAll(body, body, body.dryRun),
     }),

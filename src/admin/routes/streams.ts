@@ -3,7 +3,7 @@ import type { ReplayResult } from '../../broker/sources/replay.ts'
 import type { StreamStart } from '../../queues/consumer.ts'
 import type { StreamReader } from '../../streams/reader.ts'
 import { parseStart, startRule } from '../../streams/start.ts'
-import type { Stream } from '../../streams/stream.ts'
+import type { MessageStream } from '../../streams/stream.ts'
 import { refusing } from '../messages.ts'
 import { mergePages, pageQuery, pageSchema, selectPage, shortKey } from '../pages.ts'
 import { AdminProblem, missing } from '../problem.ts'
@@ -36,7 +36,7 @@ const rewind = z
   .refine(({ messages, seconds }) => (messages === undefined) !== (seconds === undefined), 'give messages or seconds')
 
 /** `$stream/NAME`. */
-export function streamRoutes(admin: SourceAdmin<Stream>, sessions: SessionAdmin): readonly Route[] {
+export function streamRoutes(admin: SourceAdmin<MessageStream>, sessions: SessionAdmin): readonly Route[] {
   return [
     ...sourceRoutes(admin),
     ...groupRoutes(admin),
@@ -94,7 +94,7 @@ export function streamRoutes(admin: SourceAdmin<Stream>, sessions: SessionAdmin)
   ]
 }
 
-function groupRoutes(admin: SourceAdmin<Stream>): readonly Route[] {
+function groupRoutes(admin: SourceAdmin<MessageStream>): readonly Route[] {
   const path = '/v1/streams/:name/groups'
   const change = { ...onActiveNode(admin), method: 'POST', scope: 'operate', answer: groupSummary } as const
   return [
@@ -137,18 +137,18 @@ function groupRoutes(admin: SourceAdmin<Stream>): readonly Route[] {
   ]
 }
 
-function findGroup(stream: Stream, name: string): StreamReader {
+function findGroup(stream: MessageStream, name: string): StreamReader {
   const reader = stream.group(name)
   if (reader === undefined) throw missing('group', name)
   return reader
 }
 
-function seek(stream: Stream, name: string, start: StreamStart): GroupSummary {
+function seek(stream: MessageStream, name: string, start: StreamStart): GroupSummary {
   const reader = refusing('group', () => stream.seekGroup(name, start))
   return groupSummaryOf(stream, reader)
 }
 
-function earlier(stream: Stream, { group, messages = 0, seconds }: z.output<typeof rewind>): StreamStart {
+function earlier(stream: MessageStream, { group, messages = 0, seconds }: z.output<typeof rewind>): StreamStart {
   const { log, context } = stream
   const offset = log.seek(findGroup(stream, group).offset)
   if (seconds === undefined) return { offset: Math.max(0, offset - messages) }
@@ -157,7 +157,7 @@ function earlier(stream: Stream, { group, messages = 0, seconds }: z.output<type
 }
 
 /** Members would create the group again at once, and skip its messages. */
-function deleteGroup(stream: Stream, name: string): GroupSummary {
+function deleteGroup(stream: MessageStream, name: string): GroupSummary {
   const reader = findGroup(stream, name)
   const summary = groupSummaryOf(stream, reader)
   if (summary.consumers > 0) throw new AdminProblem(409, 'in-use', 'the group has members: stop them first')

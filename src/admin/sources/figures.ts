@@ -6,7 +6,7 @@ import type { Source } from '../../queues/source.ts'
 import type { WorkQueue } from '../../queues/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../streams/reader.ts'
-import { Stream } from '../../streams/stream.ts'
+import { MessageStream } from '../../streams/stream.ts'
 import { settingsOf } from './settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.
@@ -65,7 +65,7 @@ export function summaryOf({ source, state }: HostedSource, node: string): Source
   const { address, definition, messages, bytes, received } = source
   const readers = readersOf(source)
   // Single readers come and go, so a sum of their counts would not only grow.
-  const lasting = source instanceof Stream ? groupsOf(source) : readers
+  const lasting = source instanceof MessageStream ? groupsOf(source) : readers
   return {
     name: address.slice(address.indexOf('/') + 1),
     node,
@@ -86,7 +86,7 @@ export function detailsOf(hosted: HostedSource, node: string): SourceDetails {
     ...summaryOf(hosted, node),
     createdAt: dateOf(state.createdSeconds * 1000).toISOString(),
     storedBytes: source.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
-    ...(source instanceof Stream && { firstOffset: source.offsetOf('earliest') }),
+    ...(source instanceof MessageStream && { firstOffset: source.offsetOf('earliest') }),
     settings: settingsOf(state.definition),
     clients: members.slice(0, mostConsumers).map(({ request, inFlight }) => ({
       client: clientIdOf(request.client),
@@ -98,11 +98,11 @@ export function detailsOf(hosted: HostedSource, node: string): SourceDetails {
   }
 }
 
-export function groupsOf({ readers }: Stream): StreamReader[] {
+export function groupsOf({ readers }: MessageStream): StreamReader[] {
   return [...readers].filter(({ group }) => group !== undefined)
 }
 
-export function groupSummaryOf({ log }: Stream, { group = '', offset, dispatcher }: StreamReader): GroupSummary {
+export function groupSummaryOf({ log }: MessageStream, { group = '', offset, dispatcher }: StreamReader): GroupSummary {
   const { members, inFlight, acknowledged, redelivered } = dispatcher
   const lag = Math.min(log.end - offset, log.messages)
   return { group, offset, lag, consumers: members.all.length, inFlight, acknowledged, redelivered }
@@ -111,7 +111,7 @@ export function groupSummaryOf({ log }: Stream, { group = '', offset, dispatcher
 type Readers = readonly { readonly dispatcher: Dispatcher }[]
 
 function readersOf(source: Source): Readers {
-  return source instanceof Stream ? [...source.readers] : [source as WorkQueue]
+  return source instanceof MessageStream ? [...source.readers] : [source as WorkQueue]
 }
 
 function sum(readers: Readers, count: (dispatcher: Dispatcher) => number): number {

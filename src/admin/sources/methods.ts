@@ -7,7 +7,7 @@ import type { Settings, SourceKind } from './settings.ts'
 /** `earliest`, `latest`, an offset, a Unix time in milliseconds, or a time in ISO 8601. */
 type Position = string | number
 
-type Removed = Promise<{ readonly messages: number }>
+type RemovalResult = Promise<{ readonly messages: number }>
 
 /** A message of a queue or stream. */
 export interface SourceMessage extends Omit<SourceItem, 'payload' | 'encoding'> {
@@ -21,18 +21,18 @@ interface SourceMethods<Kind extends SourceKind> {
   /** Creates it, or replaces all its settings. They are those of the configuration. */
   set(name: string, settings?: Settings<Kind>): Promise<SourceDetails>
   /** Deletes it with its messages. */
-  delete(name: string): Removed
+  delete(name: string): RemovalResult
   peek(name: string, options?: PageOptions): Promise<ListPage<SourceMessage>>
 }
 
 export interface WorkQueueMethods extends SourceMethods<'queue'> {
   /** Deletes all messages, also those in flight. */
-  purge(name: string): Removed
+  purge(name: string): RemovalResult
 }
 
 export interface StreamMethods extends SourceMethods<'stream'> {
   peek(name: string, options?: PageOptions & { readonly from?: Position }): Promise<ListPage<SourceMessage>>
-  trim(name: string, before: Position): Removed
+  trim(name: string, before: Position): RemovalResult
   offsets(name: string, options?: PageOptions): Promise<ListPage<GroupSummary>>
   /** Creates the group if it does not exist. */
   reset(name: string, group: string, to: Position): Promise<GroupSummary>

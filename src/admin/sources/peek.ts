@@ -6,7 +6,7 @@ import type { MessageLog } from '../../queues/log/message-log.ts'
 import type { Source } from '../../queues/source.ts'
 import { WorkQueue } from '../../queues/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { contentOf, MessageReader, shownContent } from '../messages.ts'
+import { contentOf, RequestMessageReader, shownContent } from '../messages.ts'
 import { pageQuery, pageSchema } from '../pages.ts'
 import { Slices } from '../slices.ts'
 
@@ -46,7 +46,7 @@ export async function peek(
   first = 0,
 ): Promise<z.output<typeof peekPage>> {
   const slices = new Slices(broker.parts.clock, 1)
-  const reader = new MessageReader(broker)
+  const reader = new RequestMessageReader(broker)
   const deliveryOf = source instanceof WorkQueue ? deliveriesOf(source) : undefined
   const items: SourceItem[] = []
   let bytes = 0

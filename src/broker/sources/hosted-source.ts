@@ -7,7 +7,7 @@ import { WorkQueue } from '../../queues/work-queue.ts'
 import { sourceKey } from '../../queues/address.ts'
 import { Session } from '../../sessions/session.ts'
 import type { RecoveredSession } from '../../store/port.ts'
-import { Stream } from '../../streams/stream.ts'
+import { MessageStream } from '../../streams/stream.ts'
 import type { BrokerParts } from '../parts.ts'
 import type { Directory } from './directory.ts'
 
@@ -56,7 +56,7 @@ export class HostedSource extends Session {
     this.source =
       definition.kind === 'queue'
         ? new WorkQueue(address, definition, context.sources, others)
-        : new Stream(address, definition, context.sources, others)
+        : new MessageStream(address, definition, context.sources, others)
     if (this.source instanceof WorkQueue) this.source.sizeChanged = () => this.checkFull()
     this.update({})
   }

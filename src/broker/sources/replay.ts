@@ -50,7 +50,7 @@ export class SessionReplay implements FeedTarget {
     const delivery = tree.match(topic).deliveries.find(({ subscriber }) => subscriber === this.#session)
     if (delivery === undefined) return Outcome.acknowledged
     const own = properties && Uint8Array.from(properties)
-    const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, own, expiresAtMs, undefined, 5).keep()
+    const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, own, expiresAtMs).keep()
     copy.persistent = store.next !== 0
     const before = ledger.copies
     if (this.#session.deliverUnfiltered(copy, delivery, false)) store.message(copy, false, 0, 0, 'fsync')

@@ -1,4 +1,4 @@
-import type { Connection } from '../../mqtt/connection.ts'
+import type { Client } from '../client.ts'
 import type { ConnectionEvents } from '../../mqtt/connection-events.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type {
@@ -18,10 +18,8 @@ import { errorOf, type OpenSpan, type Tracer } from './tracer.ts'
 //
 //   packet ─▶ TracedEvents ─▶ Broker ─▶ TracedSender ─▶ packet
 
-type Client = Connection<Session>
-
 /** What a broker needs for tracing. */
-export class Tracing {
+export class SpanTracing {
   readonly #tracer: Tracer
 
   constructor(tracer: Tracer) {

@@ -10,7 +10,7 @@ type Parent = Pick<Span, 'traceId' | 'spanId' | 'state'>
 export type OpenSpan = Omit<Span, 'endMs' | 'error'>
 
 /** The spans of a message that is traced. */
-interface Trace {
+interface OpenTrace {
   readonly publish: OpenSpan
   route: OpenSpan | undefined
   isRouted: boolean
@@ -32,7 +32,7 @@ export interface TracerOptions {
  */
 export class Tracer {
   readonly #options: TracerOptions
-  readonly #traces = new WeakMap<Message, Trace>()
+  readonly #traces = new WeakMap<Message, OpenTrace>()
   /** Messages without trace context before the next one that is traced. */
   #untraced: number
 

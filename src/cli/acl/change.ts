@@ -11,7 +11,7 @@ import { confirm } from '../confirm.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { withRule } from './rules-text.ts'
 
 interface RulesFile extends ParsedFile {
@@ -41,7 +41,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   if (flags.dryRun) return void io.stdout.write(text)
   await save(file, text)
   if (old) note(io, `removed ${old}`)
-  note(io, `added rule ${at + 1} (${inert(ruleText(rule))})\n${reminder}`)
+  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})\n${reminder}`)
 }
 
 /** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
@@ -84,7 +84,7 @@ function checked(written: object): Rule {
   const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
   if (data) return data as Rule
   const issue = error.issues[0]!
-  throw usage(inert(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
+  throw usage(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
 }
 
 /** The files that the configuration names are not read: rules can be written before they exist. */
@@ -110,7 +110,7 @@ function hasAclFile({ values }: RulesFile): boolean {
 function described({ rules, source }: RulesFile, number: number): string {
   const rule = rules[number - 1]
   if (!rule) throw new CliError(Exit.notFound, `${source} has no rule ${number}; godwit acl ls shows the numbers`)
-  return `rule ${number} (${inert(ruleText(rule))})`
+  return `rule ${number} (${escapeControls(ruleText(rule))})`
 }
 
 /** Checks that the new text has these rules, and all other settings as before. */

@@ -2,7 +2,7 @@ import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../ac
 import type { AclTestFlags } from '../acl.ts'
 import { usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { readRules } from './source.ts'
 
 /** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
@@ -17,7 +17,7 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
     io.stdout.write(`${JSON.stringify({ schemaVersion: 1, ...answerRecord(question, subject, answer) })}\n`)
   else {
     io.stdout.write(text(question, answer))
-    for (const line of answer.unusable) note(io, `note: ${inert(line)}`)
+    for (const line of answer.unusable) note(io, `note: ${escapeControls(line)}`)
   }
   return answer.allowed
 }
@@ -38,5 +38,5 @@ function text({ user, action, topic }: Question, { allowed, decisions, receiving
     ...decisions.map(({ action, why }) => `  ${action}: ${why}`),
     ...(receiving ? [`  receive: ${receiving.delivered} of the messages: ${receiving.why}`] : []),
   ]
-  return lines.map((line) => `${inert(line)}\n`).join('')
+  return lines.map((line) => `${escapeControls(line)}\n`).join('')
 }

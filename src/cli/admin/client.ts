@@ -5,7 +5,7 @@ import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin
 import { withContext } from '../contexts.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 
 /** Flags that select the node. */
 export interface AdminFlags {
@@ -40,7 +40,7 @@ export class AdminRefusal extends CliError {
 }
 
 /** Default time limit for an answer. */
-const patienceMs = 15_000
+const timeoutMs = 15_000
 
 /** More than a cluster of a thousand nodes needs. */
 const mostBytes = 16 * 1024 * 1024
@@ -74,26 +74,26 @@ export class AdminClient {
   }
 
   get<T>(path: string): Promise<T> {
-    return this.#ask('GET', path, undefined, patienceMs)
+    return this.#ask('GET', path, undefined, timeoutMs)
   }
 
   /** Gets an answer that is not JSON. */
   async text(path: string): Promise<string> {
-    const { status, text } = await this.#exchange('GET', path, undefined, patienceMs)
+    const { status, text } = await this.#exchange('GET', path, undefined, timeoutMs)
     return status === 200 ? text : this.#parse(status, text)
   }
 
   /** @param mostMs time limit; Infinity for none */
-  post<T>(path: string, body: object, mostMs = patienceMs): Promise<T> {
+  post<T>(path: string, body: object, mostMs = timeoutMs): Promise<T> {
     return this.#ask('POST', path, body, mostMs)
   }
 
   put<T>(path: string, body: object): Promise<T> {
-    return this.#ask('PUT', path, body, patienceMs)
+    return this.#ask('PUT', path, body, timeoutMs)
   }
 
   delete<T>(path: string): Promise<T> {
-    return this.#ask('DELETE', path, undefined, patienceMs)
+    return this.#ask('DELETE', path, undefined, timeoutMs)
   }
 
   async #ask<T>(method: string, path: string, body: object | undefined, mostMs: number): Promise<T> {
@@ -112,7 +112,11 @@ export class AdminClient {
     if (status === 200) return answer as T
     const { error, reason } = answer
     const word = typeof error === 'string' ? error : String(status)
-    throw new AdminRefusal(exitOf(status), word, inert(typeof reason === 'string' ? reason : `it answered ${status}`))
+    throw new AdminRefusal(
+      exitOf(status),
+      word,
+      escapeControls(typeof reason === 'string' ? reason : `it answered ${status}`),
+    )
   }
 
   #exchange(

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { whole } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { countText } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
 import { type Column, rowsText, type ShowFlags } from './table.ts'
 
@@ -67,7 +67,7 @@ export async function showList<Row extends object>(
 
 /** The only node that was asked did not answer. */
 export function noAnswer(node: string): CliError {
-  return new CliError(Exit.failure, `node ${inert(node)} did not answer`)
+  return new CliError(Exit.failure, `node ${escapeControls(node)} did not answer`)
 }
 
 /** Items as NDJSON, each with the version of the format. */

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { Io } from '../io.ts'
 import { countText, table } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 
 /** Output flags. */
 export interface ShowFlags {
@@ -33,10 +33,10 @@ export function numbers<Row>(head: string, plain: (row: Row) => number, text = c
 export function rowsText<Row>(rows: readonly Row[], columns: readonly Column<Row>[], flags: ShowFlags, io: Io): string {
   const heads = columns.map(({ head }) => head)
   if (io.stdout.isTTY) {
-    const cells = rows.map((row) => columns.map(({ plain, shown }) => inert(String((shown ?? plain)(row)))))
+    const cells = rows.map((row) => columns.map(({ plain, shown }) => escapeControls(String((shown ?? plain)(row)))))
     const right = new Set(columns.flatMap((column, at) => (column.right ? [at] : [])))
     return table(flags.headers ? [heads, ...cells] : cells, right)
   }
-  const lines = rows.map((row) => columns.map(({ plain }) => inert(String(plain(row)))))
+  const lines = rows.map((row) => columns.map(({ plain }) => escapeControls(String(plain(row)))))
   return (flags.headers ? [heads, ...lines] : lines).map((line) => `${line.join('\t')}\n`).join('')
 }

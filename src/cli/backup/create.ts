@@ -7,7 +7,7 @@ import type { BackupFlags } from '../backup.ts'
 import { withFileFaults } from '../file-fault.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { dataDirectory, type FileCopier, timeName, withCopier } from './files.ts'
 import { type BackupFile, contentText, type Manifest, summaryOf, writeManifest } from './manifest.ts'
 import { inspectStore, type StoreContent } from './verify.ts'
@@ -33,7 +33,7 @@ export function create(directory: string, flags: BackupFlags, io: Io): Promise<v
       sync(draft)
       renameSync(draft, backup)
       sync(directory)
-      for (const line of damage) note(io, inert(line))
+      for (const line of damage) note(io, escapeControls(line))
       report(backup, manifest, flags, io)
     } finally {
       rmSync(draft, { recursive: true, force: true })

@@ -5,7 +5,7 @@ import { type Column, numbers, rowsText, type ShowFlags } from '../admin/table.t
 import { withFileFaults } from '../file-fault.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { bytesText } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { type BackupSummary, manifestName, readManifest, summaryOf } from './manifest.ts'
 
 /** `godwit backup ls`. Reads only the manifests. */
@@ -16,11 +16,11 @@ export async function list(directory: string, flags: ShowFlags, io: Io): Promise
   let unreadable = 0
   for (const backup of [directory, ...names.map((name) => join(directory, name))])
     try {
-      if (backup.endsWith('.partial')) note(io, `${inert(backup)} is incomplete`)
+      if (backup.endsWith('.partial')) note(io, `${escapeControls(backup)} is incomplete`)
       else if (existsSync(join(backup, manifestName))) rows.push(summaryOf(backup, readManifest(backup)))
     } catch (fault) {
       unreadable++
-      note(io, inert((fault as Error).message))
+      note(io, escapeControls((fault as Error).message))
     }
   rows.sort((a, b) => Date.parse(a.created) - Date.parse(b.created))
   io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))

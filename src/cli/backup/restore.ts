@@ -9,7 +9,7 @@ import { confirm } from '../confirm.ts'
 import { withFileFaults } from '../file-fault.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { dataDirectory, timeName, withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest } from './manifest.ts'
 
@@ -55,7 +55,10 @@ function checkTarget(data: string, mayReplace: boolean): boolean {
   if (other === undefined) return false
   const isStore = names.includes('store.json') || names.includes(draftName)
   if (!isStore)
-    throw new CliError(Exit.data, `${data} contains "${inert(other)}" and no store: name an empty or new directory`)
+    throw new CliError(
+      Exit.data,
+      `${data} contains "${escapeControls(other)}" and no store: name an empty or new directory`,
+    )
   if (!mayReplace)
     throw new CliError(Exit.refused, `${data} contains a store: name another directory, or add --replace`)
   return true
@@ -63,7 +66,7 @@ function checkTarget(data: string, mayReplace: boolean): boolean {
 
 async function readBackup(backup: string, manifest: Manifest, target: string | undefined, io: Io): Promise<void> {
   const problems = await withCopier(io, (copier) => copier.check(backup, manifest, target))
-  for (const problem of problems) note(io, inert(problem))
+  for (const problem of problems) note(io, escapeControls(problem))
   if (problems.length > 0) throw new CliError(Exit.failure, `${backup} is damaged; nothing was restored`)
   // Refuses a format that this version cannot start with.
   identityOf(join(backup, 'data'))

@@ -5,7 +5,7 @@ import { withFileFaults } from '../file-fault.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { figuresOf } from '../store/figures.ts'
 import { withStore } from '../store/open.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
 
@@ -21,7 +21,7 @@ export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<v
     if (json)
       io.stdout.write(`${JSON.stringify({ schemaVersion: 1, ...summaryOf(backup, manifest), sound, damage })}\n`)
     else if (sound) io.stdout.write(`nothing is damaged: ${contentText(manifest)}\n`)
-    else io.stdout.write(damage.map((line) => `${inert(line)}\n`).join(''))
+    else io.stdout.write(damage.map((line) => `${escapeControls(line)}\n`).join(''))
     if (!sound) throw new CliError(Exit.failure, `${backup} is damaged`)
   })
 }

@@ -15,7 +15,7 @@ export interface BenchHost {
   readonly begun: (status: () => string) => void
 }
 
-export interface Outcome {
+export interface BenchOutcome {
   readonly ending: Ending
   /** Nothing was lost, refused, dropped or out of order. */
   readonly ok: boolean
@@ -72,12 +72,12 @@ export class Bench {
     if (count > 0) this.problems.push(`${count} ${what}`)
   }
 
-  unconnected(): Outcome {
+  unconnected(): BenchOutcome {
     const { connected, refused, ending } = this.fleet
     return this.outcome(ending, { connected, refused })
   }
 
-  outcome(ending: Ending, figures: Outcome['figures']): Outcome {
+  outcome(ending: Ending, figures: BenchOutcome['figures']): BenchOutcome {
     this.fleet.end()
     const { refused, dropped, reasons } = this.fleet
     this.problem(refused, 'clients were refused')

@@ -141,12 +141,12 @@ export class BenchClient {
         this.tally.pongs++
         return
       default:
-        return this.#greeted(bytes.subarray(at, end))
+        return this.#onConnack(bytes.subarray(at, end))
     }
   }
 
   /** Decodes the rare packets CONNACK, SUBACK and DISCONNECT with mqtt-packet. */
-  #greeted(frame: Buffer): void {
+  #onConnack(frame: Buffer): void {
     const reader = parser({ protocolVersion: this.login.version })
     reader.on('error', (error: Error) => this.#leave(`it sent invalid MQTT: ${error.message}`))
     reader.on('packet', (packet) => {

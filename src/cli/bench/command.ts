@@ -1,7 +1,7 @@
 import { Command, Option } from 'commander'
 import { decimal, qos, usage, whole } from '../flags.ts'
 import { CliError, Exit, note, type Io, silenced } from '../io.ts'
-import type { BenchHost, Outcome } from './bench.ts'
+import type { BenchHost, BenchOutcome } from './bench.ts'
 import type { BenchVersion } from './frames.ts'
 import { type CommonOptions, type ConnectOptions, faultOf, modes, type BenchPublishOptions } from './options.ts'
 import type { SubscribeOptions } from './options.ts'
@@ -139,7 +139,7 @@ async function conclude(
   name: string,
   given: Io,
   options: CommonOptions,
-  run: (host: BenchHost) => Promise<Outcome>,
+  run: (host: BenchHost) => Promise<BenchOutcome>,
 ): Promise<void> {
   const io = options.quiet ? silenced(given) : given
   const progress = showProgress(io.stderr)

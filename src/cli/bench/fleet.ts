@@ -45,12 +45,13 @@ export class Fleet implements ClientEvents {
     const settled = (): number => this.connected + this.refused - settledBefore
     const dialed = (): number => this.#dialed - first
     // When the first one is refused, the others would be too.
-    const hopeless = (): boolean => this.refused > 0 && this.connected === 0
+    const allRefused = (): boolean => this.refused > 0 && this.connected === 0
     this.#dialNext = () => {
-      while (dialed() < count && dialed() - settled() < atOnce && !hopeless()) this.#open(role(dialed()), clients, dial)
+      while (dialed() < count && dialed() - settled() < atOnce && !allRefused())
+        this.#open(role(dialed()), clients, dial)
     }
     this.#dialNext()
-    const isDone = (): boolean => settled() === dialed() && (dialed() === count || hopeless())
+    const isDone = (): boolean => settled() === dialed() && (dialed() === count || allRefused())
     const ending = await this.watch.until(isDone, settled, connectSettleSeconds)
     this.#dialNext = () => {}
     if (ending !== 'done') {

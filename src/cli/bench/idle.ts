@@ -1,9 +1,9 @@
-import { Bench, type BenchHost, type Outcome, round } from './bench.ts'
+import { Bench, type BenchHost, type BenchOutcome, round } from './bench.ts'
 import { subscribeFrame } from './frames.ts'
 import type { ConnectOptions, SubscribeOptions } from './options.ts'
 
 /** Subscribes or resumes sessions, and counts received messages. */
-export async function runSubscribe(options: SubscribeOptions, host: BenchHost): Promise<Outcome> {
+export async function runSubscribe(options: SubscribeOptions, host: BenchHost): Promise<BenchOutcome> {
   const { subscribers, seconds, count, persistent = false } = options
   const bench = new Bench(options, host, options.timeout + (count === undefined ? seconds : 0))
   const { tally, fleet, watch } = bench
@@ -35,7 +35,7 @@ export async function runSubscribe(options: SubscribeOptions, host: BenchHost): 
 }
 
 /** Connects idle clients, and holds them. */
-export async function runConnect(options: ConnectOptions, host: BenchHost): Promise<Outcome> {
+export async function runConnect(options: ConnectOptions, host: BenchHost): Promise<BenchOutcome> {
   const { connections, hold } = options
   const bench = new Bench(options, host, options.timeout + hold)
   const { fleet, watch } = bench

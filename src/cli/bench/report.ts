@@ -1,5 +1,5 @@
 import { Exit, type Screen } from '../io.ts'
-import type { Outcome } from './bench.ts'
+import type { BenchOutcome } from './bench.ts'
 
 export interface ReportOptions {
   readonly json?: boolean
@@ -10,7 +10,7 @@ export interface ReportOptions {
 const schemaVersion = 1
 
 /** Output for stdout: a line of JSON, a table for a terminal, or tab-separated values for a pipe. */
-export function render(verb: string, outcome: Outcome, options: ReportOptions, terminal: boolean): string {
+export function render(verb: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
   const { figures, ok, ending } = outcome
   if (options.json) return `${JSON.stringify({ schemaVersion, bench: verb, ok, ending, ...figures })}\n`
   const rows = Object.entries(figures)
@@ -25,7 +25,7 @@ export function render(verb: string, outcome: Outcome, options: ReportOptions, t
 }
 
 /** Ok, failure when something was lost or refused, timeout when time was up. */
-export function exitOf(outcome: Outcome): Exit {
+export function exitOf(outcome: BenchOutcome): Exit {
   return outcome.ending === 'timeout' ? Exit.timeout : outcome.ok ? Exit.ok : Exit.failure
 }
 

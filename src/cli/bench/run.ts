@@ -1,4 +1,4 @@
-import { Bench, type BenchHost, type Outcome, round } from './bench.ts'
+import { Bench, type BenchHost, type BenchOutcome, round } from './bench.ts'
 import type { BenchClient, ClientRole } from './client.ts'
 import { FrameBatch, subscribeFrame } from './frames.ts'
 import { Histogram } from './histogram.ts'
@@ -13,7 +13,7 @@ const batchBytes = 65_536
 type Quantiles = Record<'p50Us' | 'p99Us' | 'p999Us' | 'maxUs', number>
 
 /** Publishes to its own subscribers, online or offline, and counts the deliveries of each message. */
-export async function runPublish(options: BenchPublishOptions, host: BenchHost): Promise<Outcome> {
+export async function runPublish(options: BenchPublishOptions, host: BenchHost): Promise<BenchOutcome> {
   const { mode, publishers, subscribers, qos, prefix, rate, settle, offline = false } = options
   const persistent = offline || (options.persistent ?? false)
   const bench = new Bench(options, host, options.timeout)

@@ -4,7 +4,7 @@ import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { queryText } from '../admin/list.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { bytesText, many } from '../store/text.ts'
-import type { Measured } from './result.ts'
+import type { CheckMeasurement } from './result.ts'
 import { type Sample, samplesOf } from './samples.ts'
 
 export interface NodeFlags extends AdminFlags {
@@ -19,7 +19,7 @@ export interface ConnectFlags {
 }
 
 /** Time for a connection, log-in included. A broker that refuses it, or does not answer, is critical. */
-export async function connection(url: string, flags: ConnectFlags, io: Io): Promise<Measured> {
+export async function connection(url: string, flags: ConnectFlags, io: Io): Promise<CheckMeasurement> {
   const [{ connected }, { clientSettings }] = await Promise.all([
     import('../client/connected.ts'),
     import('../client/settings.ts'),
@@ -41,7 +41,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
   return { text: `connected in ${tookMs.toFixed(0)} ms`, name: 'time', value: tookMs / 1000, unit: 's' }
 }
 
-export async function cluster(flags: NodeFlags, io: Io): Promise<Measured> {
+export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
   const { nodes, state } = await client.get<ClusterStatus>(`/v1/cluster?${queryText({ node: flags.node })}`)
   const members = nodes.filter((node) => !['left', 'evicted'].includes(node.state))
@@ -64,7 +64,7 @@ export function isUnreachable({ state, version }: ClusterStatus['nodes'][number]
   return state === 'suspect' || state === 'dead' || (state === 'alive' && version === 0)
 }
 
-export async function disk(flags: NodeFlags, io: Io): Promise<Measured> {
+export async function disk(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const samples = await scraped(flags, io)
   const value = valueOf(samples, 'godwit_store_free_bytes', 'this node stores nothing on disk')
   const isFull = samples.some(({ name, value: full }) => name === 'godwit_store_full' && full > 0)
@@ -72,7 +72,7 @@ export async function disk(flags: NodeFlags, io: Io): Promise<Measured> {
   return { text, name: 'free', value, unit: 'B', ...(isFull && { state: 'critical' }) }
 }
 
-export async function queue(flags: NodeFlags & { readonly client?: string }, io: Io): Promise<Measured> {
+export async function queue(flags: NodeFlags & { readonly client?: string }, io: Io): Promise<CheckMeasurement> {
   const { client: id } = flags
   if (id === undefined) {
     const samples = await scraped(flags, io)
@@ -87,7 +87,7 @@ export async function queue(flags: NodeFlags & { readonly client?: string }, io:
 
 const dayMs = 86_400_000
 
-export async function certificate(flags: NodeFlags, io: Io): Promise<Measured> {
+export async function certificate(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const name = 'godwit_certificate_expiry_timestamp_seconds'
   const expiries = (await scraped(flags, io)).filter((sample) => sample.name === name)
   const first = expiries.sort((a, b) => a.value - b.value)[0]
@@ -98,7 +98,7 @@ export async function certificate(flags: NodeFlags, io: Io): Promise<Measured> {
   return { text, name: 'days', value, unit: 'd' }
 }
 
-export async function lag(flags: NodeFlags, io: Io): Promise<Measured> {
+export async function lag(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const value = valueOf(await scraped(flags, io), 'godwit_event_loop_delay_p99_seconds', 'this node has no such metric')
   const text = `99% of the event loop delays are below ${(value * 1000).toFixed(1)} ms`
   return { text, name: 'delay', value, unit: 's' }

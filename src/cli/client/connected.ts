@@ -35,19 +35,19 @@ export async function connected(
     if (waitSeconds !== undefined) timer = setTimeout(late, waitSeconds * 1000)
   })
   const ends = [interrupted.asked, timeout, ...(closed ? [closed] : [])]
-  let hurry = true
+  let forceClose = true
   let fault: Error | undefined
   try {
     await Promise.race([...ends, link.ready])
     const worked = work(link, over.signal)
     worked.catch(() => {})
     await Promise.race([...ends, link.lost, worked])
-    hurry = false
+    forceClose = false
   } finally {
     clearTimeout(timer)
     interrupted.stop()
     over.abort()
-    fault = await link.close(hurry)
+    fault = await link.close(forceClose)
   }
   return fault
 }

@@ -1,7 +1,7 @@
 import { reasonName } from '../../mqtt/reason.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
 import { CliError, Exit } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { endpointUrl, type Endpoint } from './endpoint.ts'
 
 // Messages for error codes of the system, TLS and mqtt.js.
@@ -57,7 +57,7 @@ export function reasonWords(code: number, version: 3 | 4 | 5, text?: string): st
       .toLowerCase()
   const proper = words.replace(/\bqos\b/, 'QoS')
   const hex = `0x${code.toString(16).padStart(2, '0')}`
-  return `${proper === hex ? 'reason' : proper} (${hex})${text ? `: ${inert(text)}` : ''}`
+  return `${proper === hex ? 'reason' : proper} (${hex})${text ? `: ${escapeControls(text)}` : ''}`
 }
 
 /** Why a connection could not be made, or was lost, in words. */
@@ -71,8 +71,8 @@ export function causeOf(fault: Error | undefined): string {
   if (fault.message === 'connack timeout') return 'no answer'
   // Errors of mqtt-packet for data that is not MQTT.
   if (/^(Invalid|Cannot parse|Malformed|Not supported|Packet|Unknown property)/.test(fault.message))
-    return `this is not MQTT: ${inert(fault.message)}`
-  return inert(tlsErrorText(fault))
+    return `this is not MQTT: ${escapeControls(fault.message)}`
+  return escapeControls(tlsErrorText(fault))
 }
 
 /** The reason code of a refusal: mqtt.js gives it as the error's code. */

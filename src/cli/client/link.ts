@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream'
 import { MqttClient, UniqueMessageIdProvider, type IPublishPacket } from 'mqtt'
 import { Reason } from '../../mqtt/reason.ts'
 import { CliError, Exit, note, type Io } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { endpointUrl } from './endpoint.ts'
 import { causeOf, codeOf, connectFault, reasonWords } from './fault.ts'
 import { receivedText, sentText } from './packet-text.ts'
@@ -59,10 +59,10 @@ export class ClientLink {
   }
 
   /**
-   * Disconnects and closes the socket. With `hurry`, unsent data is dropped.
+   * Disconnects and closes the socket. With `force`, unsent data is dropped.
    * @returns the error of the connection, after which the broker may not have received everything
    */
-  async close(hurry: boolean): Promise<Error | undefined> {
+  async close(force: boolean): Promise<Error | undefined> {
     this.#closing = true
     const { client } = this
     const { disconnect } = this.#settings.properties
@@ -74,17 +74,17 @@ export class ClientLink {
     client.outgoing = {}
     await new Promise<void>((resolve) => {
       // Waits for unsent data, but not for a broker that does not close its side.
-      let impatient: NodeJS.Timeout | undefined
+      let closeTimer: NodeJS.Timeout | undefined
       const wait = (): void => {
-        impatient = setTimeout(() => {
+        closeTimer = setTimeout(() => {
           client.stream.destroy()
           resolve()
         }, 1000)
       }
-      if (hurry) wait()
+      if (force) wait()
       else client.stream.once('finish', wait)
       client.end(false, disconnect ? { properties: disconnect } : {}, () => {
-        clearTimeout(impatient)
+        clearTimeout(closeTimer)
         resolve()
       })
     })
@@ -118,7 +118,7 @@ export class ClientLink {
       }
     })
     if (!this.#settings.debug) return
-    const id = inert(this.#settings.options.clientId ?? '')
+    const id = escapeControls(this.#settings.options.clientId ?? '')
     // The first CONNECT was sent before this listener was added.
     note(io, `Client ${id} sending CONNECT`)
     client.on('packetsend', (packet) => {

@@ -1,4 +1,4 @@
-import { inert, inertLines } from '../terminal.ts'
+import { escapeControls, inertLines } from '../terminal.ts'
 import { payloadNeeds, type Format } from './format.ts'
 import { prettyJson } from './json-text.ts'
 import { jsonLine, type ReceivedMessage } from './message.ts'
@@ -36,7 +36,8 @@ export function createPrinter(settings: PrinterSettings, complain: (text: string
       for (const { make, foreign, field = '' } of format.parts) {
         const made = make(message)
         const value = pretty && made !== undefined && /[jJ]/.test(field) ? prettyJson(made.toString()) : made
-        if (value === undefined) complain(`the message on ${inert(message.topic)} is not ${payloadNeeds[field]}`)
+        if (value === undefined)
+          complain(`the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
         else pieces.push(foreign ? show(value) : value)
       }
       return joined([...pieces, newline])
@@ -45,7 +46,7 @@ export function createPrinter(settings: PrinterSettings, complain: (text: string
   // As mosquitto_sub: an empty payload shows as (null) beside its topic, and as nothing at all without one.
   if (verbose) {
     return ({ topic, payload }) => {
-      const name = terminal ? inert(topic) : topic
+      const name = terminal ? escapeControls(topic) : topic
       return payload.length === 0 ? `${name} (null)${newline}` : joined([name, ' ', show(payload), newline])
     }
   }

@@ -4,12 +4,12 @@ import { CliError, Exit, silenced, type Io } from '../io.ts'
 import { defaultPort, webSocketPath, withoutBrackets, type Endpoint } from './endpoint.ts'
 import { forever, type ClientFlags } from './flags.ts'
 import { parseProperties, type PropertyCommand, type PropertySets } from './properties.ts'
-import type { Route } from './stream.ts'
+import type { ConnectionRoute } from './stream.ts'
 import { readFile, tlsFlagOf, tlsOptions, wantsTls } from './tls.ts'
 
 /** Connection settings of `pub`, `sub` and `rr`. */
 export interface ClientSettings {
-  readonly route: Route
+  readonly route: ConnectionRoute
   readonly version: 3 | 4 | 5
   readonly options: IClientOptions
   readonly properties: PropertySets
@@ -83,7 +83,7 @@ export async function quietly(flags: ClientFlags, io: Io, run: (io: Io) => Promi
   }
 }
 
-function routeOf(flags: ClientFlags, env: Io['env']): Route {
+function routeOf(flags: ClientFlags, env: Io['env']): ConnectionRoute {
   const endpoint = endpointOf(flags)
   const secure = endpoint.protocol === 'mqtts' || endpoint.protocol === 'wss'
   const tlsFlag = tlsFlagOf(flags)

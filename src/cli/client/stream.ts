@@ -7,7 +7,7 @@ import { endpointUrl, type Endpoint, type Proxy } from './endpoint.ts'
 import { ProxiedSocket } from './proxied-socket.ts'
 
 /** How to reach a broker. */
-export interface Route {
+export interface ConnectionRoute {
   readonly endpoint: Endpoint
   /** Undefined: without TLS. */
   readonly tls: ConnectionOptions | undefined
@@ -21,7 +21,7 @@ export interface Route {
 }
 
 /** Opens a connection. The stream buffers what is written before it is there. */
-export function openStream(route: Route, version: 3 | 4 | 5): Duplex {
+export function openStream(route: ConnectionRoute, version: 3 | 4 | 5): Duplex {
   const { protocol } = route.endpoint
   if (protocol === 'mqtt' || protocol === 'mqtts') return openSocket(route)
   const subprotocol = version === 3 ? 'mqttv3.1' : 'mqtt'
@@ -33,7 +33,7 @@ export function openStream(route: Route, version: 3 | 4 | 5): Duplex {
   return stream
 }
 
-function openSocket({ endpoint, tls, keylog, proxy, localAddress, noDelay }: Route): Duplex {
+function openSocket({ endpoint, tls, keylog, proxy, localAddress, noDelay }: ConnectionRoute): Duplex {
   const { host, port, socketPath } = endpoint
   const target = socketPath === undefined ? { host, port, ...(localAddress && { localAddress }) } : { path: socketPath }
   const proxied = proxy && new ProxiedSocket({ host, port }, proxy, { localAddress, noDelay })

@@ -1,4 +1,4 @@
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { endpointUrl, type Endpoint } from './endpoint.ts'
 import type { Printer } from './printer.ts'
 
@@ -9,7 +9,7 @@ import type { Printer } from './printer.ts'
 export function watchPrinter(print: Printer, endpoint: Endpoint): Printer {
   const lines = new Map<string, number>()
   // Clears the screen.
-  let header = `\x1b[2J\x1b[HBroker: ${inert(endpointUrl(endpoint))}\n`
+  let header = `\x1b[2J\x1b[HBroker: ${escapeControls(endpointUrl(endpoint))}\n`
   return (message) => {
     const text = print(message)
       .toString()

@@ -3,7 +3,7 @@ import type { ClusterStatus, DrainReport } from '../../admin/control.ts'
 import { decimal } from '../flags.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import type { Staying } from './staying.ts'
 
@@ -45,7 +45,7 @@ export function drainCommand(io: Io): Command {
       if (waiting.length > 0)
         throw new CliError(
           Exit.failure,
-          `${waiting.map(({ node, messages }) => `${many(messages, 'message')} for ${inert(node)}`).join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`,
+          `${waiting.map(({ node, messages }) => `${many(messages, 'message')} for ${escapeControls(node)}`).join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`,
         )
       if (sources.length > 0) throw new CliError(Exit.failure, stayingText(sources))
       if (!flags.json) note(io, 'the node has left the cluster, and stops')
@@ -53,7 +53,7 @@ export function drainCommand(io: Io): Command {
 }
 
 function stayingText(sources: readonly string[]): string {
-  const names = inert(sources.slice(0, 10).join(', ')) + (sources.length > 10 ? ', …' : '')
+  const names = escapeControls(sources.slice(0, 10).join(', ')) + (sources.length > 10 ? ', …' : '')
   return (
     `the node stays in the cluster without clients, because it stores ${names}. Give each another node ` +
     '(godwit queues add NAME --node OTHER, or streams add), and drain again when their messages on this node are ' +

@@ -3,7 +3,7 @@ import type { ClusterStatus, Evicted } from '../../admin/control.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { bytesText, many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 
 const help = `
@@ -20,7 +20,7 @@ export function evictCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const { nodes } = await client.get<ClusterStatus>('/v1/cluster')
       const found = nodes.find((one) => one.node === node)
-      const name = inert(node)
+      const name = escapeControls(node)
       if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
       const { queueMessages, queueBytes, state } = found
       const queue = `${many(queueMessages, 'message')} (${bytesText(queueBytes)})`

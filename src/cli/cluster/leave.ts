@@ -3,7 +3,7 @@ import type { LeftBehind } from '../../admin/control.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { noteStaying, type Staying } from './staying.ts'
 
@@ -37,6 +37,7 @@ export function leaveCommand(io: Io): Command {
       note(io, 'the node has left the cluster, and stops')
       noteStaying(answer, io)
       if (sessions > 0) note(io, `${many(sessions, 'session')} with ${many(messages, 'message')} remain on it`)
-      for (const { node, messages } of waiting) note(io, `${many(messages, 'message')} for ${inert(node)} remain on it`)
+      for (const { node, messages } of waiting)
+        note(io, `${many(messages, 'message')} for ${escapeControls(node)} remain on it`)
     })
 }

@@ -3,7 +3,7 @@ import { Argument, type Command } from 'commander'
 import type { TableReport, Verified } from '../../admin/control.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, numbers, rowsText, type ShowFlags } from '../admin/table.ts'
 
@@ -48,9 +48,9 @@ async function verified(client: AdminClient): Promise<Routes> {
 function checkTables({ asked, silent, differences }: Verified, io: Io): void {
   for (const { owner, peer, behind } of differences) {
     const how = behind ? 'has not caught up' : 'has other entries under the same version'
-    note(io, `the table of ${inert(owner)}: ${inert(peer)} ${how}`)
+    note(io, `the table of ${escapeControls(owner)}: ${escapeControls(peer)} ${how}`)
   }
-  for (const node of silent) note(io, `${inert(node)} does not answer`)
+  for (const node of silent) note(io, `${escapeControls(node)} does not answer`)
   if (differences.length > 0) throw new CliError(Exit.failure, `${many(differences.length, 'table')} differ`)
   if (silent.length > 0) throw new CliError(Exit.failure, `${many(silent.length, 'node')} could not be asked`)
   note(io, `all tables are the same on this node and ${many(asked.length, 'other')}`)

@@ -3,7 +3,7 @@ import type { ClusterStatus } from '../../admin/control.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Io } from '../io.ts'
 import { bytesText, many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from '../admin/table.ts'
 
@@ -28,7 +28,7 @@ function summary({
   unserved,
   lost: { offline = 0 },
 }: ClusterStatus): string {
-  const who = clusterId === undefined ? 'a single node' : `cluster ${inert(clusterId)}`
+  const who = clusterId === undefined ? 'a single node' : `cluster ${escapeControls(clusterId)}`
   const losses = [
     ...(evicted > 0 ? [`${many(evicted, 'message')} dropped with evicted nodes`] : []),
     ...(unserved > 0 ? [`${many(unserved, 'message')} for shared subscriptions without a member`] : []),
@@ -36,7 +36,7 @@ function summary({
   ]
   const lost = losses.length > 0 ? `lost since the start: ${losses.join(', ')}\n` : ''
   const gone = state === 'evicted' ? 'the other nodes have evicted this node: restart it\n' : ''
-  return `${who}, ${inert(state)}; here ${many(clients, 'client')}, ${many(sessions, 'session')}\n${gone}${lost}\n`
+  return `${who}, ${escapeControls(state)}; here ${many(clients, 'client')}, ${many(sessions, 'session')}\n${gone}${lost}\n`
 }
 
 const columns: readonly Column<NodeStatus>[] = [

@@ -1,5 +1,5 @@
 import { type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 
 /** Part of the answers to leave and drain. */
 export interface Staying {
@@ -9,5 +9,8 @@ export interface Staying {
 
 export function noteStaying({ sources = [] }: Staying, io: Io): void {
   for (const address of sources)
-    note(io, `${inert(address)} stays on the node: its messages are not available until the node is started again`)
+    note(
+      io,
+      `${escapeControls(address)} stays on the node: its messages are not available until the node is started again`,
+    )
 }

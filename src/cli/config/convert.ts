@@ -4,7 +4,7 @@ import { faultText, type ReadFile } from '../../config/files.ts'
 import { ConfigError, firstProblems, type Problem } from '../../config/problem.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { checkNamedFiles } from './check.ts'
 import { type Conversion, convertLines } from './mosquitto/conversion.ts'
 import { type ConfLine, readConf, results } from './mosquitto/lines.ts'
@@ -32,7 +32,9 @@ export async function convert(file: string, { output, json }: ConvertFlags, io: 
   if (problems.length > 0)
     throw new CliError(
       Exit.config,
-      ['the configuration was written, but cannot be used yet:', ...firstProblems(problems).map(inert)].join('\n'),
+      ['the configuration was written, but cannot be used yet:', ...firstProblems(problems).map(escapeControls)].join(
+        '\n',
+      ),
     )
   if (lines.some(({ result }) => result === 'unsupported')) throw new CliError(Exit.failure, '')
 }
@@ -42,8 +44,8 @@ function recordOf({ source, line, option, result, note }: ConfLine): object {
 }
 
 function report(lines: readonly ConfLine[], { warnings }: Conversion, io: Io): void {
-  for (const line of lines) note(io, inert(`${line.place}: ${line.option}: ${line.result}: ${line.note}`))
-  for (const warning of warnings) note(io, `warning: ${inert(warning)}`)
+  for (const line of lines) note(io, escapeControls(`${line.place}: ${line.option}: ${line.result}: ${line.note}`))
+  for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
   note(io, results.map((name) => `${lines.filter(({ result }) => result === name).length} ${name}`).join(', '))
 }
 

@@ -1,4 +1,4 @@
-import type { Change, Setting } from '../../admin/configuration.ts'
+import type { ConfigChange, Setting } from '../../admin/configuration.ts'
 import { changesOf, needsRestart, settingsOf } from '../../config/settings.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { jsonLines } from '../admin/list.ts'
@@ -35,7 +35,7 @@ async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {
   return (await client.get<{ readonly settings: readonly Setting[] }>('/v1/config')).settings
 }
 
-export const changeColumns: readonly Column<Change & { readonly restart: boolean }>[] = [
+export const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean }>[] = [
   { head: 'SETTING', plain: ({ key }) => key },
   { head: 'BEFORE', plain: ({ before }) => valueText(before) },
   { head: 'AFTER', plain: ({ after }) => valueText(after) },

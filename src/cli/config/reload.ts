@@ -4,7 +4,7 @@ import { queryText } from '../admin/list.ts'
 import { rowsText, type ShowFlags } from '../admin/table.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { changeColumns } from './diff.ts'
 
 export interface ReloadFlags extends AdminFlags, ShowFlags {
@@ -33,7 +33,7 @@ export async function reload(flags: ReloadFlags, io: Io): Promise<void> {
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
   note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${many(disconnected, 'client')}`)
   if (clients.length > 0)
-    note(io, `  ${clients.map(inert).join(', ')}${clients.length < disconnected ? ' and others' : ''}`)
+    note(io, `  ${clients.map(escapeControls).join(', ')}${clients.length < disconnected ? ' and others' : ''}`)
   const are = subscriptions === 1 ? 'is' : 'are'
   note(io, `${many(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
   if (!dryRun && restart.length > 0) note(io, 'some changes need a restart of the node')

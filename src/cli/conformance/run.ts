@@ -6,7 +6,7 @@ import type { ClientSettings } from '../client/settings.ts'
 import type { ConformanceFlags } from '../conformance.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { UnsupportedFeature } from './client.ts'
 import { connectionChecks } from './connection-checks.ts'
 import { messageChecks } from './message-checks.ts'
@@ -102,7 +102,7 @@ async function runCheck(
     return { result: fault instanceof UnsupportedFeature ? 'skip' : 'fail', detail: (fault as Error).message }
   } finally {
     await scope.cleanUp(check.needs === 'retainAvailable').catch(({ message }: Error) => {
-      note(io, inert(`the session ${scope.id} or the retained message ${scope.topic} may remain: ${message}`))
+      note(io, escapeControls(`the session ${scope.id} or the retained message ${scope.topic} may remain: ${message}`))
     })
   }
 }

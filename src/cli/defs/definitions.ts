@@ -5,11 +5,11 @@ export const configSections = ['permissions', 'tenants', 'queues', 'streams'] as
 export const sections = ['users', ...configSections] as const
 
 /** The sections as they are written. Each is a map of named entries, or a list. */
-export type Definitions = Readonly<Partial<Record<(typeof sections)[number], unknown>>>
+export type DefinitionsFile = Readonly<Partial<Record<(typeof sections)[number], unknown>>>
 
 export interface DefinitionChange {
   readonly action: 'add' | 'change' | 'remove'
-  readonly section: keyof Definitions
+  readonly section: keyof DefinitionsFile
   /** Undefined: the whole section. */
   readonly name: string | undefined
   readonly before: unknown
@@ -21,7 +21,7 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
 }
 
 /** The changes that turn `from` into `to`. */
-export function changesBetween(from: Definitions, to: Definitions): DefinitionChange[] {
+export function changesBetween(from: DefinitionsFile, to: DefinitionsFile): DefinitionChange[] {
   return sections.flatMap((section) =>
     differences(from[section], to[section]).map((difference): DefinitionChange => {
       const { before, after } = difference

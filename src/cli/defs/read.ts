@@ -13,16 +13,16 @@ import { decodeText, readText } from '../../platform/files/read-file.ts'
 import { usage } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { readUsers } from '../users/file.ts'
-import { configSections, type Definitions, isRecord, sections } from './definitions.ts'
+import { configSections, type DefinitionsFile, isRecord, sections } from './definitions.ts'
 
 /** The files of a broker, and the definitions in them. */
 export interface Installation {
   readonly config: ParsedFile
   readonly text: string
   readonly usersFile: string | undefined
-  readonly definitions: Definitions
+  readonly definitions: DefinitionsFile
 }
 
 /** @param usersOptional the users file need not exist yet. @throws CliError, ConfigError */
@@ -40,11 +40,11 @@ export async function readInstallation(
   const usersFile = usersFileOf(config)
   const users = usersFile === undefined ? [] : [...readUsers(usersFile, usersOptional)]
   const entries = Object.fromEntries(users.map(([name, user]) => [name, fieldsOf(user)]))
-  return { config, text, usersFile, definitions: { users: entries, ...sectionsOf(config.written as Definitions) } }
+  return { config, text, usersFile, definitions: { users: entries, ...sectionsOf(config.written as DefinitionsFile) } }
 }
 
 /** Reads and checks an exported file. @throws CliError, ConfigError */
-export async function readDefinitions(file: string, io: Io): Promise<Definitions> {
+export async function readDefinitions(file: string, io: Io): Promise<DefinitionsFile> {
   const source = file === '-' ? 'stdin' : file
   const { schemaVersion, ...definitions } = jsonOf(source, await textOf(file, io))
   if (schemaVersion !== 1)
@@ -61,11 +61,15 @@ export async function readDefinitions(file: string, io: Io): Promise<Definitions
 /** For problems in a generated text, whose lines the user cannot see. */
 export function errorWithoutLines(problems: readonly Problem[]): ConfigError {
   return new ConfigError(
-    problems.map(({ source, key, message }) => ({ source, ...(key && { key: inert(key) }), message: inert(message) })),
+    problems.map(({ source, key, message }) => ({
+      source,
+      ...(key && { key: escapeControls(key) }),
+      message: escapeControls(message),
+    })),
   )
 }
 
-function sectionsOf(all: Definitions): Definitions {
+function sectionsOf(all: DefinitionsFile): DefinitionsFile {
   return Object.fromEntries(configSections.map((section) => [section, all[section]]))
 }
 

@@ -19,7 +19,7 @@ interface Contents {
   readonly env: Io['env']
 }
 
-interface SessionRow {
+interface BundledSession {
   readonly client: string
   readonly user?: string
   readonly state: string
@@ -81,7 +81,7 @@ async function metrics(client: AdminClient): Promise<readonly string[]> {
 
 /** The sessions with the longest queues. */
 async function sessions(client: AdminClient, hash: (text: string) => string): Promise<readonly object[]> {
-  const { items } = await client.get<{ readonly items: readonly SessionRow[] }>(
+  const { items } = await client.get<{ readonly items: readonly BundledSession[] }>(
     '/v1/sessions?sort=queued&descending=true&limit=50',
   )
   return items.map(({ client: id, user, state, since, subscriptions, queued, inflight, bytes }) => ({

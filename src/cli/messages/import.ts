@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { Accepted, AcceptOptions, RefusedMessage } from '../../admin/publishing.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { countText, many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { Progress } from './progress.ts'
 import { parseRecord } from './record.ts'
 import { type LineFile, withLines } from './source.ts'
@@ -12,15 +12,15 @@ export interface ImportFlags {
   readonly dryRun?: true
 }
 
-type Fields = ReturnType<typeof parseRecord>
+type ParsedRecord = ReturnType<typeof parseRecord>
 
 export interface ImportTarget {
   /** The message to send; undefined: it is left out. @throws Error */
-  readonly convert: (fields: Fields) => object | undefined
+  readonly convert: (fields: ParsedRecord) => object | undefined
   readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Accepted>
 }
 
-interface Fault {
+interface LineFault {
   readonly line: number
   readonly message: string
 }
@@ -29,7 +29,7 @@ interface Batch {
   readonly messages: object[]
   /** For each message. */
   readonly lines: number[]
-  readonly faults: Fault[]
+  readonly faults: LineFault[]
   skipped: number
 }
 
@@ -69,25 +69,30 @@ export async function importLines(file: LineFile, target: ImportTarget, flags: I
   }
 }
 
-interface Totals {
+interface ImportTotals {
   accepted: number
   expired: number
   skipped: number
   /** The first ones. */
-  readonly faults: Fault[]
+  readonly faults: LineFault[]
   faultCount: number
-  stopped: Fault | undefined
+  stopped: LineFault | undefined
 }
 
 /** A file may have millions of mistakes. */
 const mostFaults = 20
 
-async function send(file: LineFile, target: ImportTarget, options: AcceptOptions, progress: Progress): Promise<Totals> {
-  const totals: Totals = { accepted: 0, expired: 0, skipped: 0, faults: [], faultCount: 0, stopped: undefined }
+async function send(
+  file: LineFile,
+  target: ImportTarget,
+  options: AcceptOptions,
+  progress: Progress,
+): Promise<ImportTotals> {
+  const totals: ImportTotals = { accepted: 0, expired: 0, skipped: 0, faults: [], faultCount: 0, stopped: undefined }
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
     const answer = messages.length === 0 ? nothing : await target.send(messages, options)
     const { accepted, expired, refused, stopped } = answer
-    const faultOf = ({ index, reason }: RefusedMessage): Fault => ({ line: lines[index]!, message: reason })
+    const faultOf = ({ index, reason }: RefusedMessage): LineFault => ({ line: lines[index]!, message: reason })
     const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
     totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
     totals.expired += expired
@@ -134,7 +139,7 @@ function* batches(file: LineFile, { convert }: ImportTarget): Generator<Batch, v
   yield batch
 }
 
-function report(file: LineFile, totals: Totals, done: string, progress: Progress, io: Io): void {
+function report(file: LineFile, totals: ImportTotals, done: string, progress: Progress, io: Io): void {
   const { accepted, expired, skipped, faults, faultCount } = totals
   progress.end()
   if (faultCount > 0) {
@@ -146,16 +151,16 @@ function report(file: LineFile, totals: Totals, done: string, progress: Progress
   note(io, `${many(accepted, 'message')} ${done}`)
 }
 
-function invalid(file: LineFile, faults: readonly Fault[], count: number): CliError {
+function invalid(file: LineFile, faults: readonly LineFault[], count: number): CliError {
   const text = problems(file, faults, count).join('\n')
   return new CliError(Exit.failure, `nothing was imported, as ${many(count, 'line')} cannot be used:\n${text}`)
 }
 
-function problems({ name }: LineFile, faults: readonly Fault[], count: number): readonly string[] {
-  const lines = faults.map(({ line, message }) => inert(`${name}:${line}: ${message}`))
+function problems({ name }: LineFile, faults: readonly LineFault[], count: number): readonly string[] {
+  const lines = faults.map(({ line, message }) => escapeControls(`${name}:${line}: ${message}`))
   return count > faults.length ? [...lines, `and ${countText(count - faults.length)} more`] : lines
 }
 
-function stopped({ name }: LineFile, { line, message }: Fault): CliError {
-  return new CliError(Exit.refused, `stopped before ${name}:${line}: ${inert(message)}`)
+function stopped({ name }: LineFile, { line, message }: LineFault): CliError {
+  return new CliError(Exit.refused, `stopped before ${name}:${line}: ${escapeControls(message)}`)
 }

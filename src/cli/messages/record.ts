@@ -1,7 +1,7 @@
 // A line of a file with messages: what `retained export`, `queue export` and `sub --json` print, or mosquitto_sub with
 // `-F %j` or `-F %J`. The result has the fields that the admin API takes, which also checks them.
 
-type Fields = Readonly<Record<string, unknown>>
+type JsonFields = Readonly<Record<string, unknown>>
 
 /** What exports tell about a message besides its content. */
 const informative = new Set([
@@ -11,7 +11,7 @@ const informative = new Set([
 const hopProperties = new Set(['topicAlias', 'subscriptionIdentifier'])
 
 /** @throws Error when the line is not a message */
-export function parseRecord(line: string): Fields {
+export function parseRecord(line: string): JsonFields {
   let value: unknown
   try {
     value = JSON.parse(line)
@@ -19,14 +19,14 @@ export function parseRecord(line: string): Fields {
     throw new Error('it is not valid JSON')
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw new Error('it is not a JSON object')
-  const fields = value as Fields
+  const fields = value as JsonFields
   const { time, properties, ...rest } = 'payloadlen' in fields ? fromMosquitto(fields) : fields
   const known = Object.fromEntries(Object.entries(rest).filter(([name]) => !informative.has(name)))
   return { ...known, ...withAbsoluteExpiry(properties, time) }
 }
 
 /** The expiry interval began when the message arrived, and may be over now. */
-function withAbsoluteExpiry(properties: unknown, time: unknown): Fields {
+function withAbsoluteExpiry(properties: unknown, time: unknown): JsonFields {
   if (properties === undefined) return {}
   if (typeof properties !== 'object' || properties === null) return { properties }
   const kept = Object.fromEntries(Object.entries(properties).filter(([name]) => !hopProperties.has(name)))
@@ -36,7 +36,7 @@ function withAbsoluteExpiry(properties: unknown, time: unknown): Fields {
   return { properties: others, expiresAt: new Date(atMs + messageExpiryInterval * 1000).toISOString() }
 }
 
-function fromMosquitto({ tst, topic, qos, retain, payload, payloadlen, properties }: Fields): Fields {
+function fromMosquitto({ tst, topic, qos, retain, payload, payloadlen, properties }: JsonFields): JsonFields {
   const isJson = typeof payload !== 'string' && payloadlen !== 0
   const text = payloadlen === 0 ? '' : isJson ? JSON.stringify(payload) : (payload as string)
   // JSON loses its spaces, but text must be complete.
@@ -48,18 +48,18 @@ function fromMosquitto({ tst, topic, qos, retain, payload, payloadlen, propertie
     qos,
     retain: retain === 1,
     payload: text,
-    ...(properties !== undefined && { properties: renamed(properties as Fields) }),
+    ...(properties !== undefined && { properties: renamed(properties as JsonFields) }),
   }
 }
 
 /** `content-type` becomes `contentType`, and `user-properties` a list of pairs. */
-function renamed(properties: Fields): Fields {
+function renamed(properties: JsonFields): JsonFields {
   const entries = Object.entries(properties).map(([name, value]) => {
-    if (name === 'user-properties') return ['userProperties', Object.entries(value as Fields)]
+    if (name === 'user-properties') return ['userProperties', Object.entries(value as JsonFields)]
     const camel = name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase())
     if (name === 'payload-format-indicator') return [camel, value === 1]
     if (name === 'correlation-data') return [camel, Buffer.from(String(value)).toString('base64')]
     return [camel, value]
   })
-  return Object.fromEntries(entries) as Fields
+  return Object.fromEntries(entries) as JsonFields
 }

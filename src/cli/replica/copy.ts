@@ -5,7 +5,7 @@ import { PostgresDatabase } from '../../replica/postgres.ts'
 import { call, type Procedure, promiseOf } from '../../replica/procedure.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 
 export interface CopyFlags {
   readonly config?: string
@@ -35,13 +35,13 @@ export async function withCopy(flags: CopyFlags, io: Io, use: (copy: OpenCopy) =
       'no replica is configured: name the configuration with --config, or set GODWIT_REPLICA',
     )
   const { node } = replica
-  const title = inert(`copy of ${node} in ${replica.url} (schema ${replica.schema})`)
+  const title = escapeControls(`copy of ${node} in ${replica.url} (schema ${replica.schema})`)
   const database = new PostgresDatabase(replica, nodeHost({ debug() {}, info() {}, warn() {}, error() {} }))
   const read = async (): Promise<Copy> => {
     const copy = await promiseOf(ask<Copy | undefined>((done) => database.read(node, done)))
     if (copy) return copy
     const others = await promiseOf(ask<readonly CopyState[]>((done) => database.list(done)))
-    const names = inert(others.map((other) => other.node).join(', '))
+    const names = escapeControls(others.map((other) => other.node).join(', '))
     throw new CliError(Exit.notFound, `there is no ${title}${names && `; choose one with --node: ${names}`}`)
   }
   try {
@@ -56,6 +56,6 @@ export function* ask<T>(start: (done: Done<T>) => void): Procedure<T> {
   try {
     return yield* call(start)
   } catch (fault) {
-    throw new CliError(Exit.failure, `the replica cannot be used: ${inert((fault as Error).message)}`)
+    throw new CliError(Exit.failure, `the replica cannot be used: ${escapeControls((fault as Error).message)}`)
   }
 }

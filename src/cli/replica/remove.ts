@@ -5,7 +5,7 @@ import { leaseMs } from '../../replica/replicator.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { bytesText } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { ask, type CopyFlags, type OpenCopy, withCopy } from './copy.ts'
 
 /** `godwit replica rm`. */
@@ -31,6 +31,6 @@ async function unusedCopy({ read, title }: OpenCopy): Promise<Copy> {
   const advice =
     copy.standIn === undefined
       ? `stop its broker first${isShort(copy) ? '' : '; after a failed start, wait 30 seconds'}`
-      : inert(`end its stand-in on ${copy.standIn} first, with godwit cluster leave --node ${copy.node}`)
+      : escapeControls(`end its stand-in on ${copy.standIn} first, with godwit cluster leave --node ${copy.node}`)
   throw new CliError(Exit.refused, `the ${title} is being written: ${advice}`)
 }

@@ -4,14 +4,14 @@ import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, rowsText, showFlags, type ShowFlags } from '../admin/table.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { bytesText, countText } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 
-interface Answer {
+interface ReplicaResponse {
   readonly nodes: readonly { readonly node: string; readonly replica?: ReplicaReport }[]
   readonly unreachable?: readonly string[]
 }
 
-interface Row extends Partial<Omit<ReplicaReport, 'state'>> {
+interface ReplicaRow extends Partial<Omit<ReplicaReport, 'state'>> {
   readonly copy: string
   readonly state: string
   readonly standInOn?: string | undefined
@@ -31,9 +31,9 @@ export function statusCommand(io: Io): Command {
   return showFlags(adminCommand('status', 'show the copy of each node, and how far it is behind'))
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & ShowFlags) => {
-      const answer = await (await AdminClient.of(flags, io.env)).get<Answer>('/v1/replica')
+      const answer = await (await AdminClient.of(flags, io.env)).get<ReplicaResponse>('/v1/replica')
       if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
-      for (const node of answer.unreachable ?? []) note(io, `node ${inert(node)} does not answer`)
+      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
       if (!answer.nodes.some(({ replica }) => replica))
         throw new CliError(
           Exit.notFound,
@@ -41,12 +41,13 @@ export function statusCommand(io: Io): Command {
         )
       const rows = rowsOf(answer)
       io.stdout.write(rowsText(rows, columns, flags, io))
-      for (const { copy, lastFault } of rows) if (lastFault) note(io, inert(`last error of ${copy}: ${lastFault}`))
+      for (const { copy, lastFault } of rows)
+        if (lastFault) note(io, escapeControls(`last error of ${copy}: ${lastFault}`))
     })
 }
 
-function rowsOf({ nodes }: Answer): readonly Row[] {
-  const rows = new Map<string, Row>()
+function rowsOf({ nodes }: ReplicaResponse): readonly ReplicaRow[] {
+  const rows = new Map<string, ReplicaRow>()
   const hosts = new Map(
     nodes.flatMap(({ node, replica }) => replica?.standIns.map((failed) => [failed, node] as const) ?? []),
   )
@@ -57,12 +58,12 @@ function rowsOf({ nodes }: Answer): readonly Row[] {
   return [...rows.keys()].sort().map((name) => rows.get(name)!)
 }
 
-function figure(head: string, read: (row: Row) => number | undefined, text = countText): Column<Row> {
-  const shown = (row: Row): string => (read(row) === undefined ? '-' : text(read(row)!))
+function figure(head: string, read: (row: ReplicaRow) => number | undefined, text = countText): Column<ReplicaRow> {
+  const shown = (row: ReplicaRow): string => (read(row) === undefined ? '-' : text(read(row)!))
   return { head, plain: (row) => read(row) ?? '-', shown, right: true }
 }
 
-const columns: readonly Column<Row>[] = [
+const columns: readonly Column<ReplicaRow>[] = [
   { head: 'NODE', plain: ({ copy }) => copy },
   { head: 'STATE', plain: ({ state }) => state },
   figure('EPOCH', ({ epoch }) => epoch),

@@ -13,7 +13,7 @@ import { inspectStore } from '../backup/verify.ts'
 import { withFileFaults } from '../file-fault.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
 import { bytesText, many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { ask, type CopyFlags, type OpenCopy, withCopy } from './copy.ts'
 
 const maxAttempts = 10
@@ -50,7 +50,7 @@ async function verifyIn(folder: string, open: OpenCopy, { json }: CopyFlags, io:
     io.stdout.write(
       `${JSON.stringify({ schemaVersion: 1, node, epoch, sound, current, ...content, comparedBytes, damage })}\n`,
     )
-  else for (const line of damage) note(io, inert(line))
+  else for (const line of damage) note(io, escapeControls(line))
   if (!sound)
     throw new CliError(
       Exit.failure,
@@ -63,7 +63,7 @@ async function verifyIn(folder: string, open: OpenCopy, { json }: CopyFlags, io:
     comparedBytes > 0
       ? `${bytesText(comparedBytes)} of its log were compared with ${open.data}, and are equal`
       : `it was not compared: ${open.data} does not have its log`
-  io.stdout.write(`the ${open.title} is intact: ${many(copy.files.length, 'file')}\n${inert(compared)}\n`)
+  io.stdout.write(`the ${open.title} is intact: ${many(copy.files.length, 'file')}\n${escapeControls(compared)}\n`)
 }
 
 /** Starts again when the broker has deleted a file meanwhile. `gap`: why the copy cannot be restored. */

@@ -10,7 +10,7 @@ import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { Progress } from '../messages/progress.ts'
 import { countText, many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { type SearchFlags, searchFlags, searchOf, topicFilter } from './search.ts'
 
 const setHelp = `
@@ -59,7 +59,7 @@ export function setCommand(io: Io): Command {
       }
       const body = { payload: payload.toString(encoding), encoding, qos: flags.qos, properties }
       await client.put<RetainedItem>(`/v1/retained/message?${queryText({ topic, tenant })}`, body)
-      note(io, `${inert(topic)} was set`)
+      note(io, `${escapeControls(topic)} was set`)
     })
 }
 
@@ -82,7 +82,7 @@ async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void>
   const client = await AdminClient.of(flags, io.env)
   const search = searchOf(filter, flags)
   const { total = 0 } = await client.get<RetainedPage>(`/v1/retained?${queryText({ ...search, limit: 1 })}`)
-  if (total === 0) throw new CliError(Exit.notFound, `no retained message matches ${inert(filter)}`)
+  if (total === 0) throw new CliError(Exit.notFound, `no retained message matches ${escapeControls(filter)}`)
   if (flags.dryRun) return note(io, `${many(total, 'retained message')} would be deleted`)
   await confirm(io, `Delete ${many(total, 'retained message')}?`, flags.yes ?? false)
   const progress = new Progress(io)

@@ -6,7 +6,7 @@ import { confirm } from '../confirm.ts'
 import { reading, usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { type FilterFlags, filterFlags, filterOf } from './filters.ts'
 
 const kickHelp = `
@@ -26,19 +26,19 @@ Examples:
   godwit sessions rm --offline-for 30d --dry-run
   godwit sessions rm --offline-for 30d --yes`
 
-interface Flags extends AdminFlags, FilterFlags {
+interface SessionActionFlags extends AdminFlags, FilterFlags {
   readonly yes?: true
   readonly dryRun?: true
   readonly json?: true
 }
 
-interface KickFlags extends Flags {
+interface KickFlags extends SessionActionFlags {
   readonly reasonCode?: number
   readonly reason?: string
 }
 
 /** A change of one session or of many. */
-interface Change {
+interface SessionAction {
   readonly path: 'disconnect' | 'delete'
   /** `Delete`, and `deleted`. */
   readonly verb: string
@@ -68,7 +68,7 @@ export function removeCommand(io: Io): Command {
   return changeFlags(adminCommand('rm', 'delete a session, or all sessions that match the filters'))
     .option('--no-will', 'do not publish the wills of the clients')
     .addHelpText('after', removeHelp)
-    .action((id: string | undefined, flags: Flags & { readonly will: boolean }) => {
+    .action((id: string | undefined, flags: SessionActionFlags & { readonly will: boolean }) => {
       const change = { path: 'delete', verb: 'Delete', done: 'deleted' } as const
       return changeSessions({ ...change, options: { will: flags.will } }, id, flags, io)
     })
@@ -81,7 +81,12 @@ function changeFlags(command: Command): Command {
     .option('--json', 'print JSON')
 }
 
-function changeSessions(change: Change, id: string | undefined, flags: Flags, io: Io): Promise<void> {
+function changeSessions(
+  change: SessionAction,
+  id: string | undefined,
+  flags: SessionActionFlags,
+  io: Io,
+): Promise<void> {
   const { tenant, user, ...filter } = filterOf(flags)
   const filters = Object.values(filter).filter((value) => value !== undefined).length
   if (id !== undefined && filters > 0) throw usage('give a client id or filters, not both')
@@ -91,19 +96,24 @@ function changeSessions(change: Change, id: string | undefined, flags: Flags, io
   return changeMany(change, { ...filter, tenant, user }, flags, io)
 }
 
-async function changeOne({ path, verb, done, options }: Change, name: object, flags: Flags, io: Io): Promise<void> {
+async function changeOne(
+  { path, verb, done, options }: SessionAction,
+  name: object,
+  flags: SessionActionFlags,
+  io: Io,
+): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const asks = path === 'delete' && !flags.yes
   if (flags.dryRun || asks) {
     const found = await client.post<SessionSummary>('/v1/session/show', name)
     const messages = many(found.queued + found.inflight, 'message')
-    const text = `the session of ${inert(found.client)} (${found.state}, ${messages})`
+    const text = `the session of ${escapeControls(found.client)} (${found.state}, ${messages})`
     if (flags.dryRun) return note(io, `${text} would be ${done}`)
     await confirm(io, `${verb} ${text}?`, false)
   }
   const changed = await client.post<SessionSummary>(`/v1/session/${path}`, { ...name, ...options })
   if (flags.json) return void io.stdout.write(`${JSON.stringify(changed)}\n`)
-  note(io, `${inert(changed.client)} was ${done}`)
+  note(io, `${escapeControls(changed.client)} was ${done}`)
 }
 
 interface NodesAnswer {
@@ -111,7 +121,12 @@ interface NodesAnswer {
   readonly unreachable?: readonly string[]
 }
 
-async function changeMany({ path, verb, done, options }: Change, filter: object, flags: Flags, io: Io): Promise<void> {
+async function changeMany(
+  { path, verb, done, options }: SessionAction,
+  filter: object,
+  flags: SessionActionFlags,
+  io: Io,
+): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const ask = async (dryRun: boolean): Promise<NodesAnswer> =>
     client.post(`/v1/sessions/${path}`, { ...filter, ...options, dryRun }, Infinity)
@@ -133,7 +148,7 @@ async function changeMany({ path, verb, done, options }: Change, filter: object,
 
 /** A script must not take the result of some nodes for that of the cluster. @throws CliError */
 function requireAllNodes({ unreachable = [] }: NodesAnswer): void {
-  const faults = unreachable.map((node) => `node ${inert(node)} did not answer: its sessions are unchanged`)
+  const faults = unreachable.map((node) => `node ${escapeControls(node)} did not answer: its sessions are unchanged`)
   if (faults.length > 0) throw new CliError(Exit.failure, faults.join('; '))
 }
 

@@ -13,7 +13,7 @@ Examples:
   godwit sessions drain --node a --count 500
   godwit sessions drain --node a --count 500 --rate 20`
 
-interface Flags extends AdminFlags {
+interface SessionDrainFlags extends AdminFlags {
   readonly count: number
   readonly rate: number
   readonly node?: string
@@ -32,10 +32,10 @@ export function drainCommand(io: Io): Command {
     .option('--node <name>', 'node of the clients (default: the one that --data or --admin selects)')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action((flags: Flags) => drain(flags, io))
+    .action((flags: SessionDrainFlags) => drain(flags, io))
 }
 
-async function drain({ count, rate, node, json, ...flags }: Flags, io: Io): Promise<void> {
+async function drain({ count, rate, node, json, ...flags }: SessionDrainFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const path = `/v1/sessions/drain?${queryText({ node })}`
   const size = Math.min(maxClients, Math.max(1, Math.ceil(rate * requestSeconds)))

@@ -13,7 +13,7 @@ Examples:
   godwit sessions ls --sort queued --descending --limit 10
   godwit sessions ls --address 10.1.0.0/16 --json`
 
-interface Flags extends ListFlags, FilterFlags {
+interface SessionListFlags extends ListFlags, FilterFlags {
   readonly sort: SessionOrder
   readonly descending?: true
 }
@@ -25,7 +25,7 @@ export function listCommand(io: Io): Command {
     .addOption(new Option('--sort <field>', 'order of the list').choices(sessionOrders).default('client'))
     .option('--descending', 'highest values first')
     .addHelpText('after', help)
-    .action((flags: Flags) => {
+    .action((flags: SessionListFlags) => {
       const { sort, descending } = flags
       return showList<SessionSummary>('/v1/sessions', { ...filterOf(flags), sort, descending }, columns, flags, io)
     })

@@ -10,7 +10,7 @@ Examples:
   godwit sessions show sensor-1
   godwit sessions show sensor-1 --tenant north --json`
 
-interface Flags extends AdminFlags, OwnerFlags {
+interface SessionShowFlags extends AdminFlags, OwnerFlags {
   readonly json?: true
 }
 
@@ -28,23 +28,23 @@ export function showCommand(io: Io): Command {
     .option('--user <name>', 'user name; needed only when each user has client ids of its own')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (id: string, flags: Flags) => {
+    .action(async (id: string, flags: SessionShowFlags) => {
       const { tenant, user, json } = flags
       const client = await AdminClient.of(flags, io.env)
       // In the body a client id can have any length.
       const session = await client.post<SessionDetails>('/v1/session/show', { id, tenant, user })
       if (json) return void io.stdout.write(`${JSON.stringify(session)}\n`)
       const columns = [
-        { head: 'FIELD', plain: ([field]: Row) => field },
-        { head: 'VALUE', plain: ([, value]: Row) => value },
+        { head: 'FIELD', plain: ([field]: FieldRow) => field },
+        { head: 'VALUE', plain: ([, value]: FieldRow) => value },
       ]
       io.stdout.write(rowsText(rowsOf(session), columns, { headers: false }, io))
     })
 }
 
-type Row = readonly [field: string, value: string]
+type FieldRow = readonly [field: string, value: string]
 
-function rowsOf(session: SessionDetails): readonly Row[] {
+function rowsOf(session: SessionDetails): readonly FieldRow[] {
   const { connection, will, limits, expirySeconds } = session
   const { messagesPerSecond, bytesPerSecond } = limits
   const rates = [
@@ -71,7 +71,7 @@ function rowsOf(session: SessionDetails): readonly Row[] {
     ...session.filters.map((one) => ['subscription', `${one.filter} (${optionsText(one)})`] as const),
     ...session.disconnects.map(({ at, address, reason }) => ['disconnect', `${at} ${address}: ${reason}`] as const),
   ]
-  return fields.filter((field): field is Row => field[1] !== undefined)
+  return fields.filter((field): field is FieldRow => field[1] !== undefined)
 }
 
 export function optionsText(options: Omit<SubscriptionOptions, 'filter'>): string {

@@ -3,7 +3,7 @@ import { ClientLink } from '../client/link.ts'
 import type { ClientSettings } from '../client/settings.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import type { SimulateFlags } from '../simulate.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import type { DeviceReading } from './readings.ts'
 
 export type FleetCounts = Record<'devices' | 'connects' | 'drops' | 'readings' | 'states' | 'failures', number>
@@ -94,7 +94,7 @@ export class SimulatedDevice {
       await new Promise((resolve, reject) => void answer.then(resolve, (this.#fail = reject)))
     } catch (fault) {
       this.#drop()
-      throw fault instanceof CliError ? fault : new CliError(Exit.refused, inert((fault as Error).message))
+      throw fault instanceof CliError ? fault : new CliError(Exit.refused, escapeControls((fault as Error).message))
     } finally {
       clearTimeout(timer)
     }

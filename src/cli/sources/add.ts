@@ -6,10 +6,10 @@ import { definitionSchemas, settingShapes, type SourceKind } from '../../admin/s
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { sourceCommand } from './command.ts'
 
-type AddFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
+type AddSourceFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
 
 const examples = {
   queue: ["jobs --filter 'job/#' --ack-seconds 120", 'jobs --max-bytes 2G --unset max-messages'],
@@ -32,10 +32,10 @@ export function addCommand(kind: SourceKind, io: Io): Command {
   const unset = new Option('--unset <setting...>', 'return settings to their defaults')
   return command
     .addOption(unset.choices(Object.keys(shape).map(flagName)))
-    .action((name: string, flags: AddFlags) => add(kind, name, flags, io))
+    .action((name: string, flags: AddSourceFlags) => add(kind, name, flags, io))
 }
 
-async function add(kind: SourceKind, name: string, flags: AddFlags, io: Io): Promise<void> {
+async function add(kind: SourceKind, name: string, flags: AddSourceFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const path = sourcePath(kind, name)
   const before = await client.get<SourceDetails>(path).catch((fault: unknown) => {
@@ -45,11 +45,11 @@ async function add(kind: SourceKind, name: string, flags: AddFlags, io: Io): Pro
   const kept = (key: string): unknown => (flags.unset?.includes(flagName(key)) ? undefined : before?.settings[key])
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
-  if (issue) throw usage(`--${flagName(String(issue.path[0]))}: ${inert(issue.message)}`)
+  if (issue) throw usage(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   const { node } = await client.put<SourceDetails>(path, settings)
   note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name}`)
   if (before && before.node !== node)
-    note(io, `new messages go to node ${inert(node)}; the earlier ones stay on ${inert(before.node)}`)
+    note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
 }
 
 /** Without defaults for commander, because a flag that is left out keeps the current value. */

@@ -5,7 +5,7 @@ import { type Io, note } from '../io.ts'
 import { many } from '../store/text.ts'
 import { pathOf, type SourceFlags } from './command.ts'
 
-interface Removed {
+interface RemovalResponse {
   readonly messages: number
 }
 
@@ -25,10 +25,10 @@ export async function confirmedClient(
 
 export async function removeSource(kind: SourceKind, name: string, flags: SourceFlags, io: Io): Promise<void> {
   const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
-  const { messages } = await client.delete<Removed>(pathOf(kind, name, flags))
+  const { messages } = await client.delete<RemovalResponse>(pathOf(kind, name, flags))
   note(io, `${kind} ${name} was deleted with ${many(messages, 'message')}`)
 }
 
-export function noteRemoved({ messages }: Removed, io: Io): void {
+export function noteRemoved({ messages }: RemovalResponse, io: Io): void {
   note(io, `${many(messages, 'message was', 'messages were')} deleted`)
 }

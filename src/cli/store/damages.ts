@@ -1,6 +1,6 @@
 import { internalSessionText } from '../../cluster/internal-names.ts'
 import type { Damage } from '../../store/inspect/offline.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { sum } from './figures.ts'
 import { many } from './text.ts'
 
@@ -31,9 +31,9 @@ export function damageText(damage: readonly PlainDamage[]): string {
     'message',
   )} of queues lost\n`
   for (const { place, what, records, lost } of damage) {
-    text += `\n  ${inert(place)}\n    ${inert(what)}${records === undefined ? '' : ` (${many(records, 'record')})`}\n`
+    text += `\n  ${escapeControls(place)}\n    ${escapeControls(what)}${records === undefined ? '' : ` (${many(records, 'record')})`}\n`
     for (const { clientId, messages } of lost.slice(0, maxClients))
-      text += `    lost to ${inert(internalSessionText(clientId) ?? JSON.stringify(clientId))}: ${many(messages, 'message')}\n`
+      text += `    lost to ${escapeControls(internalSessionText(clientId) ?? JSON.stringify(clientId))}: ${many(messages, 'message')}\n`
     if (lost.length > maxClients) text += `    and to ${many(lost.length - maxClients, 'other client')}\n`
   }
   return text

@@ -3,8 +3,8 @@ import type { Message } from '../../mqtt/message.ts'
 import type { OfflineQueue, OfflineStore } from '../../store/inspect/offline.ts'
 import { Entry } from '../../store/port.ts'
 import { type Io, note } from '../io.ts'
-import type { ListFlags } from '../store.ts'
-import { inert } from '../terminal.ts'
+import type { StoreListFlags } from '../store.ts'
+import { escapeControls } from '../terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
 import { figuresOf, indexFigures, sum } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
@@ -15,7 +15,7 @@ import { bytesText, cell, countText, many, ownerText, table, timeOf } from './te
 const schemaVersion = 1
 
 /** Prints the sessions and retained messages of a data directory. @returns false when damage was found */
-export async function list(directory: string, flags: ListFlags, io: Io): Promise<boolean> {
+export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<boolean> {
   const { json = false, limit = json ? Infinity : 100 } = flags
   const showsRetained = flags.retained ?? false
   const showsSessions = flags.sessions ?? !showsRetained
@@ -48,7 +48,7 @@ export async function list(directory: string, flags: ListFlags, io: Io): Promise
   const { log, index, queued } = summary
   const files = `log ${bytesText(log.bytes)} in ${many(log.segments, 'segment')}, index ${bytesText(index.bytes)}`
   io.stdout.write(
-    `${inert(summary.directory)}: ${files}\n` +
+    `${escapeControls(summary.directory)}: ${files}\n` +
       `${many(summary.sessions, 'session')}, ${many(queued.messages, 'message')} queued (${bytesText(queued.bytes)}), ` +
       `${countText(summary.retained.messages)} retained (${bytesText(summary.retained.bytes)})\n`,
   )

@@ -1,5 +1,5 @@
 import { internalSessionText } from '../../cluster/internal-names.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 
 /** A readable size: `12.4 MiB`. */
 export function bytesText(bytes: number): string {
@@ -25,7 +25,7 @@ export function timeOf(wallMs: number): string | null {
 
 /** Text from a client for a table: escaped and shortened. */
 export function cell(text: string): string {
-  const harmless = inert(text)
+  const harmless = escapeControls(text)
   return harmless.length > mostCell ? `${harmless.slice(0, mostCell - 1)}…` : harmless
 }
 

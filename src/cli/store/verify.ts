@@ -1,6 +1,6 @@
 import { audit } from '../../store/inspect/verify.ts'
 import type { Io } from '../io.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
 import { figuresOf, indexFigures, type QueueFigures, sum } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
@@ -87,8 +87,8 @@ function asText(
       'incomplete end',
       `${bytesText(log.tornBytes)} of an interrupted write that was never acknowledged: no damage`,
     ])
-  for (const { name, bytes } of quarantine) rows.push(['quarantined', `${inert(name)}, ${bytesText(bytes)}`])
+  for (const { name, bytes } of quarantine) rows.push(['quarantined', `${escapeControls(name)}, ${bytesText(bytes)}`])
   const figures = table(rows.map(([name, text]) => [`  ${name}`, text!]))
   const verdict = sound ? 'nothing is damaged\n' : damageText(damage)
-  return `${inert(directory)}: format ${format}, store ${id}\n\n${figures}\n${verdict}`
+  return `${escapeControls(directory)}: format ${format}, store ${id}\n\n${figures}\n${verdict}`
 }

@@ -7,8 +7,8 @@ import { blockingHasher } from '../../platform/passwords/password-work.ts'
 import { confirm } from '../confirm.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { inert } from '../terminal.ts'
-import type { AddFlags, FileFlags } from '../users.ts'
+import { escapeControls } from '../terminal.ts'
+import type { AddUserFlags, FileFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, userMissing, readUsers } from './file.ts'
 import { newPassword } from './password.ts'
 
@@ -16,12 +16,12 @@ import { newPassword } from './password.ts'
 export const atReload = ' (a running broker reads the file at SIGHUP)'
 
 /** `godwit users add NAME`. */
-export async function add(name: string, flags: AddFlags, io: Io): Promise<void> {
+export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   const { tenant, group: groups } = flags
   checkName(name)
   if (tenant !== undefined && !isTenantName(tenant))
-    throw usage(`"${inert(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
+    throw usage(`"${escapeControls(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
   groups?.forEach((group) => checkName(group, 'group'))
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
@@ -30,11 +30,11 @@ export async function add(name: string, flags: AddFlags, io: Io): Promise<void> 
     if (users.users.has(name)) throw userExists(name, file)
     users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
   })
-  note(io, `${inert(name)} was added${atReload}`)
+  note(io, `${escapeControls(name)} was added${atReload}`)
 }
 
 /** `godwit users passwd NAME`. */
-export async function passwd(name: string, flags: AddFlags, io: Io): Promise<void> {
+export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   const user = readUsers(file).get(name)
   if (!user) throw userMissing(name, file)
@@ -45,19 +45,19 @@ export async function passwd(name: string, flags: AddFlags, io: Io): Promise<voi
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, { scram: null, ...secrets })
   })
-  note(io, `the password of ${inert(name)} was changed${atReload}`)
+  note(io, `the password of ${escapeControls(name)} was changed${atReload}`)
 }
 
 /** `godwit users rm NAME`. */
 export async function remove(name: string, flags: FileFlags & { readonly yes?: true }, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
-  await confirm(io, `Remove ${inert(name)} from ${file}?`, flags.yes ?? false)
+  await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes ?? false)
   await changeUsers(file, (users) => {
     if (!users.users.has(name)) throw userMissing(name, file)
     users.remove(name)
   })
-  note(io, `${inert(name)} was removed${atReload}`)
+  note(io, `${escapeControls(name)} was removed${atReload}`)
 }
 
 export async function secretsOf(password: string, scram: boolean): Promise<{ password: string; scram?: string }> {
@@ -71,6 +71,6 @@ export async function secretsOf(password: string, scram: boolean): Promise<{ pas
 function userExists(name: string, file: string): CliError {
   return new CliError(
     Exit.refused,
-    `${inert(name)} is already in ${file}: change the password with godwit users passwd`,
+    `${escapeControls(name)} is already in ${file}: change the password with godwit users passwd`,
   )
 }

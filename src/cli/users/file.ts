@@ -10,7 +10,7 @@ import { changeOwned, OwnedFileError, readOwned } from '../../platform/files/own
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
-import { inert } from '../terminal.ts'
+import { escapeControls } from '../terminal.ts'
 import type { FileFlags } from '../users.ts'
 
 /** The users file from the flags or the environment. @throws CliError when there is none, ConfigError */
@@ -78,9 +78,11 @@ export function refuse(source: string, faults: readonly LineFault[]): void {
 /** @throws CliError when no user can have this name */
 export function checkName(name: string, what = 'user'): void {
   if (!isName(name))
-    throw usage(`"${inert(name)}" cannot be the name of a ${what}: use 1 to 256 characters, and no control characters`)
+    throw usage(
+      `"${escapeControls(name)}" cannot be the name of a ${what}: use 1 to 256 characters, and no control characters`,
+    )
 }
 
 export function userMissing(name: string, file: string): CliError {
-  return new CliError(Exit.notFound, `no user is named ${inert(name)} in ${file}`)
+  return new CliError(Exit.notFound, `no user is named ${escapeControls(name)} in ${file}`)
 }

@@ -4,19 +4,19 @@ import { firstProblems } from '../../config/problem.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { readTextPieces } from '../read-file.ts'
 import { many } from '../store/text.ts'
-import { inert } from '../terminal.ts'
-import type { ImportFlags } from '../users.ts'
+import { escapeControls } from '../terminal.ts'
+import type { ImportUsersFlags } from '../users.ts'
 import { atReload } from './change.ts'
 import { changeUsers, fileOf, readUsers, refuse } from './file.ts'
 
 /** `godwit users import PASSWORD_FILE`: all of it, or nothing. */
-export async function importUsers(from: string, flags: ImportFlags, io: Io): Promise<void> {
+export async function importUsers(from: string, flags: ImportUsersFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   const found = foundIn(from, io)
   const check = (there: { has(name: string): boolean }): void => {
     const twice = [...found.keys()].filter((name) => there.has(name))
     if (twice.length === 0 || flags.replace) return
-    const names = twice.slice(0, 5).map(inert).join(', ')
+    const names = twice.slice(0, 5).map(escapeControls).join(', ')
     throw new CliError(
       Exit.refused,
       `${many(twice.length, 'user')} of ${from} in ${file} already: ${names}${twice.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
@@ -44,6 +44,7 @@ function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPassword
   const users = parseMosquittoPasswords(text, faults, warnings)
   refuse(from, faults)
   if (guesses > 0) note(io, `${from} ${guessedText}`)
-  for (const line of firstProblems(warnings.map((warning) => ({ source: from, ...warning })))) note(io, inert(line))
+  for (const line of firstProblems(warnings.map((warning) => ({ source: from, ...warning }))))
+    note(io, escapeControls(line))
   return users
 }

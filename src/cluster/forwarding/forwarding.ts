@@ -53,7 +53,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly topics: TopicTable
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
-  readonly archive = new InternalSessions()
+  readonly internalSessions = new InternalSessions()
   readonly ledger = new Ledger()
   readonly slab = new Slab()
   readonly places = new QueueEntryPages()

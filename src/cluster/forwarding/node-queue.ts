@@ -15,7 +15,7 @@ import { FrameType } from '../transport/wire.ts'
 /** Shared by the queues to all nodes. */
 export interface NodeQueueContext extends OutboxContext {
   readonly peers: Peers
-  readonly archive: InternalSessions
+  readonly internalSessions: InternalSessions
   readonly incarnation: number
   /** The serial of the last message that was published here. */
   readonly serial: number
@@ -94,7 +94,7 @@ export class NodeQueue implements StreamLink {
   #add(id: number, number: number): OutgoingStream {
     const stream = new OutgoingStream(id, number, streamName(this.node, id), this, this.#context, () => this.pump())
     this.streams.push(stream)
-    this.#context.archive.add(stream)
+    this.#context.internalSessions.add(stream)
     return stream
   }
 
@@ -292,10 +292,10 @@ export class NodeQueue implements StreamLink {
 
   /** After a change of the queue: ends empty streams, answers fences, and reads from publishers again. */
   #update(): void {
-    const { store, archive } = this.#context
+    const { store, internalSessions } = this.#context
     while (this.streams.length > 1 && this.streams[0]!.empty) {
       const ended = this.streams.shift()!
-      archive.remove(ended)
+      internalSessions.remove(ended)
       store.ended(ended.number)
     }
     while (this.#fences.length > 0 && this.#isReached(this.#fences[0]!)) this.#answer(this.#fences.shift()!)

@@ -50,16 +50,16 @@ class PersistedTableShard extends InternalSession {
  */
 export class PersistedTables {
   readonly #store: Store
-  readonly #archive: InternalSessions
+  readonly #internalSessions: InternalSessions
   readonly #nodes = new Map<NodeId, (PersistedTableShard | undefined)[]>()
   /** Restored tables that `prove` has not compared completely, and its position in each. */
   readonly #unproven = new Map<NodeId, Iterator<string> | undefined>()
   /** The lsn of the last change. */
   notedAt: Lsn = 0
 
-  constructor(store: Store, archive: InternalSessions) {
+  constructor(store: Store, internalSessions: InternalSessions) {
     this.#store = store
-    this.#archive = archive
+    this.#internalSessions = internalSessions
   }
 
   /** @param known called for each restored key */
@@ -139,7 +139,7 @@ export class PersistedTables {
     for (const key of this.#keys(node)) gone(key)
     for (const shard of this.#nodes.get(node) ?? []) {
       if (shard === undefined) continue
-      this.#archive.remove(shard)
+      this.#internalSessions.remove(shard)
       this.#store.ended(shard.number)
     }
     this.#nodes.delete(node)
@@ -164,7 +164,7 @@ export class PersistedTables {
     let all = this.#nodes.get(node)
     if (all === undefined) this.#nodes.set(node, (all = new Array<undefined>(shards).fill(undefined)))
     all[index] = shard
-    this.#archive.add(shard)
+    this.#internalSessions.add(shard)
     return shard
   }
 }

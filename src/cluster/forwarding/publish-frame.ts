@@ -194,7 +194,6 @@ export class PublishReader implements PublishRecipients {
       properties && copyBytes(properties, 0, properties.length),
       expiresAtMs,
       publisher,
-      5,
     )
     const isOfSender = reader.left === 0
     this.message.origin = isOfSender ? this.origin : reader.text()

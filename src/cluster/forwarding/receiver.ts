@@ -12,7 +12,7 @@ import { FrameType, WireError } from '../transport/wire.ts'
 /** Shared by the receivers of all nodes. */
 export interface StreamReceiverContext {
   readonly peers: Peers
-  readonly archive: InternalSessions
+  readonly internalSessions: InternalSessions
   readonly store: Store
   readonly topics: TopicTable
   readonly broker: BrokerSide
@@ -187,7 +187,7 @@ export class StreamReceiver {
 
   #addSerial(number: number): InternalSession {
     this.#storedSerial = new InternalSession(number, `${serialPrefix}${this.node}/`)
-    this.#context.archive.add(this.#storedSerial)
+    this.#context.internalSessions.add(this.#storedSerial)
     return this.#storedSerial
   }
 
@@ -264,23 +264,23 @@ export class StreamReceiver {
     for (const stream of this.#streams.values()) this.#end(stream)
     this.#listed = []
     if (this.#storedSerial === undefined) return
-    this.#context.archive.remove(this.#storedSerial)
+    this.#context.internalSessions.remove(this.#storedSerial)
     this.#context.store.ended(this.#storedSerial.number)
   }
 
   #add(id: number, number?: number, recovered = newStream): IncomingStream {
-    const { store, archive } = this.#context
+    const { store, internalSessions } = this.#context
     const stream = new IncomingStream(this.node, id, number ?? store.newSessionNumber(), store, recovered)
     this.#streams.set(id, stream)
-    archive.add(stream)
+    internalSessions.add(stream)
     if (number === undefined && stream.number !== 0) store.session(stream)
     return stream
   }
 
   #end(stream: IncomingStream): void {
-    const { store, archive } = this.#context
+    const { store, internalSessions } = this.#context
     this.#streams.delete(stream.id)
-    archive.remove(stream)
+    internalSessions.remove(stream)
     store.ended(stream.number)
   }
 

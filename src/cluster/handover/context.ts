@@ -25,7 +25,7 @@ export interface HandoverParts {
   readonly log: Log
   readonly store: Store
   readonly topics: TopicTable
-  readonly archive: InternalSessions
+  readonly internalSessions: InternalSessions
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
   readonly missedMoves: MissedMoves
@@ -104,7 +104,7 @@ export class HandoverContext {
   constructor(readonly parts: HandoverParts) {
     const { store, members } = parts
     this.#startedMs = this.now
-    this.notes = new SessionNoteWriter(store, parts.archive)
+    this.notes = new SessionNoteWriter(store, parts.internalSessions)
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
       store,

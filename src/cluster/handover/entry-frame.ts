@@ -74,7 +74,7 @@ const noPublisher = { connection: undefined }
 
 /** Stands for a message of which only the packet id is known. */
 export function emptyMessage(topics: TopicTable): Message {
-  return new Message(topics.named('-'), 2, false, noBytes, 0, 0, undefined, Infinity, undefined, 5)
+  return new Message(topics.named('-'), 2, false, noBytes)
 }
 
 const noBytes = new Uint8Array(0)

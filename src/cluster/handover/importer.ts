@@ -143,12 +143,12 @@ export class SessionImporter {
   }
 
   onGiven(pending: PendingImport, snapshot: SessionSnapshot): void {
-    const { store, archive, peers, topics, broker } = this.#context.parts
+    const { store, internalSessions, peers, topics, broker } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
     const imported = new ImportedSession(pending.clientId, snapshot, broker(), number, peers.self)
     pending.imported = imported
     if (number !== 0) {
-      archive.add(imported.partial)
+      internalSessions.add(imported.partial)
       store.session(imported.partial)
       for (const [filter, grant] of snapshot.subscriptions) store.subscribed(number, filter, grant)
       for (const id of snapshot.incoming) store.message(emptyMessage(topics), false, number, id, 'fsync')
@@ -209,7 +209,7 @@ export class SessionImporter {
   ): void {
     const session = (pending.session = imported.merge())
     pending.progress.changedMs = this.#context.now
-    this.#context.parts.archive.remove(imported.partial)
+    this.#context.parts.internalSessions.remove(imported.partial)
     this.#undurable.add(session)
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
@@ -300,11 +300,11 @@ export class SessionImporter {
   }
 
   #abandon({ clientId, imported }: PendingImport): void {
-    const { archive, store } = this.#context.parts
+    const { internalSessions, store } = this.#context.parts
     this.#imports.delete(clientId)
     if (imported === undefined) return
     imported.abandon()
-    archive.remove(imported.partial)
+    internalSessions.remove(imported.partial)
     store.ended(imported.partial.number)
   }
 

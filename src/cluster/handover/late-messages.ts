@@ -136,10 +136,10 @@ export class LateMessageRelay {
   }
 
   #add(relayed: RelayedSession): void {
-    const { archive, broker, claims } = this.#context.parts
+    const { internalSessions, broker, claims } = this.#context.parts
     const clientId = relayed.relayedClientId
     this.#sessions.set(clientId, relayed)
-    archive.add(relayed)
+    internalSessions.add(relayed)
     claims.announceRelay(clientId, relayed.epoch)
     this.#context.keepHidden(relayed)
     const { tree } = broker()
@@ -260,14 +260,14 @@ export class LateMessageRelay {
   }
 
   #end(relayed: RelayedSession): void {
-    const { archive, claims, store } = this.#context.parts
+    const { internalSessions, claims, store } = this.#context.parts
     this.#sessions.delete(relayed.relayedClientId)
     const exported = this.#exporter.bySession(relayed)
     if (exported) this.#exporter.remove(exported)
     this.#unsubscribe(relayed)
     this.#context.ended(relayed)
     relayed.end(() => false)
-    archive.remove(relayed)
+    internalSessions.remove(relayed)
     if (relayed.number !== 0) store.ended(relayed.number)
     claims.withdrawRelay(relayed.relayedClientId)
   }

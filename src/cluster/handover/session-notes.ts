@@ -41,12 +41,12 @@ export class SessionNotes extends InternalSession implements Iterable<string> {
  */
 export class SessionNoteWriter {
   readonly #store: Store
-  readonly #archive: InternalSessions
+  readonly #internalSessions: InternalSessions
   readonly #pending: ((store: Store) => void)[] = []
 
-  constructor(store: Store, archive: InternalSessions) {
+  constructor(store: Store, internalSessions: InternalSessions) {
     this.#store = store
-    this.#archive = archive
+    this.#internalSessions = internalSessions
     store.onCommit(() => this.flush())
   }
 
@@ -57,19 +57,19 @@ export class SessionNoteWriter {
 
   begin(clientId: string): SessionNotes {
     const notes = new SessionNotes(this.#store.newSessionNumber(), clientId, this)
-    this.#archive.add(notes)
+    this.#internalSessions.add(notes)
     this.write((store) => store.session(notes))
     return notes
   }
 
   restore({ number, clientId, subscriptions }: RecoveredSession): SessionNotes {
     const notes = new SessionNotes(number, clientId, this, subscriptions)
-    this.#archive.add(notes)
+    this.#internalSessions.add(notes)
     return notes
   }
 
   end(notes: SessionNotes): void {
-    this.#archive.remove(notes)
+    this.#internalSessions.remove(notes)
     this.write((store) => store.ended(notes.number))
   }
 

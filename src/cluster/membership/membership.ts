@@ -90,7 +90,7 @@ interface MembershipFrame {
 }
 
 /** Tasks that need not be done by all members are done by about this number of them, selected at random. */
-const volunteers = 10
+const sampleSize = 10
 
 /**
  * Which nodes are alive: SWIM with the extensions of Lifeguard.
@@ -331,7 +331,7 @@ export class Membership implements ClusterModule {
   }
 
   #isVolunteer(): boolean {
-    return this.#random.below(this.#table.size) < volunteers
+    return this.#random.below(this.#table.size) < sampleSize
   }
 
   // ── timeouts ───────────────────────────────────────────────────────────────────────────────────────────────────

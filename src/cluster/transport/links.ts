@@ -205,7 +205,7 @@ export class Links implements Peers, LinkOwner {
     const { node, hello } = link
     if (node === this.self && hello.incarnation === this.#options.incarnation)
       return link.refuse('itself', 'it is the node itself')
-    const objection = this.#objection(hello, node)
+    const objection = this.#refusalReason(hello, node)
     if (objection !== undefined) return link.refuse('refused', objection)
     for (const other of this.#openLinksTo(node)) {
       if (other === link || other.state === 'hello') continue
@@ -280,7 +280,7 @@ export class Links implements Peers, LinkOwner {
   }
 
   /** Why the peer cannot belong to this cluster. */
-  #objection(hello: Hello, node: NodeId): string | undefined {
+  #refusalReason(hello: Hello, node: NodeId): string | undefined {
     const { clusterId, wire, self } = this.#options
     const { address, oldest, newest } = hello
     if (hello.clusterId !== clusterId) return `it is of cluster ${hello.clusterId}, and not of ${clusterId}`

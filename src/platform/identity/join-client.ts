@@ -21,7 +21,7 @@ export interface FetchOptions {
 }
 
 /** Time limit for the handshake, and for the answer. */
-const patienceMs = 10_000
+const timeoutMs = 10_000
 
 /** Requests a certificate for `key` from a node with the cluster directory. All texts are PEM. @throws JoinError */
 export async function fetchCertificate(
@@ -67,7 +67,7 @@ async function fetchFrom(
     const publicKey = createPublicKey(createPrivateKey(key))
     const token = typeof proof === 'string' ? proof : undefined
     writeLine(socket, { token, node, publicKey: publicKey.export({ type: 'spki', format: 'der' }).toString('base64') })
-    const answer = (await readLine(socket, patienceMs)) as UncheckedAnswer
+    const answer = (await readLine(socket, timeoutMs)) as UncheckedAnswer
     if (typeof answer.refused === 'string') throw new Error(printable(answer.refused))
     const { certificate } = answer
     const authority = authoritiesIn(answer, trusted)
@@ -112,7 +112,7 @@ function connectTls(address: string, options: ConnectionOptions): Promise<TLSSoc
       ...{ host, port: Number(address.slice(colon + 1)), ALPNProtocols: [alpn.join], minVersion: 'TLSv1.3' },
       ...options,
     })
-    const timer = setTimeout(() => socket.destroy(new Error('it does not answer in time')), patienceMs)
+    const timer = setTimeout(() => socket.destroy(new Error('it does not answer in time')), timeoutMs)
     socket.on('error', (fault: Error) => reject(new Error(reasonOf(fault))))
     socket.once('close', () => {
       clearTimeout(timer)

@@ -5,13 +5,13 @@ import { type ClusterDirectory, JoinRefusal, parseJoinRequest } from './cluster-
 import { certificateOwner } from './cluster-names.ts'
 import { type JoinAnswer, type JoinRequest, readLine, writeLine } from './join-wire.ts'
 
-const patienceMs = 10_000
+const timeoutMs = 10_000
 
 /** Answers a certificate request, then closes the socket. @param directory undefined: this node cannot issue certificates */
 export async function answerJoin(socket: TLSSocket, directory: ClusterDirectory | undefined, log: Log): Promise<void> {
   const remote = `${socket.remoteAddress}:${socket.remotePort}`
   try {
-    const request = (await readLine(socket, patienceMs)) as Partial<Record<keyof JoinRequest, unknown>>
+    const request = (await readLine(socket, timeoutMs)) as Partial<Record<keyof JoinRequest, unknown>>
     const answer = await answerTo(request, socket, directory)
     if ('refused' in answer) log.warn({ remote, why: answer.refused }, 'the certificate request of a node was refused')
     else log.info({ remote, node: request.node }, 'a certificate was issued to a node')
@@ -20,7 +20,7 @@ export async function answerJoin(socket: TLSSocket, directory: ClusterDirectory 
     log.warn({ remote, err: (fault as Error).message }, 'the certificate request of a node could not be answered')
   }
   socket.end()
-  socket.setTimeout(patienceMs, () => socket.destroy())
+  socket.setTimeout(timeoutMs, () => socket.destroy())
 }
 
 async function answerTo(

@@ -54,11 +54,11 @@ export class TlsContexts {
   readonly expiresMs: number
   readonly #hosts: ReadonlyMap<string, SecureContext>
 
-  private constructor(settings: TlsSettings, worries: readonly string[]) {
+  private constructor(settings: TlsSettings, warnings: readonly string[]) {
     const checks = verificationOptions(settings)
     this.options = { ...identityOptions(settings), ...checks }
     this.requestCert = settings.requestCert
-    this.warnings = worries
+    this.warnings = warnings
     const certificates = [settings, ...(settings.sni ?? [])].map(({ cert }) => new X509Certificate(cert.pem))
     this.expiresMs = Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)))
     this.#hosts = new Map(
@@ -72,8 +72,8 @@ export class TlsContexts {
   /** @throws TlsFileError when a file cannot be used */
   static async open(settings: TlsSettings, nowMs: number): Promise<TlsContexts> {
     const pairs = [settings, ...(settings.sni ?? [])]
-    const worries = [...pairs.flatMap((pair) => checkPair(pair, nowMs)), ...(await checkLists(settings, nowMs))]
-    return new TlsContexts(settings, worries)
+    const warnings = [...pairs.flatMap((pair) => checkPair(pair, nowMs)), ...(await checkLists(settings, nowMs))]
+    return new TlsContexts(settings, warnings)
   }
 
   /** @param host from the client @returns undefined for the default certificate */
@@ -124,7 +124,7 @@ function decrypted({ file, pem }: PemFile, passphrase: string | undefined): KeyO
 async function checkLists({ ca, crl }: TlsSettings, nowMs: number): Promise<string[]> {
   if (ca) checked(ca, (pem) => new X509Certificate(pem))
   if (!crl) return []
-  const worries: string[] = []
+  const warnings: string[] = []
   for (const file of crl) {
     const lists = listsIn(file.pem)
     // An empty file would turn the check off.
@@ -132,13 +132,13 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number): Promise<stri
     checked(file, () => createSecureContext({ crl: lists }))
     for (const { issuer, endsMs } of await revocationLists(lists)) {
       if (endsMs !== undefined && endsMs <= nowMs)
-        worries.push(
+        warnings.push(
           `${file.file}: the revocation list of ${issuer} has expired (${new Date(endsMs).toISOString()}): ` +
             'clients with certificates of this authority are refused until the list is replaced',
         )
     }
   }
-  return worries
+  return warnings
 }
 
 function checked<T>({ file, pem }: PemFile, use: (pem: string) => T): T {

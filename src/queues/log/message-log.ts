@@ -6,7 +6,7 @@ import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../stored-messages.ts'
 import type { Tasks } from '../tasks.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
-import { Segment, type SegmentCache } from './segment.ts'
+import { SourceSegment, type SegmentCache } from './segment.ts'
 import { Tail } from './tail.ts'
 
 export interface LogContext extends StoredContext {
@@ -48,7 +48,7 @@ export class MessageLog {
   atMs = 0
   readonly tail: Tail
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
-  segments: Segment[] = []
+  segments: SourceSegment[] = []
   readonly #name: string
   readonly #context: LogContext
   readonly #store: Store
@@ -56,7 +56,7 @@ export class MessageLog {
   readonly #wake: () => void
   readonly #packed = { messages: 0, bytes: 0 }
   /** Segments with removals that are not recorded yet. */
-  readonly #changed = new Set<Segment>()
+  readonly #changed = new Set<SourceSegment>()
   /** Records that were requested from the disk; true: the read has ended. */
   readonly #fetches = new Map<Lsn, boolean>()
   /** Of the newest message. */
@@ -184,7 +184,7 @@ export class MessageLog {
   }
 
   /** Removes all messages of a segment without reading it. */
-  removeSegment(segment: Segment): void {
+  removeSegment(segment: SourceSegment): void {
     const { summary } = segment
     this.#removed(segment, summary.messages, summary.bytes)
     segment.present.fill(0)
@@ -203,7 +203,7 @@ export class MessageLog {
   }
 
   /** Frees the space of removed messages, if they are half of the segment. False: call it again after `readable`. */
-  shrink(segment: Segment): boolean {
+  shrink(segment: SourceSegment): boolean {
     const { first, end, messages } = segment.summary
     if (messages === 0 || this.#store.full) return true
     const content = segment.content ?? this.#load(segment, false)
@@ -217,7 +217,7 @@ export class MessageLog {
   }
 
   /** The segment with this offset. */
-  segmentAt(offset: number): Segment | undefined {
+  segmentAt(offset: number): SourceSegment | undefined {
     return offset < this.tail.head ? this.#segmentOf(offset) : undefined
   }
 
@@ -244,20 +244,20 @@ export class MessageLog {
 
   #restore(session: RecoveredSession): void {
     if (session.clientId === this.tail.clientId) return this.tail.restore(session)
-    const segment = new Segment(session.clientId, this.#context)
+    const segment = new SourceSegment(session.clientId, this.#context)
     segment.restore(session)
     // The broker stopped before the content was written. The tail still has the messages.
     if (segment.size === 0) segment.delete()
     else this.#add(segment)
   }
 
-  #add(segment: Segment): void {
+  #add(segment: SourceSegment): void {
     this.segments.push(segment)
     this.#packed.messages += segment.summary.messages
     this.#packed.bytes += segment.summary.bytes
   }
 
-  #removed(segment: Segment, messages: number, bytes: number): void {
+  #removed(segment: SourceSegment, messages: number, bytes: number): void {
     this.#packed.messages -= messages
     this.#packed.bytes -= bytes
     this.#changed.add(segment)
@@ -310,9 +310,9 @@ export class MessageLog {
   }
 
   /** A segment with the messages that the tail has in a range. */
-  #describe(first: number, end: number, lastMs: number): Segment {
+  #describe(first: number, end: number, lastMs: number): SourceSegment {
     const { tail } = this
-    const segment = new Segment(`${this.#name}/${first}`, this.#context)
+    const segment = new SourceSegment(`${this.#name}/${first}`, this.#context)
     const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs, nextExpiry: 0 })
     segment.present = Buffer.alloc(Math.ceil((end - first) / 8))
     for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1)) {
@@ -328,7 +328,7 @@ export class MessageLog {
     return this.atMs
   }
 
-  #write(segment: Segment, encoder: SegmentEncoder): void {
+  #write(segment: SourceSegment, encoder: SegmentEncoder): void {
     this.#context.cache.drop(segment)
     segment.write(encoder.finish(this.#owner.definition.compress), this.#context.topics.named('$segment'))
   }
@@ -344,7 +344,7 @@ export class MessageLog {
     return message
   }
 
-  #load(segment: Segment, blocks: boolean): SegmentContent | undefined {
+  #load(segment: SourceSegment, blocks: boolean): SegmentContent | undefined {
     let content = segment.load(false)
     if (content === undefined && !blocks && !this.#isFetched(segment.lsnOf(segment.head))) return undefined
     content ??= segment.load(true)
@@ -377,7 +377,7 @@ export class MessageLog {
     return false
   }
 
-  #segmentOf(offset: number): Segment | undefined {
+  #segmentOf(offset: number): SourceSegment | undefined {
     return this.segments[this.#indexOf(offset)]
   }
 

@@ -127,7 +127,7 @@ export class SegmentContent {
     const properties = ownStart < payloadStart ? bytes.subarray(ownStart, payloadStart) : undefined
     const expiresAtMs = this.#view.getFloat64(row + Row.expiry, true) - offsetMs
     const qos = bytes[row + Row.qos] as QoS
-    return new Message(topic, qos, false, bytes, payloadStart, reader.end, properties, expiresAtMs, undefined, 5)
+    return new Message(topic, qos, false, bytes, payloadStart, reader.end, properties, expiresAtMs)
   }
 
   #index(rowsEnd: number): void {

@@ -22,7 +22,7 @@ interface SegmentSummary {
  * Up to 4,096 consecutive messages of a log, packed into the only message of an internal session. A message is removed
  * by clearing its bit.
  */
-export class Segment extends StoredMessages {
+export class SourceSegment extends StoredMessages {
   summary!: SegmentSummary
   /** One bit for each offset. */
   present!: Buffer
@@ -45,7 +45,7 @@ export class Segment extends StoredMessages {
   /** Stores the content, or replaces it. */
   write(content: Uint8Array, topic: Topic): void {
     this.saveSummary()
-    const message = new Message(topic, 1, false, content, 0, content.length, undefined, Infinity, undefined, 5)
+    const message = new Message(topic, 1, false, content)
     message.persistent = this.number !== 0
     if (this.addMessage(message, 0)) this.context.store.message(message, false, 0, 0, 'fsync')
     this.#keepNewest()
@@ -93,10 +93,10 @@ const cacheBytes = 32 * 1024 * 1024
 
 /** Limits the memory for the contents of all segments. The one that was read first is dropped first. */
 export class SegmentCache {
-  readonly #segments = new Set<Segment>()
+  readonly #segments = new Set<SourceSegment>()
   #bytes = 0
 
-  add(segment: Segment, content: SegmentContent): void {
+  add(segment: SourceSegment, content: SegmentContent): void {
     this.#bytes += content.bytes
     for (const oldest of this.#segments) {
       if (this.#bytes <= cacheBytes) break
@@ -106,7 +106,7 @@ export class SegmentCache {
     this.#segments.add(segment)
   }
 
-  drop(segment: Segment): void {
+  drop(segment: SourceSegment): void {
     this.#bytes -= segment.content?.bytes ?? 0
     segment.content = undefined
     this.#segments.delete(segment)

@@ -3,9 +3,9 @@ import type { RecordWriter } from '../../store/records/codec.ts'
 import { ChannelKind } from '../channel.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
 import type { LocalTransactions } from './local-transactions.ts'
-import { Action, Outcome, readRequest, type TransactionRequest, writeRequest } from './requests.ts'
+import { Action, TransactionOutcome, readRequest, type TransactionRequest, writeRequest } from './requests.ts'
 
-type Then = (outcome: Outcome) => void
+type Then = (outcome: TransactionOutcome) => void
 
 /** What the nodes know of a transaction. */
 interface Survey {
@@ -43,14 +43,16 @@ export class ClusterTransactions {
 
   /** Finds the other node that has a transaction. Undefined: it is here, or can begin here. */
   locate(request: TransactionRequest, then: (node: string | undefined) => void): void {
-    if (this.#members.size === 0 || this.#local.status(request) !== Outcome.unknown) return then(undefined)
+    if (this.#members.size === 0 || this.#local.status(request) !== TransactionOutcome.unknown) return then(undefined)
     request.message?.keep()
     this.#survey(request, ({ holders: [first] }) => then(first?.node === this.#self ? undefined : first?.node))
   }
 
   send(node: string, request: TransactionRequest, then: Then): void {
     if (node === this.#self) return this.#local.handle(request, then)
-    this.#calls.call(node, requestMs, this.#writer(request), (code) => then((code ?? Outcome.unavailable) as Outcome))
+    this.#calls.call(node, requestMs, this.#writer(request), (code) =>
+      then((code ?? TransactionOutcome.unavailable) as TransactionOutcome),
+    )
   }
 
   /** Aborts a transaction because one of its messages was refused. */
@@ -59,7 +61,7 @@ export class ClusterTransactions {
     this.locate(failure, (node = this.#self) =>
       this.send(node, failure, (outcome) => {
         // A commit asks all nodes, so it finds the failure here.
-        if (outcome === Outcome.unavailable) this.#local.handle(failure, then)
+        if (outcome === TransactionOutcome.unavailable) this.#local.handle(failure, then)
         else then(outcome)
       }),
     )
@@ -68,15 +70,16 @@ export class ClusterTransactions {
   /** Commits or aborts. */
   decide(request: TransactionRequest, then: Then): void {
     this.#survey(request, ({ holders, isComplete }) => {
-      if (holders.some(({ status }) => status === Outcome.committed))
-        return this.#local.whenDurable(() => then(Outcome.committed))
+      if (holders.some(({ status }) => status === TransactionOutcome.committed))
+        return this.#local.whenDurable(() => then(TransactionOutcome.committed))
       // A node that does not answer may have committed it, or have a part of it.
       const isUncertain = !isComplete && (request.action === Action.commit || holders.length === 0)
-      const answer: Then = (outcome) => then(isUncertain && isFinalFailure(outcome) ? Outcome.unavailable : outcome)
+      const answer: Then = (outcome) =>
+        then(isUncertain && isFinalFailure(outcome) ? TransactionOutcome.unavailable : outcome)
       const [first] = holders
-      if (first === undefined) answer(Outcome.unknown)
+      if (first === undefined) answer(TransactionOutcome.unknown)
       else if (holders.length > 1) this.#abortParts(holders, { ...request, action: Action.abort }, answer)
-      else if (isUncertain && request.count === 0) then(Outcome.unavailable)
+      else if (isUncertain && request.count === 0) then(TransactionOutcome.unavailable)
       else this.send(first.node, request, answer)
     })
   }
@@ -86,9 +89,9 @@ export class ClusterTransactions {
   }
 
   #abortParts([first, ...others]: Survey['holders'], abort: TransactionRequest, then: Then): void {
-    if (first === undefined) return then(Outcome.aborted)
+    if (first === undefined) return then(TransactionOutcome.aborted)
     this.send(first.node, abort, (outcome) => {
-      if (outcome === Outcome.aborted) this.#abortParts(others, abort, then)
+      if (outcome === TransactionOutcome.aborted) this.#abortParts(others, abort, then)
       else then(outcome)
     })
   }
@@ -97,9 +100,9 @@ export class ClusterTransactions {
     const nodes = this.#calls.channel.nodes()
     const asksAll = [...this.#members].every((node) => nodes.includes(node))
     this.#calls.callAll(nodes, statusMs, this.#writer({ ...request, action: Action.status }), (codes) => {
-      const others = nodes.map((node, at) => ({ node, status: codes[at] ?? Outcome.unknown }))
+      const others = nodes.map((node, at) => ({ node, status: codes[at] ?? TransactionOutcome.unknown }))
       const all = [{ node: this.#self, status: this.#local.status(request) }, ...others]
-      const holders = all.filter(({ status }) => status !== Outcome.unknown)
+      const holders = all.filter(({ status }) => status !== TransactionOutcome.unknown)
       then({ holders, isComplete: asksAll && !codes.includes(undefined) })
     })
   }
@@ -109,6 +112,10 @@ export class ClusterTransactions {
   }
 }
 
-function isFinalFailure(outcome: Outcome): boolean {
-  return outcome === Outcome.unknown || outcome === Outcome.aborted || outcome === Outcome.incomplete
+function isFinalFailure(outcome: TransactionOutcome): boolean {
+  return (
+    outcome === TransactionOutcome.unknown ||
+    outcome === TransactionOutcome.aborted ||
+    outcome === TransactionOutcome.incomplete
+  )
 }

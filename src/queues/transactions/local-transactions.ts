@@ -6,7 +6,7 @@ import type { Deduplication } from '../deduplication.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import type { AddReceipt } from '../receipts.ts'
 import { RecentKeys, type RecentKeysContext } from '../recent-keys.ts'
-import { Action, Outcome, type TransactionRequest } from './requests.ts'
+import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 
 interface TransactionContext extends RecentKeysContext {
@@ -59,14 +59,18 @@ export class LocalTransactions {
   }
 
   /** It may not be on disk yet. */
-  status(request: TransactionRequest): Outcome {
+  status(request: TransactionRequest): TransactionOutcome {
     return this.#status(keyOf(request))
   }
 
   /** Handles a request. `then` is called when the outcome is on disk. */
-  handle(request: TransactionRequest, then: (outcome: Outcome) => void): void {
+  handle(request: TransactionRequest, then: (outcome: TransactionOutcome) => void): void {
     const outcome = this.#handle(request)
-    if (request.action === Action.status && (outcome === Outcome.unknown || outcome === Outcome.open)) then(outcome)
+    if (
+      request.action === Action.status &&
+      (outcome === TransactionOutcome.unknown || outcome === TransactionOutcome.open)
+    )
+      then(outcome)
     else this.whenDurable(() => then(outcome))
   }
 
@@ -75,20 +79,20 @@ export class LocalTransactions {
   }
 
   /**
-   * Adds a half message; the first one begins the transaction. `Outcome.open`: it was added.
+   * Adds a half message; the first one begins the transaction. `TransactionOutcome.open`: it was added.
    * @param record completes the store's record of the message; not called without a disk
    */
-  add(request: TransactionRequest, isRelayed: boolean, record: (message: Message) => Lsn): Outcome {
+  add(request: TransactionRequest, isRelayed: boolean, record: (message: Message) => Lsn): TransactionOutcome {
     const key = keyOf(request)
     const status = this.#status(key)
-    if (status !== Outcome.open && status !== Outcome.unknown) return status
+    if (status !== TransactionOutcome.open && status !== TransactionOutcome.unknown) return status
     const message = request.message!
     const transaction = this.#byKey.get(key) ?? this.#begin(key, request)
     const exceeded = this.#exceeded(transaction, message)
     if (exceeded !== undefined) return this.#abort(transaction, exceeded)
     const { current } = transaction
     const checkTopic = request.checkTopic || current.checkTopic
-    if (status === Outcome.unknown || checkTopic !== current.checkTopic || current.checks > 0)
+    if (status === TransactionOutcome.unknown || checkTopic !== current.checkTopic || current.checks > 0)
       transaction.change({ checkTopic, checks: 0 })
     // The packet id of a relayed message is recorded later and on another node, so a repetition may not be recognised.
     if (current.isRelayed && message.qos === 2 && transaction.endsWith(message))
@@ -96,24 +100,25 @@ export class LocalTransactions {
     if (isRelayed && !current.isRelayed) transaction.change({ isRelayed })
     if (transaction.add(message)) this.#lsn = record(message)
     this.#wait(transaction)
-    return Outcome.open
+    return TransactionOutcome.open
   }
 
-  #status(key: string): Outcome {
+  #status(key: string): TransactionOutcome {
     const transaction = this.#byKey.get(key)
-    if (transaction) return transaction.current.phase === 'open' ? Outcome.open : Outcome.committed
-    if (this.#outcomes.includes(`+${key}`)) return Outcome.committed
-    return this.#outcomes.includes(`-${key}`) ? Outcome.aborted : Outcome.unknown
+    if (transaction)
+      return transaction.current.phase === 'open' ? TransactionOutcome.open : TransactionOutcome.committed
+    if (this.#outcomes.includes(`+${key}`)) return TransactionOutcome.committed
+    return this.#outcomes.includes(`-${key}`) ? TransactionOutcome.aborted : TransactionOutcome.unknown
   }
 
-  #handle(request: TransactionRequest): Outcome {
+  #handle(request: TransactionRequest): TransactionOutcome {
     const { store } = this.#context.queues
     const { action } = request
     if (action === Action.add) return this.add(request, true, (message) => store.message(message, false, 0, 0, 'fsync'))
     const key = keyOf(request)
     const status = this.#status(key)
-    if (status === Outcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))
-    if (status !== Outcome.open) return status
+    if (status === TransactionOutcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))
+    if (status !== TransactionOutcome.open) return status
     const transaction = this.#byKey.get(key)!
     if (action === Action.commit) return this.#commit(transaction, request.count)
     return action === Action.abort || action === Action.fail ? this.#abort(transaction) : status
@@ -131,31 +136,35 @@ export class LocalTransactions {
     return transaction
   }
 
-  #exceeded({ size, bytes, current }: Transaction, message: Message): Outcome | undefined {
+  #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
     const { limits, queues } = this.#context
-    if (size === 0 && this.#byKey.size > limits.transactions) return Outcome.tooMany
-    if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return Outcome.tooMany
-    if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes) return Outcome.tooLarge
-    return queues.store.full || queues.queued.bytes >= queues.limits.queueBytesTotal ? Outcome.storeFull : undefined
+    if (size === 0 && this.#byKey.size > limits.transactions) return TransactionOutcome.tooMany
+    if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
+    if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
+      return TransactionOutcome.tooLarge
+    return queues.store.full || queues.queued.bytes >= queues.limits.queueBytesTotal
+      ? TransactionOutcome.storeFull
+      : undefined
   }
 
-  #commit(transaction: Transaction, count: number): Outcome {
+  #commit(transaction: Transaction, count: number): TransactionOutcome {
     const context = this.#context
-    if (count === 0 && transaction.current.needsCount) return Outcome.needsCount
+    if (count === 0 && transaction.current.needsCount) return TransactionOutcome.needsCount
     const distinct = new Set<string | number>()
     for (let seq = 0; seq < transaction.next; seq++) {
       const message = transaction.message(seq)
-      if (!message || message.expiresAtMs <= context.clock.now()) return this.#abort(transaction, Outcome.incomplete)
-      if (!context.hasRoomFor(message)) return Outcome.noRoom
+      if (!message || message.expiresAtMs <= context.clock.now())
+        return this.#abort(transaction, TransactionOutcome.incomplete)
+      if (!context.hasRoomFor(message)) return TransactionOutcome.noRoom
       distinct.add(context.deduplication.keyOf(message, transaction, scopeOf) ?? seq)
     }
     if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
-      return this.#abort(transaction, Outcome.incomplete)
+      return this.#abort(transaction, TransactionOutcome.incomplete)
     context.wheel.cancel(transaction)
     this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
     // Subscribers get messages before their records are on disk, so the decision must be there first.
     this.whenDurable(() => this.#publishAll(transaction))
-    return Outcome.committed
+    return TransactionOutcome.committed
   }
 
   #publishAll(transaction: Transaction): void {
@@ -191,12 +200,12 @@ export class LocalTransactions {
   /** Records the receipt of a message that is not published. */
   #skip(transaction: Transaction): void {
     const { topics, queues } = this.#context
-    const empty = new Message(topics.named('$tx'), 1, false, Buffer.alloc(0), 0, 0, undefined, Infinity, undefined, 5)
+    const empty = new Message(topics.named('$tx'), 1, false, Buffer.alloc(0))
     transaction.addReceipt(empty)
     queues.store.message(empty, false, 0, 0, 'fsync')
   }
 
-  #abort(transaction: Transaction, why: Outcome = Outcome.aborted): Outcome {
+  #abort(transaction: Transaction, why: TransactionOutcome = TransactionOutcome.aborted): TransactionOutcome {
     this.#lsn = transaction.change({ phase: 'aborted' })
     this.#end(transaction)
     return why
@@ -236,7 +245,7 @@ export class LocalTransactions {
     const payload = Buffer.from(id)
     const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noLimits)
     const expiresAtMs = clock.now() + limits.transactionSeconds * 1000
-    return new Message(topic, 1, false, payload, 0, payload.length, properties, expiresAtMs, undefined, 5)
+    return new Message(topic, 1, false, payload, 0, payload.length, properties, expiresAtMs)
   }
 
   #restore(sessions: readonly RecoveredSession[]): void {

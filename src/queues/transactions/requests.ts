@@ -14,7 +14,7 @@ export const Action = {
 } as const
 
 /** The state of a transaction after a request. The numbers are on the wire. */
-export const Outcome = {
+export const TransactionOutcome = {
   unknown: 0,
   open: 1,
   committed: 2,
@@ -31,7 +31,7 @@ export const Outcome = {
   storeFull: 9,
   incomplete: 10,
 } as const
-export type Outcome = (typeof Outcome)[keyof typeof Outcome]
+export type TransactionOutcome = (typeof TransactionOutcome)[keyof typeof TransactionOutcome]
 
 export interface TransactionRequest {
   readonly action: number

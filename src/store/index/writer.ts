@@ -21,9 +21,9 @@ export interface IndexWriterOptions {
 }
 
 /** @param refusal the disk is full: the frame was not written, and the checkpoint has failed */
-type Done = (refusal: DiskFault | undefined) => void
+type IndexWriteDone = (refusal: DiskFault | undefined) => void
 type WriteCallback = (fault: DiskFault | undefined) => void
-type WriteStep = (next: Done) => void
+type WriteStep = (next: IndexWriteDone) => void
 
 /**
  * Writes checkpoints to both files of a generation. Each frame is synced in both before the next one is written.
@@ -77,12 +77,12 @@ export class IndexWriter {
   }
 
   /** Writes a frame. Its records begin at `frameHead`, and must not change until `done` is called. */
-  append(frame: RecordWriter, done: Done): void {
+  append(frame: RecordWriter, done: IndexWriteDone): void {
     this.#run(this.#frame(frame, FrameKind.changes), done)
   }
 
   /** Writes the last frame of a checkpoint. */
-  finish(frame: RecordWriter, done: Done): void {
+  finish(frame: RecordWriter, done: IndexWriteDone): void {
     const steps = this.#frame(frame, FrameKind.checkpoint)
     if (!this.#isAppendable) steps.push(this.#syncNames, this.#replaceOthers)
     this.#run([...steps, this.#confirm], done)
@@ -136,7 +136,7 @@ export class IndexWriter {
     this.#write(frame, () => next(undefined))
   }
 
-  #write(bytes: Uint8Array, next: Done): void {
+  #write(bytes: Uint8Array, next: IndexWriteDone): void {
     const { position } = this.#end
     const answered = (fault: DiskFault | undefined) => {
       if (fault && !isFull(fault)) return this.#fail(fault)
@@ -159,7 +159,7 @@ export class IndexWriter {
   }
 
   /** Runs the steps one after the other, until one fails. */
-  #run(steps: readonly WriteStep[], done: Done): void {
+  #run(steps: readonly WriteStep[], done: IndexWriteDone): void {
     this.#isBusy = true
     let at = 0
     const next = (refusal: DiskFault | undefined) => {
@@ -172,7 +172,7 @@ export class IndexWriter {
     next(undefined)
   }
 
-  #orFail(next: Done): WriteCallback {
+  #orFail(next: IndexWriteDone): WriteCallback {
     return (fault) => (fault ? this.#fail(fault) : next(undefined))
   }
 

@@ -3,7 +3,7 @@ import { TopicTable } from '../../mqtt/topic.ts'
 import { checkFilter, faultOf } from '../faults.ts'
 import { frameHead, isTornFrame, recordHead, type SegmentHead, segmentHead } from '../wal/frame-format.ts'
 import { MessageReader } from '../records/message.ts'
-import { type Damage, type OfflineStore, stretch } from './offline.ts'
+import { type Damage, type OfflineStore, describeRange } from './offline.ts'
 import { isAlive, type Lsn, type QueueView } from '../port.ts'
 import { readGrant, readHead, RecordType } from '../records/records.ts'
 import { scanSegment } from '../wal/scan.ts'
@@ -105,7 +105,14 @@ class StoreVerification {
   }
 
   #damaged(from: Lsn, to: Lsn, what: string): void {
-    this.#found.push({ ...stretch(this.#segments, from, to), from, to, what, records: undefined, copies: new Map() })
+    this.#found.push({
+      ...describeRange(this.#segments, from, to),
+      from,
+      to,
+      what,
+      records: undefined,
+      copies: new Map(),
+    })
   }
 
   /** Verifies the records of a frame, and returns their number. */
@@ -160,7 +167,7 @@ class StoreVerification {
     const segment = this.#segments.of(lsn)
     let found = elsewhere.get(segment)
     if (found) return found
-    const place = segment?.name ?? stretch(this.#segments, lsn, lsn).place
+    const place = segment?.name ?? describeRange(this.#segments, lsn, lsn).place
     const what = segment ? 'queues have messages here that are not there' : 'missing, and queues have messages there'
     found = { place, from: lsn, to: lsn, what, records: undefined, copies: new Map<string, number>() }
     elsewhere.set(segment, found)

@@ -3,7 +3,7 @@ import type { Stamp } from '../../mqtt/stamp.ts'
 import { parseTopicName, type QoS, type Topic, type TopicTable } from '../../mqtt/topic.ts'
 import { copyBytes } from '../../mqtt/bytes.ts'
 import { directWriteBytes } from '../../mqtt/output.ts'
-import { type MessagePacker, RetainedMessage } from './packed-message.ts'
+import { type MessagePacker, PackedRetained } from './packed-message.ts'
 import { publisherOf, recipientFlags } from './records.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 
@@ -307,7 +307,7 @@ export class MessageReader {
    * The retained message in packed form. Its expiry is in the store's time.
    * @throws MqttError when the topic name is not valid
    */
-  packed(packing: MessagePacker): RetainedMessage {
+  packed(packing: MessagePacker): PackedRetained {
     const { buffer } = this.#reader
     const name = parseTopicName(buffer.toString('utf8', this.#topicStart, this.#topicEnd))
     const hasProperties = this.#propertiesStart >= 0
@@ -317,7 +317,7 @@ export class MessageReader {
     if (hasPublisher) writer.block(buffer, this.#publisherStart, this.#publisherEnd)
     const packed = packing.end(buffer, this.payloadStart, this.payloadEnd)
     const expiry = this.expiryStoreMs === Infinity ? undefined : this.expiryStoreMs
-    return new RetainedMessage(name, packed, expiry, this.stamp())
+    return new PackedRetained(name, packed, expiry, this.stamp())
   }
 
   /** Copies the encoded body. */
@@ -335,7 +335,7 @@ export class MessageReader {
     const source = this.#reader.buffer
     const expiresAtMs = this.expiryStoreMs - offsetMs
     const topic = this.topic(topics)
-    return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher, 5)
+    return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
   }
 
   #findIn(block: number, session: number, seq: number): boolean {

@@ -30,7 +30,7 @@ const expiryBytes = 40
 const stampBytes = 64
 
 /** A retained message in a form that takes little memory. `MessagePacker` converts it. */
-export class RetainedMessage {
+export class PackedRetained {
   /** Index in the retained store's heap of expiries; below 0: it does not expire. */
   heapIndex = -1
   /** Value of the retained store's counter when it was set. */
@@ -78,7 +78,7 @@ export class MessagePacker {
   #page = Buffer.allocUnsafeSlow(pageBytes)
   #used = 0
 
-  pack(message: Message): RetainedMessage {
+  pack(message: Message): PackedRetained {
     const {
       topic,
       qos,
@@ -95,7 +95,7 @@ export class MessagePacker {
     if (properties !== undefined) writer.block(properties, 0, properties.length)
     if (publisher !== undefined) writer.text(publisher)
     const packed = this.end(source, payloadStart, payloadEnd)
-    return new RetainedMessage(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
+    return new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
   }
 
   /**
@@ -129,7 +129,7 @@ export class MessagePacker {
     return packed
   }
 
-  unpack({ name, packed, expiresAtMs, stamp }: RetainedMessage): Message {
+  unpack({ name, packed, expiresAtMs, stamp }: PackedRetained): Message {
     const isString = typeof packed === 'string'
     const nameBytes = Buffer.byteLength(name)
     this.#makeRoom(nameBytes + (isString ? packed.length : 0))
@@ -143,7 +143,7 @@ export class MessagePacker {
     const publisher = flags & Flags.publisher ? { clientId: reader.text() } : undefined
     const { buffer, at, end } = reader
     const qos = (flags & Flags.qos) as QoS
-    const message = new Message(topic, qos, true, buffer, at, end, properties, expiresAtMs ?? Infinity, publisher, 5)
+    const message = new Message(topic, qos, true, buffer, at, end, properties, expiresAtMs ?? Infinity, publisher)
     message.stamp = stamp
     message.persistent = (flags & Flags.lasting) !== 0
     return message

@@ -4,7 +4,7 @@ import type { FrameKey } from '../wal/frame-format.ts'
 import { loadIndex } from '../index/load.ts'
 import type { IndexEnd } from '../index/reader.ts'
 import { WriteAheadLog } from '../wal/wal.ts'
-import type { RetainedMessage } from '../records/packed-message.ts'
+import type { PackedRetained } from '../records/packed-message.ts'
 import type { Lsn, Recovered, RecoveredSession } from '../port.ts'
 import { RecordType, writeHead } from '../records/records.ts'
 import { RecordReplay, type SessionBuilder } from './replay-records.ts'
@@ -72,7 +72,7 @@ export function keyOf({ storeId, checksum = crc32 }: Pick<DiskStoreOptions, 'sto
 }
 
 /** The retained messages, with expiries of this process's clock. */
-function* retainedOf({ retained }: RecordReplay, offsetMs: number): Generator<RetainedMessage, void, void> {
+function* retainedOf({ retained }: RecordReplay, offsetMs: number): Generator<PackedRetained, void, void> {
   for (const message of retained.take()) {
     if (message.expiresAtMs !== undefined) message.expiresAtMs -= offsetMs
     yield message

@@ -1,4 +1,4 @@
-import type { RetainedMessage } from '../records/packed-message.ts'
+import type { PackedRetained } from '../records/packed-message.ts'
 
 /**
  * Retained messages that are rebuilt from the index and the log. The first checkpoint of an index has each topic once,
@@ -9,12 +9,12 @@ import type { RetainedMessage } from '../records/packed-message.ts'
  *   after                  list [a = 1, b = 1]   changes {b = 2}        take() returns a = 1, b = 2
  */
 export class RecoveredRetained {
-  #list: RetainedMessage[] = []
+  #list: PackedRetained[] = []
   /** By topic; undefined: no message is retained. Has precedence over the list. */
-  readonly #changes = new Map<string, RetainedMessage | undefined>()
+  readonly #changes = new Map<string, PackedRetained | undefined>()
 
   /** Adds a message of the first checkpoint. */
-  add(message: RetainedMessage): void {
+  add(message: PackedRetained): void {
     if (message.isEmpty || (this.#changes.size > 0 && this.#changes.has(message.name))) this.change(message)
     else this.#list.push(message)
   }
@@ -23,7 +23,7 @@ export class RecoveredRetained {
    * Replaces the message of a topic. An empty one clears the topic, but is kept if it has a stamp, because other nodes
    * need it.
    */
-  change(message: RetainedMessage): void {
+  change(message: PackedRetained): void {
     this.#changes.set(message.name, message.isEmpty && message.stamp === undefined ? undefined : message)
   }
 
@@ -32,7 +32,7 @@ export class RecoveredRetained {
   }
 
   /** Returns and removes all messages. If a topic occurs twice, the later message is valid. */
-  *take(): Generator<RetainedMessage, void, void> {
+  *take(): Generator<PackedRetained, void, void> {
     for (const message of this.#list) if (this.#changes.size === 0 || !this.#changes.has(message.name)) yield message
     this.#list = []
     for (const message of this.#changes.values()) if (message !== undefined) yield message

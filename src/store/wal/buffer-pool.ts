@@ -23,7 +23,7 @@ export class BufferPool {
 
   /** Returns a buffer that came from `take`. */
   give(buffer: Buffer): void {
-    const shelf = this.#free[31 - Math.clz32(buffer.length)]!
-    if ((shelf.length + 1) * buffer.length <= this.#maxBytes) shelf.push(buffer)
+    const freeList = this.#free[31 - Math.clz32(buffer.length)]!
+    if ((freeList.length + 1) * buffer.length <= this.#maxBytes) freeList.push(buffer)
   }
 }

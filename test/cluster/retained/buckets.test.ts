@@ -28,18 +28,7 @@ test('after any changes, a bucket lists all topics with a stamp, and its hash ma
       const payload = Buffer.alloc(random.chance(0.2) ? 0 : random.between(1, 100))
       const expiresAtMs = random.chance(0.3) ? ms + random.between(0, 40) : Infinity
       const { length } = payload
-      const message = new Message(
-        random.pick(topics),
-        0,
-        true,
-        payload,
-        0,
-        length,
-        undefined,
-        expiresAtMs,
-        undefined,
-        5,
-      )
+      const message = new Message(random.pick(topics), 0, true, payload, 0, length, undefined, expiresAtMs)
       message.stamp = stampOrNone()
       retained.set(message)
     }

@@ -13,7 +13,7 @@ const topics = new TopicTable()
 
 function message(topic: string, text: string, stamp?: Stamp): Message {
   const payload = Buffer.from(text)
-  const made = new Message(topics.named(topic), 0, true, payload, 0, payload.length, undefined, Infinity, undefined, 5)
+  const made = new Message(topics.named(topic), 0, true, payload)
   made.stamp = stamp
   return made.keep()
 }

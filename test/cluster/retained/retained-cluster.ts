@@ -160,7 +160,7 @@ export class Replica implements Peers {
     const payload = Buffer.from(text)
     const expiresAtMs = this.#cluster.time.now() + expirySeconds * 1000
     const message = (): Message =>
-      new Message(this.#topics.named(topic), 1, true, payload, 0, payload.length, undefined, expiresAtMs, undefined, 5)
+      new Message(this.#topics.named(topic), 1, true, payload, 0, payload.length, undefined, expiresAtMs)
     const own = message()
     const lsn = this.#keep(own)
     if (lsn === undefined) return undefined

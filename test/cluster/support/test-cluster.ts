@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import type { BrokerOptions } from '../../../src/broker/options.ts'
+import type { BrokerCoreOptions } from '../../../src/broker/options.ts'
 import type { Limits } from '../../../src/broker/limits.ts'
 import type { ClusterNode, ClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
@@ -13,7 +13,7 @@ import { Machine } from './machine.ts'
 
 // Clusters in one thread. Only clock, network and disks are simulated.
 
-type Keeping = NonNullable<BrokerOptions['durabilityPolicy']>
+type Keeping = NonNullable<BrokerCoreOptions['durabilityPolicy']>
 
 export interface TestClusterOptions {
   readonly stores?: 'disk' | 'memory'
@@ -27,7 +27,7 @@ export interface TestClusterOptions {
   readonly creditBytes?: number
   readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
   /** The queues and streams in the configuration of each node. */
-  readonly sources?: BrokerOptions['sources']
+  readonly sources?: BrokerCoreOptions['sources']
   /** Maximum difference of the wall clocks. */
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { KeyLine } from '../../../src/queues/dispatch/key-lines.ts'
-import { Segment } from '../../../src/queues/log/segment.ts'
+import { SourceSegment } from '../../../src/queues/log/segment.ts'
 import { Source } from '../../../src/queues/source.ts'
 import { StreamReader } from '../../../src/streams/reader.ts'
 import { patch } from '../patch.ts'
@@ -33,10 +33,10 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
     0,
     () =>
       patch(
-        Segment.prototype,
+        SourceSegment.prototype,
         'restore',
         (restore) =>
-          function (this: Segment, session) {
+          function (this: SourceSegment, session) {
             restore.call(this, session)
             this.remove(this.head)
           },

@@ -33,7 +33,7 @@ describe('a message is the same after packing and unpacking', () => {
       const source = Buffer.concat([Buffer.from('before'), bytesOf(payload), Buffer.from('behind')])
       const extra = properties === undefined ? undefined : bytesOf(properties)
       const topic = topics.named(name)
-      const message = new Message(topic, qos, true, source, 6, 6 + payload, extra, expiresAtMs, publisher, 5)
+      const message = new Message(topic, qos, true, source, 6, 6 + payload, extra, expiresAtMs, publisher)
       message.stamp = stamp
       message.persistent = qos === 1
       const packed = packing.pack(message)
@@ -49,9 +49,7 @@ test('an unpacked message stays valid while others are unpacked', () => {
   const slab = new Slab()
   const packed = Array.from({ length: 1000 }, (_, at) => {
     const payload = Buffer.from(`payload ${at}`)
-    return packing.pack(
-      new Message(topics.named(`topic ${at}`), 0, true, payload, 0, payload.length, undefined, Infinity, undefined, 5),
-    )
+    return packing.pack(new Message(topics.named(`topic ${at}`), 0, true, payload))
   })
   const messages = packed.map((one) => packing.unpack(one))
   for (const [at, message] of messages.entries())

@@ -122,7 +122,6 @@ function messageOf(random: SeededRandom): Message {
   return new Message(
     ...([topic, random.below(3) as QoS, retain, source, start, source.length, properties, expiresAtMs] as const),
     random.once(2) ? { clientId: 'pub' } : undefined,
-    5,
   )
 }
 
@@ -197,13 +196,7 @@ test.each([4095, 4096, 70_000])(
     const payload = new Uint8Array(length).fill(7)
     const properties = Uint8Array.of(1, 1)
     const topic = topics.named('a')
-    const bytes = record(
-      new Message(topic, 1, false, payload, 0, length, properties, Infinity, undefined, 5),
-      [],
-      false,
-      0,
-      0,
-    )
+    const bytes = record(new Message(topic, 1, false, payload, 0, length, properties), [], false, 0, 0)
     const message = new MessageReader().over(bytes, 0, bytes.length).message(topics, offsetMs)
     bytes.fill(0)
     expect(Uint8Array.from(message.properties!)).toEqual(properties)

@@ -41,10 +41,10 @@ const unsupported = byOption([
 ])
 
 /** `security`: all listeners, or one with `per_listener_settings true`. */
-export type Scope = 'global' | 'security' | 'listener'
+export type OptionScope = 'global' | 'security' | 'listener'
 
 /** Without them, a listener would allow more than in Mosquitto. */
-export const restrictions = byOption<readonly [Scope, note: string]>([
+export const restrictions = byOption<readonly [OptionScope, note: string]>([
   ['plugin auth_plugin', ['security', 'there are no plugins; see auth.http, auth.jwt and permissions']],
   ['clientid_prefixes', ['global', 'client ids cannot be restricted by a prefix']],
   ['retain_available', ['global', 'deny the action retain in permissions instead']],

@@ -1,6 +1,6 @@
 import { limitKeys } from './limits.ts'
 import type { ConfLine } from './lines.ts'
-import { drop, restrictions, type Scope } from './options.ts'
+import { drop, restrictions, type OptionScope } from './options.ts'
 
 const listenerOptions = [
   'protocol',
@@ -73,7 +73,7 @@ export function sectionsOf(lines: readonly ConfLine[]): Sections {
 }
 
 /** `note` is set for a restriction that cannot be converted. */
-function kindOf(option: string): readonly [Scope, note?: string] {
+function kindOf(option: string): readonly [OptionScope, note?: string] {
   if (option === 'listener' || listenerOptions.includes(option)) return ['listener']
   if (securityOptions.includes(option)) return ['security']
   if (option === 'persistence' || limitKeys.has(option)) return ['global']

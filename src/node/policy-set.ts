@@ -1,10 +1,10 @@
 import type { Hooks } from '../access/hooks.ts'
-import type { Rulebook } from '../broker/authorization.ts'
+import type { PolicySet } from '../broker/authorization.ts'
 import type { Config } from '../config/config.ts'
 import { policiesOf } from '../config/permissions.ts'
 
 /** The permissions of a configuration, and its users. */
-export function rulebookOf(config: Config, hooks: Hooks): Rulebook {
+export function policySetOf(config: Config, hooks: Hooks): PolicySet {
   const { auth } = config
   const policies = policiesOf(config)
   return {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { beforeEach, expect, test } from 'vitest'
 import type { Hooks } from '../../src/access/hooks.ts'
-import { rulebookOf } from '../../src/node/rulebook.ts'
+import { policySetOf } from '../../src/node/policy-set.ts'
 import { AuthFiles } from '../support/auth.ts'
 
 // A session from the disk or from another node only has a user name. These tests check its permissions until the user logs in.
@@ -38,4 +38,4 @@ const cases: readonly [what: string, text: string, hooks: Hooks, user: string, w
 ]
 
 for (const [what, text, hooks, user, wanted] of cases)
-  test(what, () => expect(rulebookOf(files.config(text), hooks).named(user)).toEqual(wanted))
+  test(what, () => expect(policySetOf(files.config(text), hooks).named(user)).toEqual(wanted))
