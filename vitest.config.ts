@@ -2,13 +2,21 @@ import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
-/** Files with searches, large loads or many processes. They run with SLOW=1, as in CI, and with SEARCH=1. */
+/** CI sets SLOW=1. */
+const runsSlow = process.env.SLOW === '1' || process.env.SEARCH === '1'
+
+/** Files with searches, large loads or many processes. Single tests of this kind have the tag `slow`. */
 const slow = [
+  'test/abuse/15-fail-open.test.ts',
   'test/abuse/21-takeover.test.ts',
   'test/abuse/23-slow.test.ts',
   'test/admin/openapi-fuzz.test.ts',
+  'test/aedes/aedes.test.ts',
+  'test/cli/bench.test.ts',
+  'test/cli/cluster-rotate-key.test.ts',
   'test/cli/messages-cluster.test.ts',
   'test/cli/three-nodes.test.ts',
+  'test/cluster/forwarding/faults.test.ts',
   'test/cluster/forwarding/forwarding.test.ts',
   'test/cluster/handover/handover.test.ts',
   'test/cluster/handover/kill.test.ts',
@@ -36,7 +44,7 @@ const slow = [
 const isNamed = (part: string): boolean => process.argv.some((word) => word.includes(part))
 const isSelected = (file: string): boolean => isNamed(file) || process.argv.some((word) => file.includes(word))
 const excluded = [
-  ...(process.env.SLOW === '1' || process.env.SEARCH === '1' ? [] : slow.filter((file) => !isSelected(file))),
+  ...(runsSlow ? [] : slow.filter((file) => !isSelected(file))),
   ...(process.env.PEERS === '1' ? [] : ['test/peers/**', 'test/faults/**']),
   ...(process.env.SEARCH === '1' || isNamed('mutants.test') ? [] : ['test/**/*mutants.test.ts']),
   ...(process.env.SEARCH === '1' || isNamed('.long.test') ? [] : ['test/**/*.long.test.ts']),
@@ -75,15 +83,15 @@ const simulations = ['test/sim/**/*.test.ts']
 
 /** Sizes of the searches without SEARCH=1, unless the environment has others. The tests have the full sizes as defaults. */
 const shortSearches = {
-  BROKER_SEEDS: '200',
+  BROKER_SEEDS: runsSlow ? '200' : '50',
   GOSSIP_SEEDS: '300',
-  MATRIX_CASES: '100000',
+  MATRIX_CASES: runsSlow ? '100000' : '30000',
   MEMBERS_SEEDS: '3',
   RETAINED_SEEDS: '24',
-  RIGHTS_CASES: '50000',
-  STORE_SEEDS: '48',
+  RIGHTS_CASES: runsSlow ? '50000' : '20000',
+  STORE_SEEDS: runsSlow ? '48' : '24',
   TENANT_WORLDS: '8',
-  TREE_RUNS: '100',
+  TREE_RUNS: runsSlow ? '100' : '30',
 }
 if (process.env.SEARCH !== '1') for (const [name, size] of Object.entries(shortSearches)) process.env[name] ??= size
 
@@ -101,6 +109,7 @@ export default defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     expect: { poll: { timeout: 30_000 } },
+    tags: [{ name: 'slow', skip: !runsSlow && !isNamed('.test.ts') }],
     pool: 'forks',
     // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
     // into a function call. Only coverage reports need it; mutants that change source text do not work with it.
@@ -110,6 +119,8 @@ export default defineConfig({
       // Simulations create much garbage, which costs less time in a large young generation.
       '--min-semi-space-size=32',
       '--max-semi-space-size=32',
+      // All cores are busy, so helper threads only add work.
+      '--single-threaded-gc',
     ],
     // Tests also wait for sockets and disks, so one worker more than there are cores keeps all of them busy.
     maxWorkers: availableParallelism() + 1,

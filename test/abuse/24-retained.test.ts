@@ -13,29 +13,33 @@ describe('abuse 24: very many retained messages', () => {
     return server
   }
 
-  test(`sends ${many} retained messages once each to a subscriber of #, at the speed of its socket, and serves others meanwhile`, () => {
-    const server = filled()
-    const to = server.client('to')
-    const other = server.client('other')
-    to.confirmsWrites = false
-    to.subscribe('#')
-    let [rounds, came] = [0, 0]
-    const seen = new Set<string>()
-    while (seen.size < many && rounds++ < many) {
-      // A quarter of the unsent bytes that a socket may have, and one more message.
-      expect(to.connection.heldBytes).toBeLessThan(defaultLimits.unsentBytes / 4 + 1000)
-      for (const packet of to.takePackets())
-        if (packet.cmd === 'publish') {
-          came++
-          seen.add(packet.topic)
-        }
-      other.send({ cmd: 'pingreq' })
-      expect(other.takePackets()).toMatchObject([{ cmd: 'pingresp' }])
-      to.confirmWrites()
-    }
-    expect([came, seen.size]).toEqual([many, many])
-    expect(rounds).toBeGreaterThan((many * 100) / defaultLimits.unsentBytes)
-  })
+  test(
+    `sends ${many} retained messages once each to a subscriber of #, at the speed of its socket, and serves others meanwhile`,
+    { tags: 'slow' },
+    () => {
+      const server = filled()
+      const to = server.client('to')
+      const other = server.client('other')
+      to.confirmsWrites = false
+      to.subscribe('#')
+      let [rounds, came] = [0, 0]
+      const seen = new Set<string>()
+      while (seen.size < many && rounds++ < many) {
+        // A quarter of the unsent bytes that a socket may have, and one more message.
+        expect(to.connection.heldBytes).toBeLessThan(defaultLimits.unsentBytes / 4 + 1000)
+        for (const packet of to.takePackets())
+          if (packet.cmd === 'publish') {
+            came++
+            seen.add(packet.topic)
+          }
+        other.send({ cmd: 'pingreq' })
+        expect(other.takePackets()).toMatchObject([{ cmd: 'pingresp' }])
+        to.confirmWrites()
+      }
+      expect([came, seen.size]).toEqual([many, many])
+      expect(rounds).toBeGreaterThan((many * 100) / defaultLimits.unsentBytes)
+    },
+  )
 
   test('does not retain a message on a new topic above the limit, and counts it', () => {
     const server = new InProcessBroker({ limits: { retainedMessages: 10, retainedBytes: 2000 } })

@@ -94,23 +94,27 @@ test('limits connections and connection rates; a closed connection makes room', 
   expect(quick.refused).toMatchObject({ 'too-many-at-once': 0, 'too-fast': 4, 'too-many-neighbours': 0 })
 })
 
-test('allows thousands of clients behind one address, and limits unauthenticated connections and floods', () => {
-  const rates = new ConnectionRates()
-  const address = '192.0.2.1'
-  for (let at = 0; at < 8000; at++) expect(rates.open(address, 0)).toBeUndefined()
-  for (let at = 0; at < 8000; at++) rates.identified(address)
-  for (let at = 0; at < 8192; at++) expect(rates.open(address, 0)).toBeUndefined()
-  expect(rates.open(address, 0)).toBe('too-many-before-connect')
-  expect(rates.open('192.0.2.2', 0)).toBeUndefined()
-  let taken = 0
-  for (let ms = 0; ms < 60_000; ms++) {
-    rates.identified(address)
-    rates.close(address)
-    if (rates.open(address, ms) === undefined) taken++
-  }
-  // The remaining burst, and 500 per second.
-  expect(taken).toBe(20_000 - 16_192 + 59.999 * 500 - 0.5)
-})
+test(
+  'allows thousands of clients behind one address, and limits unauthenticated connections and floods',
+  { tags: 'slow' },
+  () => {
+    const rates = new ConnectionRates()
+    const address = '192.0.2.1'
+    for (let at = 0; at < 8000; at++) expect(rates.open(address, 0)).toBeUndefined()
+    for (let at = 0; at < 8000; at++) rates.identified(address)
+    for (let at = 0; at < 8192; at++) expect(rates.open(address, 0)).toBeUndefined()
+    expect(rates.open(address, 0)).toBe('too-many-before-connect')
+    expect(rates.open('192.0.2.2', 0)).toBeUndefined()
+    let taken = 0
+    for (let ms = 0; ms < 60_000; ms++) {
+      rates.identified(address)
+      rates.close(address)
+      if (rates.open(address, ms) === undefined) taken++
+    }
+    // The remaining burst, and 500 per second.
+    expect(taken).toBe(20_000 - 16_192 + 59.999 * 500 - 0.5)
+  },
+)
 
 test('exempts loopback addresses', () => {
   const rates = new ConnectionRates(limits)
@@ -119,7 +123,7 @@ test('exempts loopback addresses', () => {
   expect(rates.size).toBe(0)
 })
 
-test('limits the table to a hundred thousand addresses, and keeps the limits of active ones', () => {
+test('limits the table to a hundred thousand addresses, and keeps the limits of active ones', { tags: 'slow' }, () => {
   const rates = new ConnectionRates({ atOnce: 2, perSecond: 5, neighbours: 500 })
   const addressOf = (at: number): string => `10.${(at >> 16) & 255}.${(at >> 8) & 255}.${at & 255}`
   for (let at = 0; at < 2; at++) rates.open('192.0.2.1', 0)
@@ -138,6 +142,6 @@ test('limits the table to a hundred thousand addresses, and keeps the limits of 
   expect(rates.open(addressOf(600), 1000)).toBeUndefined()
 })
 
-test('forgets only addresses that are below their limits', () => {
+test('forgets only addresses that are below their limits', { tags: 'slow' }, () => {
   expect(connectionsDiffer(7)).toBeUndefined()
 })

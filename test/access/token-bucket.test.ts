@@ -65,7 +65,7 @@ describe('limits messages and bytes, by client and by user', () => {
     ).toBeUndefined()
   })
 
-  test('keeps the buckets of clients that reconnect', () => {
+  test('keeps the buckets of clients that reconnect', { tags: 'slow' }, () => {
     expect(messagesDiffer(7)).toBeUndefined()
   })
 

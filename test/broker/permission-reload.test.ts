@@ -37,7 +37,7 @@ function crowd(count: number): InProcessBroker {
   return server
 }
 
-test('a reload updates a thousand sessions per tick, each of them once', () => {
+test('a reload updates a thousand sessions per tick, each of them once', { tags: 'slow' }, () => {
   const server = crowd(3500)
   given = []
   server.broker.replacePermissions(policySet(others))

@@ -53,15 +53,14 @@ describe('messages', () => {
     expect(published[0]).toMatchObject({ topic: 'a b/c' })
   })
 
-  test('100,000 lines arrive in order', async () => {
+  test('100,000 lines arrive in order', { tags: 'slow' }, async () => {
     const { port, published } = await startAedes()
     const lines = Array.from({ length: 100_000 }, (_, at) => `line ${at}`)
     expect(await godwit(['pub', '-p', String(port), '-t', 'a', '-l', '-q', '1'], { input: lines.join('\n') })).toEqual(
       ok,
     )
     expect(published.map(({ payload }) => payload.toString())).toEqual(lines)
-    // This takes more than 30 s on a busy machine.
-  }, 600_000)
+  })
 
   test('a slow broker slows down the reading of stdin', async () => {
     const line = Buffer.alloc(65_536, 'x').fill('\n', 65_535)

@@ -151,7 +151,7 @@ describe('after CONNECT', () => {
     }
   })
 
-  test('random bytes only close the connection', () => {
+  test('random bytes only close the connection', { tags: 'slow' }, () => {
     const setup = new TestContext()
     for (let seed = 0; seed < 20_000; seed++) {
       const random = new SeededRandom(seed)

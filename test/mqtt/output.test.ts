@@ -274,7 +274,7 @@ describe('a slow client', () => {
   })
 })
 
-test('sends all data complete and in order, for any turns and any write speed', () => {
+test('sends all data complete and in order, for any turns and any write speed', { tags: 'slow' }, () => {
   for (let seed = 0; seed < 100; seed++) {
     const random = new SeededRandom(seed)
     const { turn, stream, output } = setup()

@@ -19,7 +19,7 @@ function received(line: TestConnection): { packet: Packet; bytes: Uint8Array }[]
   }))
 }
 
-test('a forwarded message is equal to the received one, for all versions and encodings', () => {
+test('a forwarded message is equal to the received one, for all versions and encodings', { tags: 'slow' }, () => {
   for (let seed = 0; seed < 1500; seed++) {
     try {
       deliver(new SeededRandom(seed))

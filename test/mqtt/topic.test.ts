@@ -151,7 +151,7 @@ describe('the topic table', () => {
     expect(table.named('0')).toBe(table.named('0'))
   })
 
-  test('grows, and distinguishes names with equal hashes', () => {
+  test('grows, and distinguishes names with equal hashes', { tags: 'slow' }, () => {
     // Enough names that about ten pairs have the same 32-bit hash.
     const table = new TopicTable(7, 1_000_000)
     const random = new SeededRandom(1)

@@ -11,14 +11,18 @@ test.each(['t/#', '$queue/#', '$queue/q'])('a message enters once with the filte
   expect(hand.source.messages).toBe(0)
 })
 
-test.each([0, 1] as const)('a backlog is packed into segments, and drains in order with QoS %i', (qos) => {
-  const hand = SourceBroker.queue()
-  hand.fill(66_000)
-  expect(hand.source.logs[0]!.segments).toHaveLength(2)
-  expect(hand.consumer('a', { qos, prefetch: 1000 }).drain().join()).toBe(numbers(0, 66_000).join())
-  expect(hand.source.logs[0]).toMatchObject({ segments: [], messages: 0, bytes: 0 })
-  expect(hand.broker.sessions.queued.bytes).toBe(0)
-})
+test.each([0, 1] as const)(
+  'a backlog is packed into segments, and drains in order with QoS %i',
+  { tags: 'slow' },
+  (qos) => {
+    const hand = SourceBroker.queue()
+    hand.fill(66_000)
+    expect(hand.source.logs[0]!.segments).toHaveLength(2)
+    expect(hand.consumer('a', { qos, prefetch: 1000 }).drain().join()).toBe(numbers(0, 66_000).join())
+    expect(hand.source.logs[0]).toMatchObject({ segments: [], messages: 0, bytes: 0 })
+    expect(hand.broker.sessions.queued.bytes).toBe(0)
+  },
+)
 
 describe('a delivery that fails', () => {
   test.each(['refused', 'closed', 'timed out'])('goes to the next consumer after a delay: %s', (how) => {

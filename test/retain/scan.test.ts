@@ -14,7 +14,7 @@ const wild = fc.oneof(
   fc.constantFrom('a/+/b', 'a/b/#', '+/b/a', 'a/b', '+/b/#', '+/+/b', 'a/+/b/#', '/b/#', 'b!/+', '+/b!/a'),
 )
 
-test('a skip moves forward, and misses no match', () => {
+test('a skip moves forward, and misses no match', { tags: 'slow' }, () => {
   fc.assert(
     fc.property(wild, names, fc.array(names, { maxLength: 30, size: 'max' }), (filter, name, others) => {
       const scan = new FilterScan(filter)

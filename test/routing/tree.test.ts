@@ -223,19 +223,23 @@ test('a thousand overlapping filters of one session give one delivery', () => {
   expect(deliveries[0]?.subscriptionIds?.length).toBe(1024)
 })
 
-test('matches with very many subscribers are removed from the cache, oldest first, and computed again', () => {
-  const tree = new SubscriptionTree<Session>()
-  const crowd = Array.from({ length: 20_000 }, (_, i) => ({ name: `c${i}`, online: true, room: 1, mayReceive }))
-  for (const session of crowd) tree.subscribe(session, parseFilter('#'), plain)
-  const table = new TopicTable()
-  const topics = Array.from({ length: 60 }, (_, i) => table.named(`t/${i}`))
-  const routes = topics.map((topic) => tree.match(topic))
-  const held = routes.reduce((sum, route) => sum + route.deliveries.length, 0)
-  expect(held).toBe(1_000_000)
-  for (const topic of topics) expect(tree.match(topic).deliveries.length).toBe(20_000)
-})
+test(
+  'matches with very many subscribers are removed from the cache, oldest first, and computed again',
+  { tags: 'slow' },
+  () => {
+    const tree = new SubscriptionTree<Session>()
+    const crowd = Array.from({ length: 20_000 }, (_, i) => ({ name: `c${i}`, online: true, room: 1, mayReceive }))
+    for (const session of crowd) tree.subscribe(session, parseFilter('#'), plain)
+    const table = new TopicTable()
+    const topics = Array.from({ length: 60 }, (_, i) => table.named(`t/${i}`))
+    const routes = topics.map((topic) => tree.match(topic))
+    const held = routes.reduce((sum, route) => sum + route.deliveries.length, 0)
+    expect(held).toBe(1_000_000)
+    for (const topic of topics) expect(tree.match(topic).deliveries.length).toBe(20_000)
+  },
+)
 
-test('tables grow, shrink and reuse their space', () => {
+test('tables grow, shrink and reuse their space', { tags: 'slow' }, () => {
   const tree = new SubscriptionTree<Session>()
   const [one] = sessions as [Session]
   const table = new TopicTable()

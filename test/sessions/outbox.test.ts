@@ -209,7 +209,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 describe('an outbox', () => {
-  test('behaves like a list', () => {
+  test('behaves like a list', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(
         fc.record({

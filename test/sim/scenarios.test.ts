@@ -199,7 +199,7 @@ describe('slow readers', () => {
     expect(deliveriesOn(stalled, 't').length).toBe(deliveriesOn(other, 't').length)
   })
 
-  test('sends 50,000 retained messages to a slow client at its speed, in limited memory', () => {
+  test('sends 50,000 retained messages to a slow client at its speed, in limited memory', { tags: 'slow' }, () => {
     const simulation = faultFreeSimulation({ networkConditions: { burstBytes: 3000 } })
     const count = 50_000
     for (let i = 0; i < count; i++)

@@ -29,7 +29,7 @@ function noteStore() {
   return { writer, restart, subscriptions, commit: () => commit() }
 }
 
-test('the received messages are the same as in a model, after any number of crashes', () => {
+test('the received messages are the same as in a model, after any number of crashes', { tags: 'slow' }, () => {
   for (let seed = 0; seed < 40; seed++) {
     const random = new SimulationRandom(seed)
     const { writer, restart, subscriptions } = noteStore()

@@ -15,7 +15,7 @@ function anew(retained: RetainedStore): RetainedBuckets {
   return buckets
 }
 
-test('after any changes, a bucket lists all topics with a stamp, and its hash matches them', () => {
+test('after any changes, a bucket lists all topics with a stamp, and its hash matches them', { tags: 'slow' }, () => {
   for (let seed = 0; seed < 60; seed++) {
     const random = new SimulationRandom(seed)
     const retained = new RetainedStore({ messages: 12, bytes: 2000 }, 6)

@@ -64,7 +64,7 @@ describe('frames', () => {
     }
   }
 
-  test('arrive unchanged, for any size and any chunks', () => {
+  test('arrive unchanged, for any size and any chunks', { tags: 'slow' }, () => {
     for (const seed of seeds(60)) {
       const random = new SimulationRandom(seed)
       const scale = random.pick([3, 300, 5000, 100_000])
@@ -146,7 +146,7 @@ test('a link that breaks at any byte delivers a prefix of what was sent, and bot
   }
 })
 
-test('after random dials, failures and restarts there is one link for each pair of nodes', () => {
+test('after random dials, failures and restarts there is one link for each pair of nodes', { tags: 'slow' }, () => {
   for (const seed of seeds(Number(process.env.LINK_SEEDS ?? 40))) expect(randomFaults(seed), `seed ${seed}`).toEqual([])
 })
 

@@ -163,7 +163,7 @@ describe('a message record is read as it was written', () => {
     }
   })
 
-  test('truncated or changed, it is refused or read without other errors', () => {
+  test('truncated or changed, it is refused or read without other errors', { tags: 'slow' }, () => {
     const random = new SeededRandom(1)
     const reader = new MessageReader()
     for (let round = 0; round < 3000; round++) {
