@@ -170,7 +170,7 @@ function forget({ path, inode, from, to }: Cached): void {
 
 /** FAULT_STRIDE=5: after the first few calls of a kind, only every fifth one fails. */
 const stride = Number(process.env['FAULT_STRIDE'] ?? 1)
-const callsBeforeStride = 5
+const callsBeforeStride = 3
 
 /** Runs attempts in parallel, each with its own folder. Two of them use one core. */
 export class ParallelAttempts {

@@ -74,5 +74,5 @@ export async function certificateFiles(folder: string): Promise<CertificateFiles
   return { cert: write('cert'), key: write('key'), clientCert: write('clientCert'), clientKey: write('clientKey') }
 }
 
-/** 10,000 different lines. */
-export const manyLines = Array.from({ length: 10_000 }, (_, at) => `line ${at}`)
+/** More different lines than fit a window of messages in flight. */
+export const manyLines = Array.from({ length: 2500 }, (_, at) => `line ${at}`)

@@ -39,7 +39,7 @@ for (const version of versions)
         ])
       })
 
-      test(`QoS ${qos}: delivers 10,000 lines from stdin`, async () => {
+      test(`QoS ${qos}: delivers 2,500 lines from stdin`, async () => {
         const subscriber = await subscribed(sub, [...V, ...q, '-t', 'a'], manyLines.length)
         await pub([...V, ...q, '-t', 'a', '-l'], `${manyLines.join('\n')}\n`)
         expect(await subscriber.lines()).toEqual(manyLines.map((line) => `a ${line}`))

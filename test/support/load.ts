@@ -5,6 +5,11 @@ import { connect, type MqttClient } from 'mqtt'
 //   a publisher for each node and QoS ─▶ load/<publisher> ─▶ a session for each node, subscribed to load/#
 
 const outstanding = 3
+/**
+ * The load is unlimited while a test waits for acknowledgements, and for some more, which the next failure interrupts. After
+ * them the publishers pause between messages, so that restarting nodes get the cores.
+ */
+const pace = { moreUnlimited: 100, pauseMs: 250 }
 const timeoutMs = 45_000
 
 /** A listener that clients connect to. */
@@ -45,6 +50,7 @@ class Publisher {
     url: string,
     readonly qos: 1 | 2,
     readonly acknowledging: (publisher: Publisher, sequence: number) => void,
+    readonly isPaced: () => boolean,
   ) {
     this.#client = connect(url, {
       ...clientOptions,
@@ -75,6 +81,7 @@ class Publisher {
   }
 
   #publish(): void {
+    if (this.#over) return
     const sequence = this.#next++
     this.#unanswered++
     this.#client.publish(`load/${this.id}`, String(sequence), { qos: this.qos }, (fault) => {
@@ -87,10 +94,8 @@ class Publisher {
       if (this.#over) {
         if (this.#unanswered === 0) this.#idle?.()
         // mqtt.js reports errors while it iterates over the list that a new message would be added to.
-      } else if (fault)
-        setImmediate(() => {
-          if (!this.#over) this.#publish()
-        })
+      } else if (fault) setImmediate(() => this.#publish())
+      else if (this.isPaced()) setTimeout(() => this.#publish(), pace.pauseMs)
       else this.#publish()
     })
   }
@@ -140,6 +145,7 @@ export class Load {
   #publishers: readonly Publisher[] = []
   readonly #subscribers: readonly Subscriber[]
   #acknowledged = 0
+  #unlimitedUntil = 0
   /** Acknowledged messages that a session has not received yet. */
   #undelivered = 0
   #changed: () => void = () => {}
@@ -158,8 +164,12 @@ export class Load {
     load.#publishers = endpoints.flatMap(({ name, url }) =>
       ([1, 2] as const).map(
         (qos) =>
-          new Publisher(`pub-${name}-${qos}`, url, qos, (publisher, sequence) =>
-            load.#onAcknowledged(publisher, sequence),
+          new Publisher(
+            `pub-${name}-${qos}`,
+            url,
+            qos,
+            (publisher, sequence) => load.#onAcknowledged(publisher, sequence),
+            () => load.#acknowledged > load.#unlimitedUntil,
           ),
       ),
     )
@@ -174,6 +184,7 @@ export class Load {
   /** Resolves when `count` more messages have been acknowledged. */
   async untilAcknowledged(count: number): Promise<void> {
     const goal = this.#acknowledged + count
+    this.#unlimitedUntil = goal + pace.moreUnlimited
     await this.#until(
       () => this.#acknowledged >= goal,
       () => this.#publishers.map(({ state }) => state).join('\n'),
@@ -186,7 +197,7 @@ export class Load {
     await withTimeout(stopped, () => this.#publishers.map(({ state }) => state).join('\n'))
     await this.#until(
       () => this.#undelivered === 0,
-      () => `${this.#undelivered} are owed`,
+      () => `${this.#undelivered} are not delivered`,
     ).catch(() => {})
     await Promise.all(this.#subscribers.map(({ client }) => client.endAsync()))
     return this.#subscribers.flatMap((subscriber) =>
