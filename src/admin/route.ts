@@ -18,7 +18,7 @@ export type Scope = (typeof scopes)[number]
 export type Nodes = 'this' | 'first' | 'pages' | 'all'
 
 type Shape = z.ZodObject
-type Output<Schema> = Schema extends z.ZodType ? z.output<Schema> : Record<string, never>
+type SchemaOutput<Schema> = Schema extends z.ZodType ? z.output<Schema> : Record<string, never>
 
 export interface RouteRequest<Path, Query, Body> {
   readonly path: Path
@@ -61,13 +61,15 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
   /** Default: `this`. */
   readonly nodes?: Nodes
   /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
-  readonly hosts?: (request: NoInfer<RouteRequest<Output<Path>, Output<Query>, Output<Body>>>) => readonly string[]
+  readonly hosts?: (
+    request: NoInfer<RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>>,
+  ) => readonly string[]
   /** Combines the answers of `hosts`. Default: the last one counts. */
   readonly merge?: (a: never, b: never) => z.input<Answer>
   /** With `all`: makes one answer from those of the nodes. */
   readonly combine?: (
     answers: readonly never[],
-    request: NoInfer<RouteRequest<Output<Path>, Output<Query>, Output<Body>>>,
+    request: NoInfer<RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>>,
   ) => object
   /** Only over HTTP, with `exchange`. The request may contain secrets, so it is neither forwarded nor audited. */
   readonly direct?: true
@@ -84,7 +86,7 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
   readonly type?: string
   /** @throws AdminProblem, ControlError */
   readonly handle: (
-    request: RouteRequest<Output<Path>, Output<Query>, Output<Body>>,
+    request: RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>,
   ) => z.input<Answer> | Promise<z.input<Answer>>
 }
 

@@ -20,7 +20,7 @@ export interface ImportTarget {
   readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Accepted>
 }
 
-interface LineFault {
+interface RecordFault {
   readonly line: number
   readonly message: string
 }
@@ -29,7 +29,7 @@ interface Batch {
   readonly messages: object[]
   /** For each message. */
   readonly lines: number[]
-  readonly faults: LineFault[]
+  readonly faults: RecordFault[]
   skipped: number
 }
 
@@ -74,9 +74,9 @@ interface ImportTotals {
   expired: number
   skipped: number
   /** The first ones. */
-  readonly faults: LineFault[]
+  readonly faults: RecordFault[]
   faultCount: number
-  stopped: LineFault | undefined
+  stopped: RecordFault | undefined
 }
 
 /** A file may have millions of mistakes. */
@@ -92,7 +92,7 @@ async function send(
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
     const answer = messages.length === 0 ? nothing : await target.send(messages, options)
     const { accepted, expired, refused, stopped } = answer
-    const faultOf = ({ index, reason }: RefusedMessage): LineFault => ({ line: lines[index]!, message: reason })
+    const faultOf = ({ index, reason }: RefusedMessage): RecordFault => ({ line: lines[index]!, message: reason })
     const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
     totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
     totals.expired += expired
@@ -151,16 +151,16 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
   note(io, `${many(accepted, 'message')} ${done}`)
 }
 
-function invalid(file: LineFile, faults: readonly LineFault[], count: number): CliError {
+function invalid(file: LineFile, faults: readonly RecordFault[], count: number): CliError {
   const text = problems(file, faults, count).join('\n')
   return new CliError(Exit.failure, `nothing was imported, as ${many(count, 'line')} cannot be used:\n${text}`)
 }
 
-function problems({ name }: LineFile, faults: readonly LineFault[], count: number): readonly string[] {
+function problems({ name }: LineFile, faults: readonly RecordFault[], count: number): readonly string[] {
   const lines = faults.map(({ line, message }) => escapeControls(`${name}:${line}: ${message}`))
   return count > faults.length ? [...lines, `and ${countText(count - faults.length)} more`] : lines
 }
 
-function stopped({ name }: LineFile, { line, message }: LineFault): CliError {
+function stopped({ name }: LineFile, { line, message }: RecordFault): CliError {
   return new CliError(Exit.refused, `stopped before ${name}:${line}: ${escapeControls(message)}`)
 }
