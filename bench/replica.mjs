@@ -1,4 +1,4 @@
-// node bench/replica.mjs [--rounds N] [--mqload PROGRAM] [--only rate,latency,failover]
+// node bench/replica.mjs [--rounds N] [--window N] [--mqload PROGRAM] [--only rate,latency,failover]
 // Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
 // The database shares the cores and the disk with the broker and the load generator, so no program is bound to a core. With
 // two cores use mqload: at a constant rate, `godwit bench` polls and takes one of them.
@@ -20,16 +20,18 @@ const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
 const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
+    window: { type: 'string', default: '1024' },
     mqload: { type: 'string' },
     only: { type: 'string', default: 'rate,latency,failover' },
   },
 })
 const generator = values.mqload ? mqloadGenerator(values.mqload) : godwitGenerator(main)
+const window = Number(values.window)
 const pairs = { mode: 'pairs', publishers: 10, subscribers: 10, qos: 1, sessions: 'persistent' }
 /** V8 needs some seconds to optimize the broker's code. */
 const seconds = { warmup: 8, measured: 4 }
 const rows = [
-  ['rate', 'acknowledged/s, 10 -> 10, 1024 in flight each', acksPerSecond],
+  ['rate', `acknowledged/s, 10 -> 10, ${window} in flight each`, acksPerSecond],
   ['latency', 'PUBACK p50 at 200/s, us', (port) => pubackUs(port, 100)],
   ['latency', 'PUBACK p50 at 2,000/s, us', (port) => pubackUs(port, 1900)],
   ['latency', 'PUBACK p50 at 20,000/s, us', (port) => pubackUs(port, 19_900)],
@@ -111,8 +113,8 @@ async function runLoad(port, load) {
 
 async function acksPerSecond(port) {
   // New clients make V8 optimize some code again, so the warm-up has two runs.
-  for (const prefix of ['first', 'second']) await runLoad(port, { prefix, window: 1024, count: 8e5 })
-  return (await runLoad(port, { window: 1024, count: 3e6 })).inPerSecond
+  for (const prefix of ['first', 'second']) await runLoad(port, { prefix, window, count: 8e5 })
+  return (await runLoad(port, { window, count: 3e6 })).inPerSecond
 }
 
 /** The median time until PUBACK for one more client, which publishes 100 messages a second to a persistent session. */
