@@ -8,6 +8,11 @@ export const versions = ['mqttv31', 'mqttv311', 'mqttv5'] as const
 
 export const levels = [0, 1, 2] as const
 
+/** The cases for one of the three versions. With PEER_MATRIX=short each case runs with one version only, the first with MQTT 5. */
+export function casesOf<T>(versionIndex: number, cases: readonly T[]): readonly T[] {
+  return process.env.PEER_MATRIX === 'short' ? cases.filter((_, at) => (at + 2) % 3 === versionIndex) : cases
+}
+
 /** The command of a client, without options. */
 export type Start = (args: readonly string[]) => Program
 

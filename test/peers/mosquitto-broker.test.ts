@@ -2,7 +2,17 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { freePort, godwit, main, Program, run, temporary } from '../support/program.ts'
-import { certificateFiles, levels, makeReady, manyLines, type Start, subscribed, succeeds, versions } from './kit.ts'
+import {
+  casesOf,
+  certificateFiles,
+  levels,
+  makeReady,
+  manyLines,
+  type Start,
+  subscribed,
+  succeeds,
+  versions,
+} from './kit.ts'
 
 // `godwit pub` and `godwit sub` with Debian's mosquitto.
 
@@ -70,7 +80,7 @@ for (const version of versions)
   describe(version, () => {
     const V = ['-V', version]
 
-    for (const qos of levels) {
+    for (const qos of casesOf(versions.indexOf(version), levels)) {
       const q = ['-q', String(qos)]
 
       test(`QoS ${qos}: delivers messages unchanged`, async () => {

@@ -3,7 +3,17 @@ import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { bytes } from '../clients/kit.ts'
 import { godwit, Program, run, startGodwit, temporary } from '../support/program.ts'
-import { certificateFiles, levels, makeReady, manyLines, type Start, subscribed, succeeds, versions } from './kit.ts'
+import {
+  casesOf,
+  certificateFiles,
+  levels,
+  makeReady,
+  manyLines,
+  type Start,
+  subscribed,
+  succeeds,
+  versions,
+} from './kit.ts'
 
 // Debian's mosquitto_pub, mosquitto_sub and mosquitto_rr with godwit.
 
@@ -22,7 +32,7 @@ for (const version of versions)
   describe(version, () => {
     const V = ['-V', version]
 
-    for (const qos of levels) {
+    for (const qos of casesOf(versions.indexOf(version), levels)) {
       const q = ['-q', String(qos)]
 
       test(`QoS ${qos}: delivers messages unchanged`, async () => {

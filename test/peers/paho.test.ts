@@ -3,20 +3,20 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { run, startGodwit, temporary } from '../support/program.ts'
-import { certificateFiles } from './kit.ts'
+import { casesOf, certificateFiles } from './kit.ts'
 
 // Debian's paho-mqtt, the client library of Home Assistant. The tests are in paho_client.py.
 
 const script = fileURLToPath(new URL('paho_client.py', import.meta.url))
 const scenarios = ['payloads', 'retained', 'burst', 'wills', 'sessions', 'volume']
 
-for (const version of ['3.1', '3.1.1', '5'])
-  for (const [transport, scheme] of [
+for (const [at, version] of ['3.1', '3.1.1', '5'].entries())
+  for (const [transport, scheme] of casesOf(at, [
     ['tcp', 'tcp'],
     ['tcp', 'tls'],
     ['websockets', 'ws'],
     ['websockets', 'wss'],
-  ] as const)
+  ] as const))
     test(`paho ${version} over ${scheme}`, async () => {
       const folder = temporary()
       const { cert } = await certificateFiles(folder)

@@ -276,13 +276,15 @@ covers(
   ['5:MQTT-3.1.2-24', '5:MQTT-3.2.2-19', '5:MQTT-3.2.2-20'],
   'omits the reason string, or CONNACK itself, when it is larger than the client accepts',
   async () => {
-    const broker = await startBroker({
-      hooks: {
-        authenticate({ id }) {
-          if (id === 'refused') throw new Denied(Reason.notAuthorized, 'a reason of some length')
+    // Each refusal has its own broker, because a broker delays the log-ins after failed ones.
+    const start = () =>
+      startBroker({
+        hooks: {
+          authenticate({ id }) {
+            if (id === 'refused') throw new Denied(Reason.notAuthorized, 'a reason of some length')
+          },
         },
-      },
-    })
+      })
     const refused = (bytes: number) => connect(5, { properties: block(0x27, u32(bytes)), payload: ['refused'] })
     // Header 2, content 2, property length 1; the reason string takes 3 + 23.
     for (const [limit, length] of [
@@ -290,11 +292,12 @@ covers(
       [30, 5],
       [5, 5],
     ] as const) {
-      const client = await RawClient.open(broker)
+      const client = await RawClient.open(await start())
       expect((await client.bytes(refused(limit)).expect('connack')).raw).toHaveLength(length)
       await client.expectClosed()
     }
-    for (const limit of [4, 1]) await expectRefusal(broker, 5, refused(limit), undefined)
+    for (const limit of [4, 1]) await expectRefusal(await start(), 5, refused(limit), undefined)
+    const broker = await start()
     const whole = (await (await RawClient.open(broker)).bytes(connect(5)).expect('connack')).raw.length
     const accepted = (bytes: number) => connect(5, { properties: block(0x27, u32(bytes)) })
     expect(await answer(await RawClient.open(broker), accepted(whole))).toBe(0)

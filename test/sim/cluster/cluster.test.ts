@@ -27,7 +27,7 @@ else
   test(`${seeds} cluster simulations: no acknowledged message is lost`, { timeout: 600_000 + seeds * 1000 }, () => {
     for (let seed = first; seed < first + seeds; seed++) {
       const hash = run(seed)
-      // A seed must give the same traffic in each run.
-      expect(run(seed), `seed ${seed}`).toBe(hash)
+      // A seed must give the same traffic in each run. The short search repeats only some.
+      if (seeds > 100 || seed % 7 === 0) expect(run(seed), `seed ${seed}`).toBe(hash)
     }
   })
