@@ -121,6 +121,8 @@ export interface Cluster {
 
   /** `session.persistent` has changed. */
   persistenceChanged(session: Session): void
+  /** CONNACK for a new persistent session waits until the other nodes know its owner; undefined: it need not wait. */
+  sessionBarrier(): RemoteAckCounter | undefined
   /** SUBACK waits until the other nodes know the subscription; undefined: it need not wait. */
   subscribeBarrier(): RemoteAckCounter | undefined
 

@@ -142,7 +142,7 @@ export class ConnectHandshake {
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
 
   #openSession(client: Client, packet: ConnectPacket, authenticationData: Uint8Array | undefined, epoch: number): void {
-    const { limits, sessions, store, gate } = this.#parts
+    const { limits, sessions, store, gate, cluster } = this.#parts
     const sessionId = this.#sessionIdOf(client)
     // Checked again: another client may have connected with this client id while answers were awaited.
     if (this.#refuses(client, sessionId)) return
@@ -165,10 +165,11 @@ export class ConnectHandshake {
     // On a full disk a resumed session does not wait for its record, but a new one waits until the end of the old one is on disk.
     const lsn = skipsWaiting(store) && ended === 0 ? 0 : Math.max(recorded, ended)
     const properties = connackProperties(client, packet, expirySeconds, limits, authenticationData)
+    const wait = present || !session.persistent ? undefined : cluster.sessionBarrier()
     this.#reportConnected(client, present)
     holdUntilAnswered<void>(
       client,
-      (answer) => gate.sendWhenDurable(client, lsn, () => answer()),
+      (answer) => gate.sendWhenDurable(client, lsn, () => answer(), 0, 0, undefined, wait),
       () => this.#accept(client, present, properties, packet.receiveMaximum),
     )
   }

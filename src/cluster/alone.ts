@@ -17,6 +17,7 @@ export const alone: Cluster = {
   sessionEnded() {},
   subscriptionChanged() {},
   persistenceChanged() {},
+  sessionBarrier: () => undefined,
   subscribeBarrier: () => undefined,
   acceptsRetained: () => true,
   number() {},

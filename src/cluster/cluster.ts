@@ -44,7 +44,7 @@ export { type ClusterOptions, type ClusterSettings, defaultClusterSettings } fro
 export type { NodeStatus } from './status.ts'
 
 const tickMs = 100
-/** Longest time that the other nodes have to confirm our table at the end of a drain. */
+/** Longest time that the other nodes have to confirm our table for a new session, and at the end of a drain. */
 const confirmMs = 5000
 
 /** The record of this node in its store. Its epoch is the incarnation. */
@@ -281,6 +281,17 @@ export class ClusterNode implements Cluster {
 
   sessionEnded(session: Session): void {
     this.handover.ended(session)
+  }
+
+  /** Until a failover, a node that has not heard of a session would give its client an empty one. */
+  sessionBarrier(): RemoteAckCounter | undefined {
+    const { store } = this.#options
+    if (store.replica === undefined || this.#settings.absentOwner !== 'wait') return undefined
+    const wait = new RemoteAckCounter()
+    wait.hold()
+    const isAlive = (node: NodeId): boolean => this.membership.isAlive(node)
+    this.gossip.whenConfirmed(this.membership.alive(), confirmMs, () => wait.release(), isAlive)
+    return wait
   }
 
   subscribeBarrier(): RemoteAckCounter | undefined {

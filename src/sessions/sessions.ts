@@ -328,6 +328,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#schedule(session)
   }
 
+  /** Its will is due, and waits for the next tick or for `canRouteWills`. */
+  hasDueWill({ will, willDueMs, endDueMs }: Session): boolean {
+    return will !== undefined && Math.min(willDueMs, endDueMs) <= this.now()
+  }
+
   timerDue(session: Session, nowMs: number): void {
     // Until wills can be routed, the will stays in the store.
     if (session.will !== undefined && !this.#effects.canRouteWills()) this.#wheel.schedule(session, nowMs + willRetryMs)

@@ -226,6 +226,31 @@ describe('a will that becomes due at a start', () => {
     expect(watcher.texts).toEqual(['gone'])
   })
 
+  test.each([
+    ['an empty session', 'fresh', false],
+    ['a clean start', 'wait', true],
+    ['its session', 'wait', false],
+  ] as const)('reaches all nodes when its client gets %s elsewhere', (_what, absentOwner, clean) => {
+    const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner } })
+    const watcher = cluster.client('c', 'w')
+    const reconnect = () => cluster.dial('a', 'x', { clean, expirySeconds: 1000 })
+    cluster.client('b', 'x', { clean: false, expirySeconds: 1000, will })
+    cluster.run(100)
+    cluster.crash('b')
+    cluster.run(4000)
+    cluster.subscribe(watcher, 't', 1)
+    let client = reconnect()
+    cluster.run(100)
+    cluster.part(['b'], ['c'])
+    cluster.restart('b')
+    cluster.until(() => [...cluster.node('a').reachable()].includes('b'))
+    if (client.reason === 0x88) client = reconnect()
+    cluster.run(100)
+    cluster.heal()
+    cluster.run(6000)
+    expect([watcher.texts, client.reason, cluster.machine('b').broker.sessions.size]).toEqual([['gone'], 0, 0])
+  })
+
   test('waits at most some seconds', () => {
     const cluster = new TestCluster(['a', 'b'])
     cluster.keeper('b', 's', 't').disconnect()

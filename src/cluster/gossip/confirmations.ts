@@ -6,6 +6,7 @@ interface PendingConfirmation {
   readonly version: number
   readonly untilMs: number
   readonly then: (confirmed: boolean) => void
+  readonly isAwaited: ((node: NodeId) => boolean) | undefined
 }
 
 const maxPending = 100_000
@@ -26,8 +27,14 @@ export class Confirmations {
   }
 
   /** Calls `then` when all nodes have confirmed the version (at once if so), or with false after `timeoutMs`. */
-  add(nodes: readonly NodeId[], version: number, timeoutMs: number, then: (confirmed: boolean) => void): void {
-    const pending = { nodes, version, untilMs: this.#clock.now() + timeoutMs, then }
+  add(
+    nodes: readonly NodeId[],
+    version: number,
+    timeoutMs: number,
+    then: (confirmed: boolean) => void,
+    isAwaited?: (node: NodeId) => boolean,
+  ): void {
+    const pending = { nodes, version, untilMs: this.#clock.now() + timeoutMs, then, isAwaited }
     if (this.#isConfirmed(pending)) return then(true)
     if (timeoutMs <= 0 || this.#pending.length >= maxPending) {
       this.missed++
@@ -49,12 +56,13 @@ export class Confirmations {
 
   #tick(): void {
     const nowMs = this.#clock.now()
+    this.#end((pending) => pending.isAwaited !== undefined && this.#isConfirmed(pending), true)
     this.missed += this.#end((pending) => nowMs >= pending.untilMs, false)
     if (this.#pending.length === 0) this.stop()
   }
 
-  #isConfirmed({ nodes, version }: PendingConfirmation): boolean {
-    return nodes.every((node) => this.#hasConfirmed(node, version))
+  #isConfirmed({ nodes, version, isAwaited }: PendingConfirmation): boolean {
+    return nodes.every((node) => this.#hasConfirmed(node, version) || isAwaited?.(node) === false)
   }
 
   /** Returns how many have ended. Callbacks run at the end, because they may add new ones. */

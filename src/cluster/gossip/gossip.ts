@@ -141,11 +141,19 @@ export class Gossip implements ClusterModule {
     return true
   }
 
-  /** Calls `then` when each of `nodes` has confirmed the current version of our table (at once if so), or with false after `timeoutMs`. */
-  whenConfirmed(nodes: Iterable<NodeId>, timeoutMs: number, then: (confirmed: boolean) => void): void {
+  /**
+   * Calls `then` when each of `nodes` has confirmed the current version of our table (at once if so), or with false after `timeoutMs`.
+   * @param isAwaited false: the node need not confirm any more
+   */
+  whenConfirmed(
+    nodes: Iterable<NodeId>,
+    timeoutMs: number,
+    then: (confirmed: boolean) => void,
+    isAwaited?: (node: NodeId) => boolean,
+  ): void {
     const { own } = this.#replicas
     const others = [...nodes].filter((node) => node !== own.node)
-    this.#confirmations.add(others, own.version, timeoutMs, then)
+    this.#confirmations.add(others, own.version, timeoutMs, then, isAwaited)
   }
 
   /** Compares all tables with all linked nodes. Calls `then` when all have answered, or after 2 s. */

@@ -139,6 +139,11 @@ export class SessionExporter {
     return [...nodes.all()].some((node) => this.#results.get(session)?.has(node) && !nodes.isCurrent(node))
   }
 
+  /** Must this node publish the session's will first? Not during an export, which stops the timers. */
+  awaitsWill(session: Session): boolean {
+    return this.#context.sessions.hasDueWill(session) && !this.#bySession.has(session)
+  }
+
   /** Exports and invitations. */
   get size(): number {
     return this.#exports.size + this.#invitations.size

@@ -38,6 +38,7 @@ import { FrameType } from '../transport/wire.ts'
 //      Messages that arrive later are relayed (`LateMessageRelay`), and second copies are dropped (`DuplicateFilter`).
 //   5. A session has a filter as long as it may lack messages. For one without a filter, all relayed messages are second copies.
 //   6. A node that has missed a move sends to the old owner, and refuses the client, until it knows the new claim (`MissedMoves`).
+//   7. A session whose will is due is neither moved nor merged before its node has published the will.
 //
 // Importing node (`SessionImporter`), one import for each client id
 //
@@ -412,6 +413,7 @@ export class Handover implements ClusterModule {
       this.#importer.has(session.clientId) ||
       this.#merger.isSuperseded(session) ||
       this.#importer.isUndurable(session) ||
+      this.#exporter.awaitsWill(session) ||
       this.#mayBeOutdated(session)
     )
   }

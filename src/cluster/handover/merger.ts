@@ -76,8 +76,14 @@ export class SessionMerger {
       return
     }
     if (isLater(epoch, session.epoch)) return this.#exporter.onClaimed(session, node)
-    if (hasEnded(epoch, session.epoch)) return this.#exporter.end(session, node)
+    this.#supersede(session, node, epoch)
+  }
+
+  /** Ends the session, or offers its queue to the other session of the client. */
+  #supersede(session: Session, node: NodeId, epoch: number): void {
     this.#superseded.add(session)
+    if (this.#exporter.awaitsWill(session)) return
+    if (hasEnded(epoch, session.epoch)) return this.#exporter.end(session, node)
     this.#context.sessions.closeFor(node, session)
     if (this.#superseded.has(session)) this.#offer(session, node)
   }
@@ -251,7 +257,7 @@ export class SessionMerger {
     if (best === undefined || beats(session.epoch, peers.self, best.epoch, best.node)) {
       this.#superseded.delete(session)
       this.#context.showSubscriptions(session)
-    } else this.#offer(session, best.node)
+    } else this.#supersede(session, best.node, best.epoch)
   }
 }
 

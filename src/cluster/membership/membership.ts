@@ -188,6 +188,10 @@ export class Membership implements ClusterModule {
     for (const member of this.#table.all()) if (member.isAlive) yield member.node
   }
 
+  isAlive(node: NodeId): boolean {
+    return this.#table.get(node)?.isAlive === true
+  }
+
   /** No process listens at the address of the node. */
   refused(node: NodeId): void {
     const member = this.#table.get(node)

@@ -239,6 +239,7 @@ export class Node implements Peers {
       sessionEnded: () => undefined,
       subscriptionChanged: (session, filter, present) => own.changed(filter, session.persistent, present),
       persistenceChanged: (session) => own.persistence(session),
+      sessionBarrier: () => undefined,
       subscribeBarrier: () => this.#barrier(),
       acceptsRetained: () => true,
       number: (message) => forwarding.number(message),

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { TestClient } from '../../cluster/support/client.ts'
 import { Deployment } from './deployment.ts'
 
 const nodes = ['a', 'b', 'c']
@@ -147,6 +148,38 @@ test('a node that starts alone gives no empty session to a client that it has ne
   site.client('c', 'clean')
   site.run(33_000)
   expect([site.client('c', 's', lasting).present, site.client('c', 'new', lasting).present]).toEqual([true, false])
+})
+
+test.each([
+  ['slow', (site: Deployment) => site.part(['a'], ['b', 'c'])],
+  ['interrupted', (site: Deployment) => ['b', 'c'].forEach((node) => site.breakLinks('a', node))],
+])('a new session survives a failure just after its CONNACK when the links were %s', (_how, disturb) => {
+  const site = new Deployment(nodes).begin()
+  disturb(site)
+  const first = site.dial('a', 's', lasting)
+  const healMs = site.time.now() + 600
+  site.until(() => first.state !== 'new' || site.time.now() > healMs)
+  if (first.state === 'new') site.heal()
+  site.until(() => first.state !== 'new')
+  site.destroy('a')
+  let second: TestClient
+  do {
+    second = site.dial('b', 's', lasting)
+    site.until(() => second.state !== 'new')
+    site.run(500)
+  } while (second.reason === 0x88)
+  expect(second.present).toBe(true)
+})
+
+test.each([
+  ['has failed', (site: Deployment) => site.crash('b'), 3000],
+  ['reaches only the third node', (site: Deployment) => site.part(['a'], ['b']), 5500],
+])('a new session begins although a node %s', (_what, disturb, mostMs) => {
+  const site = new Deployment(nodes).begin()
+  disturb(site)
+  const client = site.dial('a', 's', lasting)
+  site.until(() => client.state !== 'new', mostMs)
+  expect(client.reason).toBe(0)
 })
 
 test('the old copy of a session is not used while the node that has received it is down', () => {
