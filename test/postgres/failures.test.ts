@@ -86,8 +86,13 @@ async function cutNodes({ fromNodes, random }: Round): Promise<void> {
 
 async function isolate({ broker, fromNodes, toDatabase, others, load, random }: Round): Promise<void> {
   const { pid, err } = broker.program
-  const findSession = await load.sessionAt(broker)
   const toNodes = others.map((other) => other.fromNodes)
+  // The session begins while the nodes connect again.
+  for (const link of [fromNodes, ...toNodes]) {
+    link.cut()
+    link.restore()
+  }
+  const findSession = await load.sessionAt(broker)
   for (const link of [fromNodes, ...toDatabase]) link.cut()
   for (const link of toNodes) link.cut(pid)
   await timed('failover after isolation', findSession(random.pick(others).broker))
