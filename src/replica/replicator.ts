@@ -64,8 +64,8 @@ const caughtUpBytes = 8 * 1024 * 1024
 const behindBytes = 32 * 1024 * 1024
 
 /**
- * Keeps the copy of a store up to date. The local log does not wait for it: all batches that are written during one
- * transaction share the next one.
+ * Keeps the copy of a store up to date. A batch of the log goes to the disk and to the database at the same time, and the
+ * next one begins when both are done. Batches that cannot wait for that share the next transaction.
  *
  *   snapshot of the files ─▶ commit chunk … ─▶ commit the last chunk with the list of files ─▶ `copied` ─▶ snapshot …
  *
@@ -95,6 +95,8 @@ export class Replicator implements StoreReplica {
   /** Ticks since the database has last confirmed. Unlike the time, they do not count while this process is blocked. */
   #silentTicks = 0
   #isDue = true
+  /** During a snapshot, but only until the next tick: the database may not answer. */
+  #holdsLog = false
   #resume: Done<void> | undefined = undefined
   #stopped: (() => void) | undefined = undefined
   #isRunning = false
@@ -135,6 +137,10 @@ export class Replicator implements StoreReplica {
     return !this.#isUnreachable && this.#store.log.written - this.copied > behindBytes
   }
 
+  get isBusy(): boolean {
+    return this.#holdsLog && !this.#isLagging
+  }
+
   get figures(): ReplicaFigures {
     const working = this.#isLagging || this.#rebuilds || !this.#isCurrent ? 'copying' : 'replicating'
     const state = this.#isFenced ? 'fenced' : this.#isUnreachable ? 'unreachable' : working
@@ -145,6 +151,7 @@ export class Replicator implements StoreReplica {
     this.#store = store
     this.#isRunning = true
     this.disk.changed = () => this.#wake()
+    this.disk.appending = () => this.#due()?.(undefined)
     const stopTicking = this.#context.host.clock.every(tickMs, () => this.#tick())
     run(this.#replicate(), (fault) => {
       stopTicking()
@@ -177,14 +184,28 @@ export class Replicator implements StoreReplica {
       isLast = this.#stopped !== undefined
       while (this.#position === undefined) yield* this.#claim()
       if (this.#rebuilds) yield* this.#beginRebuild()
-      else yield* this.#copySnapshot()
+      else yield* this.#copyNext()
     }
+  }
+
+  *#copyNext(): Procedure<void> {
+    const before = this.#copied
+    this.#holdsLog = true
+    try {
+      yield* this.#copySnapshot()
+    } finally {
+      this.#releaseLog()
+    }
+    if (this.#copied > before) this.#store.progress()
   }
 
   *#copySnapshot(): Procedure<void> {
     const snapshots = this.#snapshots
     const { written, durable } = this.#store.log
+    const end = Math.max(written, this.disk.appendingTo)
     if (this.#isLagging && !this.#isUnreachable && snapshots.missingBytes <= caughtUpBytes) this.#endLagging()
+    // After a failed write, the snapshot removes its batch from the copy.
+    this.#copied = Math.min(this.#copied, end)
     snapshots.take()
     for (let isLast = false; !isLast;) {
       const chunk = yield* snapshots.next(this.#isCurrent)
@@ -194,9 +215,7 @@ export class Replicator implements StoreReplica {
       if (!(yield* this.#commit({ chunk, publish, isCurrent: !this.#isLagging && (isLast || this.#isCurrent) }))) return
     }
     this.#uncheckedEnd = Infinity
-    if (written <= this.#copied) return
-    this.#copied = written
-    this.#store.progress()
+    this.#copied = end
   }
 
   /** The other nodes must know that the copy is not current before anything is acknowledged without it. */
@@ -280,15 +299,26 @@ export class Replicator implements StoreReplica {
       }
   }
 
+  #releaseLog(): void {
+    this.#holdsLog = false
+    this.#store.log.resume()
+  }
+
   #endLagging(): void {
     this.#copied = this.copied
     this.#isLagging = false
   }
 
-  #wake(): void {
+  /** Requests a snapshot. @returns a function that begins it, unless another one is being copied */
+  #due(): Done<void> | undefined {
     const resume = this.#resume
     this.#isDue = true
     this.#resume = undefined
+    return resume
+  }
+
+  #wake(): void {
+    const resume = this.#due()
     if (resume) this.#context.host.clock.endOfTurn(() => resume(undefined))
   }
 
@@ -303,6 +333,7 @@ export class Replicator implements StoreReplica {
   #tick(): void {
     const { settings, host, node } = this.#context
     this.#wake()
+    this.#releaseLog()
     if (this.#isUnreachable || this.#silentTicks++ * tickMs < settings.timeoutSeconds * 1000) return
     this.#isUnreachable = true
     this.#isLagging ||= !this.refuses

@@ -109,12 +109,14 @@ export class Snapshots {
     if (length > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(Math.min(chunkBytes, 2 * length))
     const bytes = this.#buffer.subarray(0, length)
     const open = this.#open.get(file)!
-    const count = isRecent
-      ? open.readNow(bytes, position)
-      : yield* call<number>((done) => open.read(bytes, position, done))
+    const written = bytes.subarray(0, file.readAppending(bytes, position))
+    const count =
+      isRecent || written.length === 0
+        ? open.readNow(written, position)
+        : yield* call<number>((done) => open.read(written, position, done))
     if (!this.isValid) return undefined
-    if (count < bytes.length) throw new Error('a file of the store is shorter than what was written to it')
-    range.from += count
+    if (count < written.length) throw new Error('a file of the store is shorter than what was written to it')
+    range.from += length
     if (range.from === to) this.#missing.shift()
     return { file: file.id!, position, bytes }
   }

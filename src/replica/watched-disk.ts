@@ -1,4 +1,4 @@
-import type { Disk, DiskFile } from '../host.ts'
+import type { Disk, DiskFault, DiskFile } from '../host.ts'
 import { indexFolder } from '../store/index/files.ts'
 import { frameHead } from '../store/index/frames.ts'
 import { logFolder } from '../store/wal/segments.ts'
@@ -11,14 +11,41 @@ export function firstLsnOf(name: string): number | undefined {
   return hex === undefined ? undefined : Number(`0x${hex}`)
 }
 
+interface WatchedWrite {
+  readonly pieces: readonly Uint8Array[]
+  readonly position: number
+  readonly end: number
+  readonly done: (fault: DiskFault | undefined) => void
+}
+
 export class WatchedFile {
   /** In the database; undefined: it has none yet. */
   id: string | undefined = undefined
   /** The database has the bytes before this position, or is getting them. */
   copied = 0
+  /** The batch of the log that is being written to its end. */
+  appending: WatchedWrite | undefined = undefined
+  /** The last write has failed. Its repetitions are copied only when they succeed. */
+  hasFailed = false
 
-  /** @param size as far as writes have ended */
-  constructor(public size: number) {}
+  /** @param size as far as writes have ended, and with `appending` */
+  constructor(
+    public firstLsn: number | undefined,
+    public size: number,
+  ) {}
+
+  /** Fills the part of `into` that is being appended. @returns the length of the part before it, which is in the file */
+  readAppending(into: Uint8Array, position: number): number {
+    if (this.appending === undefined) return into.length
+    const start = this.appending.position - position
+    let at = start
+    for (const piece of this.appending.pieces) {
+      if (at >= into.length) break
+      into.set(piece.subarray(Math.max(0, -at), into.length - at), Math.max(0, at))
+      at += piece.length
+    }
+    return Math.min(Math.max(0, start), into.length)
+  }
 }
 
 /** A disk that notes which parts of the store's files have changed. */
@@ -27,12 +54,16 @@ export class WatchedDisk implements Disk {
   readonly files = new Map<string, WatchedFile>()
   /** Counts changes that do not append: bytes that are read after one may not belong together with earlier ones. */
   rewrites = 0
+  /** The lsn after the batch of the log that is being written; 0: there is none. */
+  appendingTo = 0
   changed = (): void => {}
+  /** Called instead of `changed` when the write of a batch begins. */
+  appending = (): void => {}
 
   constructor(readonly local: Disk) {
     for (const name of copiedFolders.flatMap((folder) => local.list(folder).map((own) => `${folder}/${own}`))) {
       const file = local.open(name, false)
-      this.files.set(name, new WatchedFile(file.size))
+      this.files.set(name, new WatchedFile(firstLsnOf(name), file.size))
       file.close()
     }
   }
@@ -45,7 +76,7 @@ export class WatchedDisk implements Disk {
   open(name: string, create: boolean): DiskFile {
     const file = this.local.open(name, create)
     if (create && copiedFolders.some((folder) => name.startsWith(`${folder}/`)))
-      this.files.set(name, new WatchedFile(0))
+      this.files.set(name, new WatchedFile(firstLsnOf(name), 0))
     const watched = this.files.get(name)
     return watched ? this.#watch(file, watched) : file
   }
@@ -61,6 +92,7 @@ export class WatchedDisk implements Disk {
     if (watched === undefined) return
     this.files.delete(from)
     this.files.set(to, watched)
+    watched.firstLsn = firstLsnOf(to)
     this.changed()
   }
 
@@ -71,31 +103,22 @@ export class WatchedDisk implements Disk {
   readonly volumeBytes = (): number => this.local.volumeBytes?.() ?? Infinity
 
   #watch(file: DiskFile, watched: WatchedFile): DiskFile {
-    const changedFrom = (position: number, size: number): void => {
-      watched.copied = Math.min(watched.copied, position)
-      watched.size = size
-      this.changed()
-    }
     return {
       get size() {
         return file.size
       },
       write: (pieces, position, done) => {
-        const end = pieces.reduce((sum, { length }) => sum + length, position)
-        // The index overwrites the empty frame at its end. A copy with a part of that is like a store after a crash.
-        if (position + frameHead < watched.size) this.rewrites++
-        file.write(pieces, position, (fault) => {
-          changedFrom(position, fault ? watched.size : Math.max(watched.size, end))
-          done(fault)
-        })
+        const write = { pieces, position, end: pieces.reduce((sum, { length }) => sum + length, position), done }
+        const isBatch = watched.firstLsn !== undefined && position === watched.size && !watched.hasFailed
+        if (isBatch) this.#append(file, watched, write)
+        else this.#write(file, watched, write)
       },
       truncate: (size) => {
-        this.rewrites++
         try {
           file.truncate(size)
         } finally {
           // After an error the file may be shorter all the same. The store does not need the rest.
-          changedFrom(size, size)
+          this.#cut(watched, size)
         }
       },
       sync: (done) => file.sync(done),
@@ -103,5 +126,41 @@ export class WatchedDisk implements Disk {
       readNow: (into, position) => file.readNow(into, position),
       close: () => file.close(),
     }
+  }
+
+  /** A batch of the log counts as a part of its file at once, so that the disk and the database work at the same time. */
+  #append(file: DiskFile, watched: WatchedFile, write: WatchedWrite): void {
+    file.write(write.pieces, write.position, (fault) => {
+      watched.appending = undefined
+      this.appendingTo = 0
+      watched.hasFailed = fault !== undefined
+      if (fault) this.#cut(watched, write.position)
+      write.done(fault)
+    })
+    watched.appending = write
+    watched.size = write.end
+    this.appendingTo = watched.firstLsn! + write.end
+    this.appending()
+  }
+
+  #write(file: DiskFile, watched: WatchedFile, { pieces, position, end, done }: WatchedWrite): void {
+    // The index overwrites the empty frame at its end. A copy with a part of that is like a store after a crash.
+    if (position + frameHead < watched.size) this.rewrites++
+    file.write(pieces, position, (fault) => {
+      watched.hasFailed = fault !== undefined
+      this.#changedFrom(watched, position, fault ? watched.size : Math.max(watched.size, end))
+      done(fault)
+    })
+  }
+
+  #cut(watched: WatchedFile, size: number): void {
+    this.rewrites++
+    this.#changedFrom(watched, size, size)
+  }
+
+  #changedFrom(watched: WatchedFile, position: number, size: number): void {
+    watched.copied = Math.min(watched.copied, position)
+    watched.size = size
+    this.changed()
   }
 }

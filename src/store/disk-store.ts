@@ -51,6 +51,8 @@ export class DiskStore implements Store {
   readonly replica: StoreReplica | undefined
   /** Damage that was found when the store was opened. */
   readonly losses: readonly LogLoss[]
+  /** The last message that is acknowledged without the replica. */
+  #lastLocal: Lsn = 0
   readonly #options: DiskStoreOptions
   readonly #time: StoreTime
   /** Changes of sessions are synced, not only written. */
@@ -105,7 +107,11 @@ export class DiskStore implements Store {
     })
     log.onFailure((fault) => this.maintenance.fail(fault))
     log.onDamage((from, to, file) => this.#damaged(from, to, file))
-    this.replica?.start({
+    const { replica } = this
+    // An earlier batch would not be acknowledged sooner, and would make later records miss the next transaction.
+    if (replica && (options.durability ?? 'fsync') === 'fsync')
+      log.waits = () => replica.isBusy && this.#lastLocal < log.written
+    replica?.start({
       log,
       progress: () => {
         this.#waiters.release()
@@ -320,6 +326,7 @@ export class DiskStore implements Store {
     this.#hasQos2Recipient = false
     const lsn = this.log.end(syncs)
     if (!syncs) this.log.commitSoon()
+    else if (durability !== 'fsync') this.#lastLocal = lsn
     return lsn
   }
 

@@ -135,8 +135,10 @@ export interface StoreReplica {
   /** The copy is not reachable, and new messages must be refused. */
   readonly refuses: boolean
   readonly behind: boolean
+  /** It cannot send a batch now. It calls `log.resume` when it can, or after a fraction of a second. */
+  readonly isBusy: boolean
   start(store: {
-    readonly log: { readonly written: Lsn; readonly durable: Lsn }
+    readonly log: { readonly written: Lsn; readonly durable: Lsn; resume(): void }
     /** One of the values above has changed. */
     progress(): void
     /** Nothing will be copied any more. */

@@ -47,6 +47,8 @@ const maxPageBytes = 256 * 1024
 export class WriteAheadLog implements GroupCommitSource {
   /** The record of the last successful `read` or `readNow`. */
   readonly found: FoundRecord
+  /** While it returns true, no commit begins. `resume` ends the wait. */
+  waits = (): boolean => false
   readonly #clock: Clock
   readonly #batchBytes: number
   readonly #segments: Segments
@@ -62,6 +64,7 @@ export class WriteAheadLog implements GroupCommitSource {
   #scheduled = false
   /** Commit even if there are no records yet: listeners of `onCommit` may add some. */
   #commitRequested = false
+  #isWaiting = false
   #wasBehind = false
   #closing: Promise<void> | undefined
   #closed: ((fault?: DiskFault) => void) | undefined
@@ -195,6 +198,11 @@ export class WriteAheadLog implements GroupCommitSource {
     if (!this.#scheduled) this.#schedule()
   }
 
+  /** Begins the commit that has waited because of `waits`. */
+  resume(): void {
+    if (this.#isWaiting) this.#groupCommit.run(false)
+  }
+
   /** Sets `found` to the record at `lsn` if it is in memory. It is valid until the next read. */
   read(lsn: Lsn): boolean {
     return this.#cache.find(lsn)
@@ -290,6 +298,8 @@ export class WriteAheadLog implements GroupCommitSource {
 
   take(): WalBatch | undefined {
     if (!this.#commitRequested && !this.#appendBuffer.hasBatch) return undefined
+    this.#isWaiting = !this.#closed && this.waits()
+    if (this.#isWaiting) return undefined
     this.#commitRequested = false
     for (const listener of this.#commitListeners) listener()
     return this.#appendBuffer.take()

@@ -195,7 +195,9 @@ describe('without the database', () => {
     const { site, database } = loaded(undefined, new Deployment(['a'], { keeping }))
     const client = site.client('a', 'p')
     database.cut.add('a')
-    site.publish(client, 't/p', ['local'])
+    site.publish(client, 't/p', ['first'])
+    client.publish('t/p', 'local', 1)
+    site.until(() => client.acked.length === 2, 20)
     site.crash('a', 'power')
     database.cut.clear()
     site.boot('a')
@@ -216,6 +218,52 @@ test.each(['commits', 'a restart', 'a restore', 'everything'])('copies again whe
   site.load(30)
   expect(a.exits).toEqual([])
   expectCompleteCopy(site)
+})
+
+describe('a batch of the log', () => {
+  function idle() {
+    const { site, a, database } = loaded()
+    const publisher = site.client('a', 'p')
+    site.run(3000)
+    return { site, a, database, publisher }
+  }
+
+  test('is acknowledged after a failed write only when the database has it again', () => {
+    const { site, a, database, publisher } = idle()
+    a.disk.fail('write', a.disk.calls.write + 1, 'ENOSPC')
+    const lsn = a.store.next
+    publisher.publish('t/p', 'late', 1)
+    site.run(500)
+    database.cut.add('a')
+    site.until(() => a.store.written > lsn)
+    expect(a.store.durable).toBeLessThan(lsn)
+    database.cut.clear()
+    site.until(() => a.store.durable > lsn)
+    expectCompleteCopy(site)
+    expect(site.devices[0]!.received).toContain('late')
+  })
+
+  test('is copied once while a full disk refuses it', () => {
+    const { site, a, publisher } = idle()
+    const before = a.replicator.figures.copiedBytes
+    for (let next = 1; next < 20; next++) a.disk.fail('write', a.disk.calls.write + next, 'ENOSPC')
+    publisher.publish('t/p', 'x'.repeat(1000), 1)
+    site.run(5000)
+    expect(Math.floor((a.replicator.figures.copiedBytes - before) / 1000)).toBe(1)
+  })
+
+  test('waits for a slow transaction only briefly', () => {
+    const { site, a, database, publisher } = idle()
+    database.cut.add('a')
+    publisher.publish('t/p', 'first', 1)
+    site.run(20)
+    const lsn = a.store.next
+    publisher.publish('t/p', 'second', 1)
+    site.run(20)
+    expect(a.store.written).toBeLessThan(lsn)
+    site.run(250)
+    expect(a.store.written).toBeGreaterThan(lsn)
+  })
 })
 
 test('a rebuild under load repairs a damaged copy', () => {
