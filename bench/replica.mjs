@@ -1,7 +1,9 @@
 // node bench/replica.mjs [--rounds N] [--window N] [--mqload PROGRAM] [--only rate,latency,failover]
 // Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
 // The database shares the cores and the disk with the broker and the load generator, so no program is bound to a core. With
-// two cores use mqload: at a constant rate, `godwit bench` polls and takes one of them.
+// two cores use mqload for the latency: at a constant rate, `godwit bench` polls and takes one of them. Do not use it for the rate:
+// it sends at most 60,000 bytes for each read, which limits its window to about 700 messages.
+// The column "commit" is the time of an insert of 4 KiB, while a broker without a replica has the same load.
 import { randomBytes } from 'node:crypto'
 import { chmodSync, readdirSync } from 'node:fs'
 import path from 'node:path'
@@ -32,9 +34,12 @@ const pairs = { mode: 'pairs', publishers: 10, subscribers: 10, qos: 1, sessions
 const seconds = { warmup: 8, measured: 4 }
 const rows = [
   ['rate', `acknowledged/s, 10 -> 10, ${window} in flight each`, acksPerSecond],
-  ['latency', 'PUBACK p50 at 200/s, us', (port) => pubackUs(port, 100)],
-  ['latency', 'PUBACK p50 at 2,000/s, us', (port) => pubackUs(port, 1900)],
-  ['latency', 'PUBACK p50 at 20,000/s, us', (port) => pubackUs(port, 19_900)],
+  ...[200, 2000, 20_000].map((rate) => [
+    'latency',
+    `PUBACK p50 at ${rate.toLocaleString('en')}/s, us`,
+    (port) => pubackUs(port, rate),
+    (port) => withInsert((insert) => medianUsUnderLoad(port, rate, insert)),
+  ]),
 ]
 
 const folder = temporaryFolder()
@@ -42,20 +47,22 @@ const [port] = await freePorts(1)
 const url = `postgres://godwit@127.0.0.1:${port}/postgres`
 const server = await startPostgres()
 try {
-  print('', 'replica', 'no replica')
-  for (const [at, [kind, title, measure]] of rows.entries()) {
+  print('', 'replica', 'no replica', 'commit')
+  for (const [at, [kind, title, measure, measureCommit]] of rows.entries()) {
     if (!values.only.includes(kind)) continue
-    const [replicated, local] = [[], []]
+    const [replicated, local, commits] = [[], [], []]
     for (let round = 0; round < Number(values.rounds); round++) {
       replicated.push(await withBroker({ replica: { url, schema: `run${at}_${round}` } }, measure))
       await dropSchema(`run${at}_${round}`)
       local.push(await withBroker({}, measure))
+      if (measureCommit) commits.push(await withBroker({}, measureCommit))
     }
-    print(title, median(replicated), median(local))
-    print('  lowest round', Math.min(...replicated), Math.min(...local))
-    print('  highest round', Math.max(...replicated), Math.max(...local))
+    const columns = [replicated, local, commits].filter(({ length }) => length > 0)
+    print(title, ...columns.map(median))
+    print('  lowest round', ...columns.map((column) => Math.min(...column)))
+    print('  highest round', ...columns.map((column) => Math.max(...column)))
   }
-  print('the database alone: commit of 4 KiB, p50, us', await commitUs(4096))
+  print('the database alone: commit of 4 KiB, p50, us', await withInsert(medianUsAlone))
   if (values.only.includes('failover'))
     for (let round = 0; round < Number(values.rounds); round++)
       print('failover after 1 M messages, ms', await failoverMs(`failover${round}`))
@@ -122,15 +129,24 @@ async function pubackUs(port, rate) {
   const client = await Client.connect(port, 'probe', { clean: false, expirySeconds: 3600 })
   await client.subscribe('probe')
   const publish = async () => {
-    const startMs = performance.now()
     if ((await client.publish('probe', Buffer.alloc(64))) !== 0) throw new Error('a message was refused')
-    return (performance.now() - startMs) * 1000
   }
+  return medianUsUnderLoad(port, rate, publish).finally(() => client.end())
+}
+
+/** Runs `work` 100 times a second, while the generator publishes the rest of `rate`. */
+async function medianUsUnderLoad(port, rate, work) {
   const timesUs = []
-  const timer = setInterval(() => timesUs.push(publish()), 10)
-  const load = { rate, seconds: seconds.warmup + seconds.measured, warmupSeconds: 0 }
+  const timer = setInterval(() => timesUs.push(durationUs(work)), 10)
+  const load = { rate: rate - 100, seconds: seconds.warmup + seconds.measured, warmupSeconds: 0 }
   await runLoad(port, load).finally(() => clearInterval(timer))
-  return median((await Promise.all(timesUs).finally(() => client.end())).slice(-100 * seconds.measured))
+  return median((await Promise.all(timesUs)).slice(-100 * seconds.measured))
+}
+
+async function durationUs(work) {
+  const startMs = performance.now()
+  await work()
+  return (performance.now() - startMs) * 1000
 }
 
 /** Time from the kill of a node until one of its clients finds its session at another node. */
@@ -162,18 +178,17 @@ async function dropSchema(name) {
   await client.end()
 }
 
-async function commitUs(bytes) {
-  const client = new pg.Client(url)
-  await client.connect()
-  await client.query('create table probe (bytes bytea); alter table probe alter bytes set storage external')
-  const insert = { name: 'insert', text: 'insert into probe values ($1)', values: [randomBytes(bytes)] }
+/** `measure` gets a function that commits a row of 4 KiB. */
+async function withInsert(measure) {
+  const pool = new pg.Pool({ connectionString: url, max: 1 })
+  await pool.query('create table if not exists probe (bytes bytea); alter table probe alter bytes set storage external')
+  const insert = { name: 'insert', text: 'insert into probe values ($1)', values: [randomBytes(4096)] }
+  return measure(() => pool.query(insert)).finally(() => pool.end())
+}
+
+async function medianUsAlone(work) {
   const timesUs = []
-  while (timesUs.length < 1000) {
-    const startMs = performance.now()
-    await client.query(insert)
-    timesUs.push((performance.now() - startMs) * 1000)
-  }
-  await client.end()
+  while (timesUs.length < 1000) timesUs.push(await durationUs(work))
   return median(timesUs)
 }
 
