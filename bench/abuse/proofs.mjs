@@ -92,7 +92,7 @@ export default [
       full: 60,
     },
   ),
-  proof('descriptors', 'no free file descriptors', 'test/listeners/descriptors.test.ts', 'tests', {}),
+  proof('descriptors', 'no free file descriptors', 'test/node/descriptors.test.ts', 'tests', {}),
   proof('fuzz', 'mutated packet sequences, sent to brokers', 'test/fuzz/cores.long.test.ts', 'frames', {
     variable: 'FUZZ_FRAMES',
     short: 200_000,

@@ -48,14 +48,14 @@ function load(file: string): Config {
   })
 }
 
-function complaint(file: string): string {
+function errorText(file: string): string {
   try {
     load(file)
   } catch (fault) {
     if (fault instanceof ConfigError) return fault.message
     throw fault
   }
-  return 'no complaint'
+  return 'no error'
 }
 
 test('is absent by default', () => expect(load('data: x').auth).toBeUndefined())
@@ -228,7 +228,7 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ],
   ] as const)
     test(file, () => {
-      const told = complaint(file).split('\n')
+      const told = errorText(file).split('\n')
       expect(told.length).toBe(wanted.length)
       for (const [at, line] of told.entries())
         expect(line).toContain(wanted[at]!.startsWith('/') ? `etc${wanted[at]}` : `etc/godwit.yaml:${wanted[at]}`)
@@ -237,7 +237,7 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
 
   test('hides a password in a URL', () => {
     for (const url of ['https://a:planted@x', 'http://planted@127.0.0.1', 'https//a:planted@x', 'ftp://a:planted@x'])
-      expect(complaint(`auth: { http: { url: "${url}" } }`)).toMatch(
+      expect(errorText(`auth: { http: { url: "${url}" } }`)).toMatch(
         /^etc\/godwit.yaml:1:22: auth.http.url: (?!.*planted)/,
       )
   })

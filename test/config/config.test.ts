@@ -7,7 +7,7 @@ import type { Config } from '../../src/config/config.ts'
 import { variableOf } from '../../src/config/overrides.ts'
 import { clusterNumberNames, fields, limitNames, storeNames } from '../../src/config/schema.ts'
 import { defaultStore } from '../../src/config/store.ts'
-import { complaint, type Given, load, pems } from './given.ts'
+import { errorText, type Given, load, pems } from './given.ts'
 
 const urls = (config: Config): string[] => config.listeners.map(({ url }) => url)
 
@@ -48,7 +48,7 @@ test('memory: limited by the file, the control group or the machine; the limits 
     ['{ limitByte: 1000 }', '1:11: memory.limitByte: unknown key, did you mean "limitBytes"?'],
     ['5', '1:9: memory: must be a map with limitBytes, not 5'],
   ] as const)
-    expect(complaint({ file: `memory: ${bad}` })).toBe(`etc/godwit.yaml:${why}`)
+    expect(errorText({ file: `memory: ${bad}` })).toBe(`etc/godwit.yaml:${why}`)
 })
 
 test('an empty file, or one with only comments, gives the defaults', () => {
@@ -230,10 +230,10 @@ describe('uses the disk when any setting needs it', () => {
 
 test('GODWIT_CONFIG names the file, and --config overrides it', () => {
   expect(load({ file: 'logLevel: warn', env: { GODWIT_CONFIG: 'etc/godwit.yaml' } }).logLevel).toBe('warn')
-  expect(complaint({ env: { GODWIT_CONFIG: 'etc/godwit.yaml' }, flags: { config: 'no.yaml' } })).toBe(
+  expect(errorText({ env: { GODWIT_CONFIG: 'etc/godwit.yaml' }, flags: { config: 'no.yaml' } })).toBe(
     '--config: cannot read no.yaml: no such file',
   )
-  expect(complaint({ env: { GODWIT_CONFIG: 'no.yaml' } })).toBe('GODWIT_CONFIG: cannot read no.yaml: no such file')
+  expect(errorText({ env: { GODWIT_CONFIG: 'no.yaml' } })).toBe('GODWIT_CONFIG: cannot read no.yaml: no such file')
 })
 
 test('ignores empty variables', () => {

@@ -43,12 +43,12 @@ export function load({ flags = {}, env = {}, file, memory, running, files = {} }
 }
 
 /** The error message for a refused configuration. */
-export function complaint(given: Given): string {
+export function errorText(given: Given): string {
   try {
     load(given)
   } catch (fault) {
     if (fault instanceof ConfigError) return fault.message
     throw fault
   }
-  return 'no complaint'
+  return 'no error'
 }

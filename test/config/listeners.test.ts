@@ -1,6 +1,6 @@
 import { defaultConnectionRates } from '../../src/access/connection-rates.ts'
 import { describe, expect, test } from 'vitest'
-import { complaint, load, pems } from './given.ts'
+import { errorText, load, pems } from './given.ts'
 
 const file = (name: string) => ({ file: name, pem: pems[name] })
 const tls = (more: string): string =>
@@ -51,7 +51,7 @@ describe('reports listener errors with their place', () => {
       'etc/godwit.yaml:3:120: listeners.0.tls.sni.1.hosts.1: b is listed twice',
     ],
   ] as const)
-    test(wanted, () => expect(complaint({ file: given })).toBe(wanted))
+    test(wanted, () => expect(errorText({ file: given })).toBe(wanted))
 })
 
 test('reads trusted proxies, origins and connection rates', () => {
@@ -94,13 +94,13 @@ describe('reports invalid proxies and origins', () => {
     ['proxies: []', '1:42: listeners.0.proxies: unknown key'],
   ] as const)
     test(text, () =>
-      expect(complaint({ file: `listeners: [{ url: 'ws://127.0.0.1:1/a', ${text} }]` })).toBe(
+      expect(errorText({ file: `listeners: [{ url: 'ws://127.0.0.1:1/a', ${text} }]` })).toBe(
         `etc/godwit.yaml:${wanted}`,
       ),
     )
 
   test('refuses origins for listeners without WebSocket', () =>
-    expect(complaint({ file: "listeners: [{ url: 'tcp://127.0.0.1:1', origins: ['*'] }]" })).toBe(
+    expect(errorText({ file: "listeners: [{ url: 'tcp://127.0.0.1:1', origins: ['*'] }]" })).toBe(
       'etc/godwit.yaml:1:50: listeners.0.origins: tcp://127.0.0.1:1 is not a WebSocket address: only WebSockets have origins',
     ))
 
@@ -109,7 +109,7 @@ describe('reports invalid proxies and origins', () => {
     ['per: 1', '1:25: rates.connections.per: unknown key'],
   ] as const)
     test(`rates.connections: ${text}`, () =>
-      expect(complaint({ file: `rates: { connections: { ${text} } }` })).toContain(`etc/godwit.yaml:${wanted}`))
+      expect(errorText({ file: `rates: { connections: { ${text} } }` })).toContain(`etc/godwit.yaml:${wanted}`))
 })
 
 describe('an encrypted key', () => {
@@ -130,5 +130,5 @@ describe('an encrypted key', () => {
     [', passphraseFile: nowhere', 'tls.passphraseFile: cannot read etc/nowhere: no such file'],
     [', passphraseFile: empty', 'tls.passphraseFile: etc/empty contains no passphrase'],
   ] as const)
-    test(more, () => expect(complaint({ file: listener(more), files })).toContain(wanted))
+    test(more, () => expect(errorText({ file: listener(more), files })).toContain(wanted))
 })

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 const good = `
 permissions:
@@ -83,5 +83,5 @@ describe('reports errors', () => {
       `${at('2:5', '.0.who')}is missing: ${whoIs}\n${at('2:22', '.0.whom')}unknown key, did you mean "who"?`,
     ],
   ] as const)
-    test(file, () => expect(complaint({ file })).toBe(wanted))
+    test(file, () => expect(errorText({ file })).toBe(wanted))
 })

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 test('the default burst is the amount of one second', () => {
   const file = `
@@ -40,5 +40,5 @@ describe('reports errors', () => {
     ],
     ['rates: { user: { bytesBurst: 5 } }', `${at('30', '.user.bytesBurst')}5: needs bytesPerSecond beside it`],
   ] as const)
-    test(file, () => expect(complaint({ file })).toBe(wanted))
+    test(file, () => expect(errorText({ file })).toBe(wanted))
 })

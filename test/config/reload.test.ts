@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 const [here, everywhere] = ['tcp://127.0.0.1:1883', 'tcp://0.0.0.0:1883']
 const auth = 'auth: { users: users.yaml }'
@@ -10,7 +10,7 @@ const listening = (url: string, more = ''): string => `listeners: [{ url: '${url
 function reloaded(before: readonly string[], next: readonly string[], allowPublic?: boolean): string {
   const flags = { config: 'etc/godwit.yaml', allowPublic }
   const config = load({ flags, file: before.join('\n') })
-  return complaint({ flags, file: next.join('\n'), running: { config, open: config.listeners } })
+  return errorText({ flags, file: next.join('\n'), running: { config, open: config.listeners } })
 }
 
 const open = 'without a log-in'
@@ -29,10 +29,10 @@ test.each<[what: string, before: string[], next: string[], said: string]>([
   ['without auth, at loopback', [listening(here), auth], [listening(here)], 'list it with allowAnonymous: true'],
   ['rules are gone', [listening(everywhere), auth, rules], [listening(everywhere), auth], free],
   ['rules are gone, and nobody had to log in', [listening(everywhere), 'allowPublic: true', rules], [], free],
-  ['the same', [listening(everywhere), auth, rules], [listening(everywhere), auth, rules], 'no complaint'],
-  ['nothing was protected', [listening(here), 'logLevel: warn'], [], 'no complaint'],
-  ['meant', [listening(everywhere), auth], ['allowPublic: true'], 'no complaint'],
-  ['meant, at loopback', [listening(here), auth], [listening(here, ', allowAnonymous: true')], 'no complaint'],
+  ['the same', [listening(everywhere), auth, rules], [listening(everywhere), auth, rules], 'no error'],
+  ['nothing was protected', [listening(here), 'logLevel: warn'], [], 'no error'],
+  ['meant', [listening(everywhere), auth], ['allowPublic: true'], 'no error'],
+  ['meant, at loopback', [listening(here), auth], [listening(here, ', allowAnonymous: true')], 'no error'],
   [
     'an anonymous listener of this machine says nothing of others',
     [listening(everywhere), auth],

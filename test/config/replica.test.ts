@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type Config, loadConfig } from '../../src/config/config.ts'
 import { changesOf, needsRestart, settingsOf } from '../../src/config/settings.ts'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 const replica = 'replica: postgres://db/mqtt\n'
 const settings = (config: Config, env = {}) => settingsOf(config, { flags: {}, env })
@@ -66,7 +66,7 @@ test.each([
   ['listeners: [{ url: "tcp://127.0.0.1:1", durability: replicated }]', 'listeners.0.durability: replicated needs'],
   ['durabilityByTopic: [{ filter: a, durability: replicated }]', 'durabilityByTopic.0.durability: replicated needs'],
 ])('refuses %j', (file, wanted) => {
-  const text = complaint({ file, files: { 'etc/two': 'me\nsecret' } })
+  const text = errorText({ file, files: { 'etc/two': 'me\nsecret' } })
   expect(text).toContain(wanted)
   expect(text).not.toContain('secret')
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { queueDefaults, streamDefaults } from '../../src/queues/definition.ts'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 test('reads queues and streams with units and defaults', () => {
   const file = `
@@ -30,5 +30,5 @@ test.each([
   ['streams: { a: { maxAge: 7w } }', 'must be a time like'],
   ['streams: { a: { strategy: key } }', 'streams.a.strategy: unknown key'],
 ])('refuses %s', (file, message) => {
-  expect(complaint({ file })).toContain(message)
+  expect(errorText({ file })).toContain(message)
 })

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 test('missing tenant limits are unlimited', () => {
   const file = `
@@ -55,5 +55,5 @@ describe('reports errors', () => {
     ],
     ['tenants: { a: { rates: {} } }', `${at('24', '.a.rates')}{}: must set a limit, or be left out`],
   ] as const)
-    test(file, () => expect(complaint({ file })).toBe(wanted))
+    test(file, () => expect(errorText({ file })).toBe(wanted))
 })

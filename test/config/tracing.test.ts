@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { complaint, load } from './given.ts'
+import { errorText, load } from './given.ts'
 
 test('a URL without a path is the base of a collector, and the headers come from a file', () => {
   const tracing = (file: string, headers = '') =>
@@ -31,7 +31,7 @@ describe('reports errors', () => {
     ['tracing: { endpoint: "http://a", headersFile: headers }', 'etc/headers:2: must be a header like "Name: value"'],
   ] as const)
     test(file, () => {
-      const said = complaint({ file, files: { 'etc/headers': 'A: b\nBearer hidden\n' } })
+      const said = errorText({ file, files: { 'etc/headers': 'A: b\nBearer hidden\n' } })
       expect(said).toContain(wanted)
       expect(said).not.toContain('hidden')
     })

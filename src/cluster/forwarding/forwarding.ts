@@ -17,7 +17,7 @@ import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.
 import { inPrefix, serialPrefix } from '../internal-names.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { StreamDeliveryOptions } from './stream.ts'
-import { type Unserved, UnservedMessages } from '../unserved.ts'
+import { type Unserved, UnservedMessages } from './unserved.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 

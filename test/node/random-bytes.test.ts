@@ -8,7 +8,7 @@ import { controlled, recordedLog } from '../admin/kit.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { type Certificates, listenerTls, makeCertificates } from '../support/certificates.ts'
 import { SeededRandom } from '../support/random.ts'
-import { connectBytes, gone, greeted, portOf, transports } from './kit.ts'
+import { connectBytes, gone, greeted, portOf, transports } from '../platform/net/kit.ts'
 
 let ours: Certificates
 beforeAll(async () => void (ours = await makeCertificates()))

@@ -2,12 +2,12 @@ import { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { expect, test } from 'vitest'
-import { defaultLimits } from '../../src/broker/limits.ts'
-import { type PendingConnection, PendingConnections } from '../../src/platform/net/pending-connections.ts'
-import { LogThrottle } from '../../src/mqtt/log-throttle.ts'
-import { startBroker } from '../support/broker.ts'
-import { listenerTls, makeCertificates } from '../support/certificates.ts'
-import { RawClient } from '../support/raw.ts'
+import { defaultLimits } from '../../../src/broker/limits.ts'
+import { type PendingConnection, PendingConnections } from '../../../src/platform/net/pending-connections.ts'
+import { LogThrottle } from '../../../src/mqtt/log-throttle.ts'
+import { startBroker } from '../../support/broker.ts'
+import { listenerTls, makeCertificates } from '../../support/certificates.ts'
+import { RawClient } from '../../support/raw.ts'
 import { connectBytes, dialed, gone, greeted, transports } from './kit.ts'
 
 class FakeSocket extends EventEmitter {
@@ -28,7 +28,7 @@ function setup(most = Infinity, limits: Partial<typeof defaultLimits> = {}) {
   const lines: object[] = []
   const said = (fields: object, message: string): void => void lines.push({ ...fields, message })
   const open: string[] = []
-  const lobby = new PendingConnections({
+  const pending = new PendingConnections({
     clock: { now: () => nowMs, wall: () => 0, every: () => () => {}, endOfTurn: () => {} },
     log: { debug: said, info: said, warn: said, error: said },
     admission: {
@@ -40,52 +40,52 @@ function setup(most = Infinity, limits: Partial<typeof defaultLimits> = {}) {
     limits: { ...defaultLimits, ...limits },
     maxSockets: most,
   })
-  const enter = (bytes = 0, address?: string): [FakeSocket, PendingConnection | undefined] => {
+  const accept = (bytes = 0, address?: string): [FakeSocket, PendingConnection | undefined] => {
     const socket = new FakeSocket(address)
-    return [socket, lobby.add(socket as unknown as Socket, bytes)]
+    return [socket, pending.add(socket as unknown as Socket, bytes)]
   }
-  return { lobby, enter, lines, open, pass: (ms: number) => void (nowMs += ms) }
+  return { pending, accept, lines, open, pass: (ms: number) => void (nowMs += ms) }
 }
 
 test('without free places, refuses new connections; pending ones older than a second are closed instead', () => {
-  const { lobby, enter, pass } = setup(Infinity, { bytesBeforeConnectTotal: 300 })
-  const [[a, ofA], [b, ofB], [c]] = [enter(100), enter(100), enter(100)]
-  expect(enter(100)[1]).toBeUndefined()
-  lobby.countBytes(ofB!, 1)
-  expect([a.destroyed, b.destroyed, lobby.bytes]).toEqual([false, true, 200])
+  const { pending, accept, pass } = setup(Infinity, { bytesBeforeConnectTotal: 300 })
+  const [[a, ofA], [b, ofB], [c]] = [accept(100), accept(100), accept(100)]
+  expect(accept(100)[1]).toBeUndefined()
+  pending.countBytes(ofB!, 1)
+  expect([a.destroyed, b.destroyed, pending.bytes]).toEqual([false, true, 200])
   pass(1000)
-  enter(100)
-  expect(enter(50)[1]).toBeDefined()
-  expect([a.destroyed, c.destroyed, lobby.bytes]).toEqual([true, false, 250])
+  accept(100)
+  expect(accept(50)[1]).toBeDefined()
+  expect([a.destroyed, c.destroyed, pending.bytes]).toEqual([true, false, 250])
   // Connections that have sent CONNECT or are closed no longer count, and no bytes count twice.
   ofA!.identified()
   c.destroy()
-  expect([lobby.bytes, lobby.waiting]).toEqual([150, 2])
-  lobby.countBytes(ofA!, 1000)
-  expect(lobby.bytes).toBe(150)
-  expect(lobby.refused).toMatchObject({ 'no-room': 3 })
-  lobby.close()
-  expect([lobby.bytes, lobby.waiting]).toEqual([0, 0])
+  expect([pending.bytes, pending.waiting]).toEqual([150, 2])
+  pending.countBytes(ofA!, 1000)
+  expect(pending.bytes).toBe(150)
+  expect(pending.refused).toMatchObject({ 'no-room': 3 })
+  pending.close()
+  expect([pending.bytes, pending.waiting]).toEqual([0, 0])
 })
 
 test('limits each pending socket to 64 KiB, and their number', () => {
-  const { lobby, enter, open } = setup(2)
-  const [first, guest] = enter()
-  enter()
-  expect(enter()[1]).toBeUndefined()
-  expect(lobby.admit(guest!)).toBe(true)
+  const { pending, accept, open } = setup(2)
+  const [first, connection] = accept()
+  accept()
+  expect(accept()[1]).toBeUndefined()
+  expect(pending.admit(connection!)).toBe(true)
   expect(open).toEqual(['192.0.2.1'])
-  lobby.countBytes(guest!, 65_536)
-  lobby.countBytes(guest!, 1025)
+  pending.countBytes(connection!, 65_536)
+  pending.countBytes(connection!, 1025)
   expect([first.destroyed, open]).toEqual([true, []])
-  expect(enter()[1]).toBeDefined()
-  expect(lobby.refused).toMatchObject({ 'too-many-connections': 1, 'too-much': 1 })
-  lobby.close()
+  expect(accept()[1]).toBeDefined()
+  expect(pending.refused).toMatchObject({ 'too-many-connections': 1, 'too-much': 1 })
+  pending.close()
 })
 
 test('logs one line for a thousand refusals, and one with their number a minute later', () => {
-  const { lobby, enter, lines, pass } = setup(0)
-  for (let i = 0; i < 1000; i++) enter()
+  const { pending, accept, lines, pass } = setup(0)
+  for (let i = 0; i < 1000; i++) accept()
   expect(lines).toEqual([
     {
       remote: '192.0.2.1:1',
@@ -94,11 +94,11 @@ test('logs one line for a thousand refusals, and one with their number a minute 
     },
   ])
   pass(60_000)
-  enter()
+  accept()
   expect(lines[1]).toMatchObject({ unsaid: 999 })
-  for (let i = 0; i < 1000; i++) enter(0, `198.51.100.${i % 200}`)
+  for (let i = 0; i < 1000; i++) accept(0, `198.51.100.${i % 200}`)
   expect(lines).toHaveLength(51)
-  expect(lobby.refused['too-many-connections']).toBe(2001)
+  expect(pending.refused['too-many-connections']).toBe(2001)
   const repeats = new LogThrottle({ now: () => 0 })
   repeats.log('a', (more) => expect(more).toEqual({}))
 })

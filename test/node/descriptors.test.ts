@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { main, Program, root, readListeners, temporary } from '../support/program.ts'
-import { connectBytes, gone } from './kit.ts'
+import { connectBytes, gone } from '../platform/net/kit.ts'
 
 /** Starts a broker with a low limit of open files, and connects a client. */
 async function start(files: number) {
@@ -13,9 +13,9 @@ async function start(files: number) {
   const configured = (more = ''): void =>
     writeFileSync(file, `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nadmin: { listen: off }\n${more}`)
   configured()
-  const hog = join(root, 'test/listeners/hog.mjs')
+  const preload = join(root, 'test/node/exhaust-descriptors.mjs')
   const line = `ulimit -n ${files}; exec "$0" --import "$1" "$2" start --config "$3" --data "$4"`
-  const args = ['-c', line, process.execPath, `file://${hog}`, main, file, join(folder, 'data')]
+  const args = ['-c', line, process.execPath, `file://${preload}`, main, file, join(folder, 'data')]
   const program = new Program('sh', args)
   const { urls } = await readListeners(program)
   const port = Number(new URL(urls[0]!).port)
@@ -58,7 +58,7 @@ describe('abuse 15: no free file descriptors', () => {
     const here = dial()
     expect(await welcomed(here)).toBe(true)
     program.signal('SIGUSR2')
-    await program.err.until('hog: EMFILE')
+    await program.err.until('descriptors: EMFILE')
     for (let i = 0; i < 10; i++) await gone(dial())
     configured('limits: { queueMessages: 7 }\n')
     program.signal('SIGHUP')
@@ -67,7 +67,7 @@ describe('abuse 15: no free file descriptors', () => {
     here.write(Buffer.from('c000', 'hex'))
     expect((await once(here, 'data'))[0]).toEqual(Buffer.from('d000', 'hex'))
     program.signal('SIGUSR2')
-    await program.err.until('hog: gave them back')
+    await program.err.until('descriptors: released')
     expect(await welcomed(dial())).toBe(true)
     program.signal('SIGHUP')
     await program.err.until('was reloaded')

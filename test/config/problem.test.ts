@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Environment } from '../../src/config/overrides.ts'
-import { complaint, type Given } from './given.ts'
+import { errorText, type Given } from './given.ts'
 
 const opens = 'is open to other machines, and clients need no log-in (auth). To open it all the same,'
 const publicCases: readonly [string, Given, string][] = [
@@ -30,21 +30,17 @@ const publicCases: readonly [string, Given, string][] = [
     { file: 'listeners:\n  - url: tcp://10.0.0.1\nallowPublic: true', env: { GODWIT_ALLOW_PUBLIC: '0' } },
     `etc/godwit.yaml:2:10: listeners.0.url: tcp://10.0.0.1:1883 ${opens} add this line to etc/godwit.yaml: allowPublic: true`,
   ],
-  ['--allow-public', { flags: { listen: ['tcp://0.0.0.0'], allowPublic: true } }, 'no complaint'],
-  [
-    'GODWIT_ALLOW_PUBLIC',
-    { flags: { listen: ['tcp://0.0.0.0'] }, env: { GODWIT_ALLOW_PUBLIC: 'true' } },
-    'no complaint',
-  ],
-  ['allowPublic in the file', { flags: { listen: ['tcp://0.0.0.0'] }, file: 'allowPublic: true' }, 'no complaint'],
-  ['loopback', { flags: { listen: ['tcp://127.9.9.9', 'tcp://[::1]', 'tcp://localhost:1'] } }, 'no complaint'],
+  ['--allow-public', { flags: { listen: ['tcp://0.0.0.0'], allowPublic: true } }, 'no error'],
+  ['GODWIT_ALLOW_PUBLIC', { flags: { listen: ['tcp://0.0.0.0'] }, env: { GODWIT_ALLOW_PUBLIC: 'true' } }, 'no error'],
+  ['allowPublic in the file', { flags: { listen: ['tcp://0.0.0.0'] }, file: 'allowPublic: true' }, 'no error'],
+  ['loopback', { flags: { listen: ['tcp://127.9.9.9', 'tcp://[::1]', 'tcp://localhost:1'] } }, 'no error'],
 ]
 describe('refuses a public listener without a confirmation', () => {
-  for (const [name, given, wanted] of publicCases) test(name, () => expect(complaint(given)).toBe(wanted))
+  for (const [name, given, wanted] of publicCases) test(name, () => expect(errorText(given)).toBe(wanted))
 })
 
 const at = (place: string): string => `etc/godwit.yaml:${place}: `
-const fileCases: readonly [file: string, complaint: string][] = [
+const fileCases: readonly [file: string, errorText: string][] = [
   ['listners: []', `${at('1:1')}listners: unknown key, did you mean "listeners"?`],
   [
     'a: 1\nlimits:\n  pakcetBytes: 1',
@@ -144,10 +140,10 @@ const fileCases: readonly [file: string, complaint: string][] = [
   ],
 ]
 describe('an invalid file', () => {
-  for (const [file, wanted] of fileCases) test(JSON.stringify(file), () => expect(complaint({ file })).toBe(wanted))
+  for (const [file, wanted] of fileCases) test(JSON.stringify(file), () => expect(errorText({ file })).toBe(wanted))
 })
 
-const addressCases: readonly [url: string, complaint: string][] = [
+const addressCases: readonly [url: string, errorText: string][] = [
   ['1883', 'no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883'],
   ['mqtt://127.0.0.1', 'listeners are tcp://, tls://, ws:// or wss://: write it like tcp://127.0.0.1:1883'],
   ['tcp://:1883', 'no listener address: write it like tcp://127.0.0.1:1883'],
@@ -161,10 +157,10 @@ const addressCases: readonly [url: string, complaint: string][] = [
 ]
 describe('an invalid address', () => {
   for (const [url, wanted] of addressCases)
-    test(url, () => expect(complaint({ flags: { listen: [url] } })).toBe(`--listen: ${JSON.stringify(url)}: ${wanted}`))
+    test(url, () => expect(errorText({ flags: { listen: [url] } })).toBe(`--listen: ${JSON.stringify(url)}: ${wanted}`))
 })
 
-const environmentCases: readonly [env: Environment, complaint: string][] = [
+const environmentCases: readonly [env: Environment, errorText: string][] = [
   [{ GODWIT_LISTN: 'x' }, 'GODWIT_LISTN: unknown variable, did you mean "GODWIT_LISTEN"?'],
   [
     { GODWIT_LIMITS_PACKET_BYTE: '1' },
@@ -195,13 +191,13 @@ const environmentCases: readonly [env: Environment, complaint: string][] = [
     { GODWIT_STORE_CACHEBYTES: '1' },
     'GODWIT_STORE_CACHEBYTES: unknown variable, did you mean "GODWIT_STORE_CACHE_BYTES"?',
   ],
-  [{ OTHER: 'x' }, 'no complaint'],
+  [{ OTHER: 'x' }, 'no error'],
   [
     { GODWIT_PORT: 'tcp://10.0.0.1:1883', GODWIT_SERVICE_HOST: '10.0.0.1', GODWIT_SERVICE_PORT_MQTT: '1883' },
-    'no complaint',
+    'no error',
   ],
-  [{ GODWIT_USERS_FILE: 'users.yaml' }, 'no complaint'],
-  [{ GODWIT_PORT_1883_TCP: 'tcp://10.0.0.1:1883', GODWIT_MQTT_PORT_1883_TCP_ADDR: '10.0.0.1' }, 'no complaint'],
+  [{ GODWIT_USERS_FILE: 'users.yaml' }, 'no error'],
+  [{ GODWIT_PORT_1883_TCP: 'tcp://10.0.0.1:1883', GODWIT_MQTT_PORT_1883_TCP_ADDR: '10.0.0.1' }, 'no error'],
 ]
 const node = 'this node needs a name: --node NAME, GODWIT_CLUSTER_NODE or cluster.node'
 const listen =
@@ -260,10 +256,10 @@ const clusterCases: readonly [Given, string][] = [
     { flags: whole, env: { GODWIT_CLUSTER_ABSENT_OWNER: 'never', GODWIT_CLUSTER_HANDOFF_BYTES: '1GB' } },
     'GODWIT_CLUSTER_ABSENT_OWNER: must be wait, fresh, not "never"\nGODWIT_CLUSTER_HANDOFF_BYTES: must be a whole number from 0 to 1099511627776, not "1GB"',
   ],
-  [{ flags: whole }, 'no complaint'],
+  [{ flags: whole }, 'no error'],
 ]
 describe('invalid cluster settings', () => {
-  for (const [given, wanted] of clusterCases) test(JSON.stringify(given), () => expect(complaint(given)).toBe(wanted))
+  for (const [given, wanted] of clusterCases) test(JSON.stringify(given), () => expect(errorText(given)).toBe(wanted))
 })
 
 const open = 'is open to other machines, and the token would cross the network unencrypted. To open it all the same:'
@@ -285,22 +281,22 @@ const adminCases: readonly [Given, string][] = [
   ],
 ]
 describe('an invalid admin listener', () => {
-  for (const [given, wanted] of adminCases) test(JSON.stringify(given), () => expect(complaint(given)).toBe(wanted))
+  for (const [given, wanted] of adminCases) test(JSON.stringify(given), () => expect(errorText(given)).toBe(wanted))
 })
 
 describe('an invalid variable', () => {
-  for (const [env, wanted] of environmentCases) test(JSON.stringify(env), () => expect(complaint({ env })).toBe(wanted))
+  for (const [env, wanted] of environmentCases) test(JSON.stringify(env), () => expect(errorText({ env })).toBe(wanted))
 })
 
 test('an invalid flag', () => {
-  expect(complaint({ flags: { durability: 'disk' } })).toBe(
+  expect(errorText({ flags: { durability: 'disk' } })).toBe(
     '--durability: must be replicated, fsync, os, memory, not "disk"',
   )
 })
 
 test('reports all errors at once', () => {
   const given = { flags: { logLevel: 'loud' }, env: { GODWIT_X: '1' }, file: 'allowPublic: 1\ndata: 2' }
-  expect(complaint(given).split('\n')).toEqual([
+  expect(errorText(given).split('\n')).toEqual([
     '--log-level: must be debug, info, warn, error, silent, not "loud"',
     'GODWIT_X: unknown variable',
     `${at('1:14')}allowPublic: must be true or false, not 1`,
@@ -309,5 +305,5 @@ test('reports all errors at once', () => {
 })
 
 test('truncates long values', () => {
-  expect(complaint({ file: `logLevel: ${'x'.repeat(1000)}` }).length).toBeLessThan(200)
+  expect(errorText({ file: `logLevel: ${'x'.repeat(1000)}` }).length).toBeLessThan(200)
 })

@@ -1,5 +1,5 @@
-import type { NodeQueue } from './forwarding/node-queue.ts'
-import type { OutgoingStream } from './forwarding/stream.ts'
+import type { NodeQueue } from './node-queue.ts'
+import type { OutgoingStream } from './stream.ts'
 
 /** A message for a shared subscription that has no member on the node that it was sent to. */
 export interface Unserved {

@@ -3,12 +3,12 @@ import { once } from 'node:events'
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls'
 import type * as x509 from '@peculiar/x509'
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { PemFile, TlsSettings } from '../../src/config/listener.ts'
-import { Client } from '../clients/kit.ts'
-import { AuthFiles } from '../support/auth.ts'
-import { Authority, type IssuedCertificate } from '../support/authority.ts'
-import { startBroker, type TestBroker } from '../support/broker.ts'
-import { connectBytes } from './kit.ts'
+import type { PemFile, TlsSettings } from '../../../src/config/listener.ts'
+import { Client } from '../../clients/kit.ts'
+import { AuthFiles } from '../../support/auth.ts'
+import { Authority, type IssuedCertificate } from '../../support/authority.ts'
+import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { connectBytes } from '../net/kit.ts'
 
 let ours: Authority
 let theirs: Authority

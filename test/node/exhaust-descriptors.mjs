@@ -8,8 +8,8 @@ process.on('SIGUSR2', () => {
     try {
       for (;;) held.push(openSync('/dev/null'))
     } catch (fault) {
-      process.stderr.write(`hog: ${fault.code} after ${held.length > 0}\n`)
+      process.stderr.write(`descriptors: ${fault.code} after ${held.length > 0}\n`)
       return
     }
-  process.stderr.write('hog: gave them back\n')
+  process.stderr.write('descriptors: released\n')
 })

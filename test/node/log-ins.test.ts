@@ -18,7 +18,7 @@ import { readTextFile } from '../../src/cli/read-file.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { nodeHost } from '../../src/platform/host.ts'
 import { SeededRandom } from '../support/random.ts'
-import { checkOf, CountingHasher, shows } from './kit.ts'
+import { checkOf, CountingHasher, shows } from '../access/kit.ts'
 
 // From the configuration text to the result of a log-in.
 
