@@ -114,6 +114,7 @@ export class Prober {
   probeNext(nowMs: number): void {
     for (let tries = this.#ring.length; tries > 0; tries--) {
       const member = this.#nextOfRing()
+      if (member === undefined) return
       if (member.isAlive && !member.isProbed && !this.#isLinkPending(member, nowMs))
         return void this.#prioritized.add(member)
       // A node that was wrongly declared dead while its link stayed up learns of it only from this ping.
@@ -164,10 +165,10 @@ export class Prober {
     return nowMs - member.aliveSinceMs < this.#settings.linkMs && !this.#effects.isLinked(member.node)
   }
 
-  /** Each member once, then in a new random order: this bounds the time until a member is probed. */
-  #nextOfRing(): MemberRecord {
+  /** Each member once, then in a new random order: this bounds the time until a member is probed. Undefined: all were forgotten. */
+  #nextOfRing(): MemberRecord | undefined {
     if (this.#ringIndex >= this.#ring.length) this.#shuffle()
-    return this.#ring[this.#ringIndex++]!
+    return this.#ring[this.#ringIndex++]
   }
 
   #shuffle(): void {

@@ -421,3 +421,14 @@ test('a malformed frame throws, and changes nothing', () => {
       }
     }
 })
+
+test('the last node keeps running after it has forgotten all others', () => {
+  const simulation = new MembershipSimulation(1, {}, { forgetSeconds: 60 }).start(2)
+  const [last, other] = simulation.nodes as [SimNode, SimNode]
+  other.kill()
+  last.members.evict(other.name)
+  simulation.run(120_000)
+  expect(last.members.isEvicted(other.name)).toBe(false)
+  other.restart(last)
+  whole(simulation, 2000)
+})
