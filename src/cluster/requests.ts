@@ -62,12 +62,13 @@ export class NodeRequests implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
+    if (type > FrameType.answer) return
     const number = reader.varint()
     // The reader's bytes are valid during this call only.
     const content = reader.block().slice()
     if (type === FrameType.request)
       void this.#answer?.(content, from).then((answer) => this.#send(from, number, answer))
-    else if (type === FrameType.answer) this.#take(number, from)?.resolve(content)
+    else this.#take(number, from)?.resolve(content)
   }
 
   unlinked(node: NodeId): void {

@@ -300,6 +300,7 @@ export class Handover implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
+    if (type > FrameType.released) return
     const id = reader.varint()
     switch (type) {
       case FrameType.invite:
