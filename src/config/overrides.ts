@@ -208,5 +208,7 @@ function asNumber(text: string | undefined): number | string | undefined {
 }
 
 function asBoolean(text: string | undefined): boolean | string | undefined {
-  return text ? ({ true: true, false: false, '1': true, '0': false }[text] ?? text) : undefined
+  if (text === 'true' || text === '1') return true
+  if (text === 'false' || text === '0') return false
+  return text || undefined
 }

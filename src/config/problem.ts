@@ -41,8 +41,17 @@ function problemText(problem: Problem): string {
 
 /** A value for a message: quoted, on one line, and shortened. */
 export function shown(value: unknown): string {
-  const text = value === undefined ? 'nothing' : JSON.stringify(value)
+  const text = value === undefined ? 'nothing' : (jsonOf(value) ?? `a value of type ${typeof value}`)
   // It may contain a password.
   if (/postgres(ql)?:\/\//i.test(text)) return 'a value with the URL of a database'
   return text.length > 80 ? `${text.slice(0, 77)}...` : text
+}
+
+/** Undefined for functions, symbols, big integers and circular values. */
+function jsonOf(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value)
+  } catch {
+    return undefined
+  }
 }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Environment } from '../../src/config/overrides.ts'
+import { shown } from '../../src/config/problem.ts'
 import { errorText, type Given } from './given.ts'
 
 const opens = 'is open to other machines, and clients need no log-in (auth). To open it all the same,'
@@ -168,6 +169,7 @@ const environmentCases: readonly [env: Environment, errorText: string][] = [
   ],
   [{ GODWIT_TURBO: 'x' }, 'GODWIT_TURBO: unknown variable'],
   [{ GODWIT_LOG_LEVEL: 'loud' }, 'GODWIT_LOG_LEVEL: must be debug, info, warn, error, silent, not "loud"'],
+  [{ GODWIT_ALLOW_PUBLIC: 'constructor' }, 'GODWIT_ALLOW_PUBLIC: must be true or false, not "constructor"'],
   [{ GODWIT_ALLOW_PUBLIC: 'yes' }, 'GODWIT_ALLOW_PUBLIC: must be true or false, not "yes"'],
   [
     { GODWIT_LIMITS_TOPIC_ALIASES: '-1' },
@@ -306,4 +308,16 @@ test('reports all errors at once', () => {
 
 test('truncates long values', () => {
   expect(errorText({ file: `logLevel: ${'x'.repeat(1000)}` }).length).toBeLessThan(200)
+})
+
+test('shows values that have no JSON form', () => {
+  const circular: unknown[] = []
+  circular.push(circular)
+  expect([() => 1, Symbol('s'), 10n, circular].map(shown)).toEqual([
+    'a value of type function',
+    'a value of type symbol',
+    'a value of type bigint',
+    'a value of type object',
+  ])
+  expect(errorText({ file: 'data: &a [*a]' })).toContain('must be a directory name')
 })
