@@ -188,6 +188,7 @@ class BrokerNode implements RunningNode {
   #accessInUse: AccessInUse
   #leave = () => {}
   #drained: Promise<void> | undefined
+  #stopped: Promise<void> | undefined
 
   constructor(config: Config, hostOf: HostOf, parts: NodeParts, options: NodeOptions) {
     const { hooks = {}, observer = {}, configuration } = options
@@ -229,10 +230,7 @@ class BrokerNode implements RunningNode {
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
     broker.restore(parts.recovered)
-    this.#clientListeners = new ClientListeners({
-      ...{ broker, host: listenerHost, pending },
-      messageBytes: limits.packetBytes + 1024,
-    })
+    this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending })
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log
     this.configuration = configuration && new Reloads(this, configuration, config, this.#adminLog)
@@ -405,17 +403,17 @@ class BrokerNode implements RunningNode {
     const closing = this.#clientListeners.close()
     this.broker.drain()
     await this.#clientListeners.empty(graceMs)
-    await this.#finish()
+    await (this.#stopped ??= this.#stop())
     await closing
   }
 
   readonly close = async (): Promise<void> => {
     const closing = this.#clientListeners.close()
-    await this.#finish()
+    await (this.#stopped ??= this.#stop())
     await closing
   }
 
-  async #finish(): Promise<void> {
+  async #stop(): Promise<void> {
     const { cluster, access, tracing, closeStore } = this.#parts
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.

@@ -14,8 +14,6 @@ export interface ClientListenersOptions {
   readonly broker: Broker
   readonly host: Host
   readonly pending: PendingConnections
-  /** Largest WebSocket message. */
-  readonly messageBytes: number
 }
 
 interface ClientListener {
@@ -31,7 +29,8 @@ export class ClientListeners {
   readonly #endedSockets: EndedSockets
   readonly #servers: ClientListener[] = []
   readonly #streams = new Set<Stream>()
-  #whenEmpty: (() => void) | undefined
+  /** Callers of `empty` that still wait. */
+  readonly #whenEmpty = new Set<() => void>()
 
   constructor(options: ClientListenersOptions) {
     this.#options = options
@@ -58,12 +57,12 @@ export class ClientListeners {
   }
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings'>> {
-    const { host, pending, messageBytes } = this.#options
+    const { broker, host, pending } = this.#options
     const settings = await settingsOf(listener, host)
     const server = await openListener({
       ...listener,
       settings,
-      messageBytes,
+      messageBytes: () => broker.parts.limits.packetBytes + 1024,
       pending,
       endedSockets: this.#endedSockets,
       log: host.log,
@@ -80,7 +79,7 @@ export class ClientListeners {
       closed: (fault) => {
         this.#streams.delete(stream)
         client.closed(fault)
-        if (this.#streams.size === 0) this.#whenEmpty?.()
+        if (this.#streams.size === 0) for (const end of this.#whenEmpty) end()
       },
     }
   }
@@ -121,11 +120,13 @@ export class ClientListeners {
   async empty(maxMs: number): Promise<void> {
     if (this.#streams.size === 0) return
     await new Promise<void>((resolve) => {
-      const stopWaiting = this.#options.host.clock.every(maxMs, () => this.#whenEmpty?.())
-      this.#whenEmpty = () => {
-        stopWaiting()
+      const end = (): void => {
+        stopTimer()
+        this.#whenEmpty.delete(end)
         resolve()
       }
+      const stopTimer = this.#options.host.clock.every(maxMs, end)
+      this.#whenEmpty.add(end)
     })
   }
 }

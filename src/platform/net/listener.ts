@@ -32,8 +32,8 @@ export interface ListenOptions {
   readonly port: number
   /** Path of the WebSocket URL that messages show. */
   readonly path: string
-  /** Largest WebSocket message, in bytes. */
-  readonly messageBytes: number
+  /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
+  readonly messageBytes: () => number
   readonly settings: ListenSettings
   readonly pending: PendingConnections
   readonly endedSockets: EndedSockets

@@ -7,8 +7,8 @@ import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
 export interface UpgradeOptions {
   /** Path of the WebSocket URL that messages show. */
   readonly path: string
-  /** Largest WebSocket message, in bytes. */
-  readonly messageBytes: number
+  /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
+  readonly messageBytes: () => number
   /** Checks of the listener, in addition to those of HTTP and WebSocket. */
   readonly refused: (request: IncomingMessage) => { readonly status: number; readonly why: string } | undefined
   readonly take: (socket: WebSocket, request: IncomingMessage) => void
@@ -29,7 +29,6 @@ export function upgradeServer(options: UpgradeOptions, secure: TlsOptions | unde
     response.writeHead(426, { 'content-type': 'text/plain', upgrade: 'websocket', connection: 'close' })
     response.end(`This is an MQTT broker. Connect a WebSocket to ${path} with the subprotocol "mqtt".\n`)
   })
-  const sockets = new WebSocketServer(webSocketOptions(options.messageBytes))
   server.on('upgrade', (request, socket, head) => {
     socket.on('error', () => socket.destroy())
     const refusal = refusalOf(request) ?? options.refused(request)
@@ -37,11 +36,13 @@ export function upgradeServer(options: UpgradeOptions, secure: TlsOptions | unde
       failed(socket, refusal.why)
       return refuse(socket, refusal.status, refusal.why)
     }
+    // One for each upgrade, because its limits are fixed when it is created.
+    const sockets = new WebSocketServer(webSocketOptions(options.messageBytes()))
+    sockets.on('wsClientError', (err) => {
+      failed(socket, err.message)
+      refuse(socket, 400, err.message)
+    })
     sockets.handleUpgrade(request, socket, head, (webSocket) => options.take(webSocket, request))
-  })
-  sockets.on('wsClientError', (err, socket) => {
-    failed(socket, err.message)
-    refuse(socket, 400, err.message)
   })
   return server
 }
