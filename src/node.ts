@@ -121,7 +121,7 @@ type HostOf = (component: LogComponent) => Host
 
 interface NodeParts extends OpenStore {
   readonly topics: TopicTable
-  readonly places: QueueEntryPages
+  readonly entryPages: QueueEntryPages
   readonly data: string | undefined
   readonly cluster: OpenCluster | undefined
   readonly access: NodeAccess
@@ -131,8 +131,8 @@ interface NodeParts extends OpenStore {
 /** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
 async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, standIn?: StandIn): Promise<NodeParts> {
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
-  const places = new QueueEntryPages()
-  const opened = await openStore(config, hostOf('store'), topics, places, standIn)
+  const entryPages = new QueueEntryPages()
+  const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
   let cluster: OpenCluster | undefined
@@ -155,7 +155,7 @@ async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, sta
         standIn,
       })
     const access = new NodeAccess(config, hostOf('access'), hasher, data)
-    const parts = { ...opened, topics, places, data, cluster, access, tracing }
+    const parts = { ...opened, topics, entryPages, data, cluster, access, tracing }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
   } catch (fault) {
     await tracing?.close()
@@ -217,7 +217,7 @@ class BrokerNode implements RunningNode {
     const broker = (this.broker = new Broker({
       ...{ host, limits, hooks, version, heapBytes, tracing },
       observer: tracing?.observe(observer) ?? observer,
-      ...{ store: parts.store, topics: parts.topics, places: parts.places },
+      ...{ store: parts.store, topics: parts.topics, entryPages: parts.entryPages },
       durabilityPolicy: durabilityPolicyOf(config),
       rates: config.rates,
       tenants: config.tenants,

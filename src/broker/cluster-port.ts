@@ -106,7 +106,7 @@ export interface Cluster {
   /** Restores the cluster's internal sessions, whose client ids no client can have. */
   restore(sessions: readonly RecoveredSession[]): void
   /** For the store: an internal session of the cluster. */
-  state(assignMessageId: number): SessionState | undefined
+  state(number: number): SessionState | undefined
   moved(number: number, seq: number, lsn: Lsn): void
 
   /** A subscription was added or removed. */
@@ -114,7 +114,7 @@ export interface Cluster {
   /**
    * Brings the session of a client here if another node has it. `then` is always called, at once or later.
    */
-  locateSession(newcomer: SessionRequest, then: (entrance: SessionDecision) => void): void
+  locateSession(request: SessionRequest, then: (decision: SessionDecision) => void): void
   /** A session has begun on this node, or was restored. */
   sessionBegan(session: Session): void
   sessionEnded(session: Session): void
@@ -133,7 +133,7 @@ export interface Cluster {
   acceptsRetained(message: Message): boolean
 
   /** Gives a message that is published here an id that is unique in the cluster. */
-  number(message: Message): void
+  assignSerial(message: Message): void
   /** Why a message cannot be queued for another node; undefined: it can. Called before the message is delivered to any session. */
   refusal(message: Message, durability: Durability, local: Match<Session>): string | undefined
   /**

@@ -12,7 +12,7 @@ import type { Limits } from './limits.ts'
 import type { Observer } from './observer.ts'
 import type { DurabilityPolicy } from './publishing.ts'
 import type { Rates } from './rates.ts'
-import type { TenantBook } from './tenants.ts'
+import type { ConfiguredTenants } from './tenants.ts'
 import type { SpanTracing } from './tracing/traced-events.ts'
 
 export interface BrokerCoreOptions {
@@ -23,12 +23,12 @@ export interface BrokerCoreOptions {
   /** Default: unlimited. */
   readonly rates?: Rates | undefined
   /** Default: clients with a tenant are refused. */
-  readonly tenants?: TenantBook
+  readonly tenants?: ConfiguredTenants
   readonly store: Store
   /** Shared with the store, so that each topic is one object. Default: a new table. */
   readonly topics?: TopicTable
   /** Shared with the store, so that queue entries that it has read are not in memory twice. Default: new pages. */
-  readonly places?: QueueEntryPages
+  readonly entryPages?: QueueEntryPages
   readonly cluster: Cluster
   /** Default: clients need not log in. */
   readonly access?: Access

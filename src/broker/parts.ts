@@ -21,7 +21,7 @@ import type { Access } from './authentication.ts'
 import { openToAll, SessionPermissions } from './authorization.ts'
 import type { Client } from './client.ts'
 import type { Cluster } from './cluster-port.ts'
-import { heldMemory } from './counters.ts'
+import { heldMemory } from './figures.ts'
 import { DurabilityRules } from './durability.ts'
 import { EventLog } from './events.ts'
 import { HookRunner } from './hook-runner.ts'
@@ -134,8 +134,8 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
       return memory.refusesNew ? 0 : limits.retainedBytes
     },
   })
-  const { places } = options
-  const sessions = new Sessions({ slab: new Slab(), places, effects, ledger, store, limits, clock, wheel })
+  const { entryPages } = options
+  const sessions = new Sessions({ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel })
   const stored = new StoredSessions()
   const delayed = new DelayedMessages({ queues: sessions, stored, topics, wheel, clock, limits, tenants })
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock })

@@ -8,7 +8,7 @@ import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
-import type { Overflow, DeliveryOptions } from '../sessions/outlet.ts'
+import type { Overflow, DeliveryOptions } from '../sessions/outbox-context.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
@@ -318,7 +318,7 @@ export class Publishing {
     const copiesBefore = ledger.copies
     account.published++
     if (activity.active) activity.count(message.topic.name, 1)
-    if (this.#clustered) cluster.number(message)
+    if (this.#clustered) cluster.assignSerial(message)
     const kept = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, publisher)
     const match = tree.match(message.topic)

@@ -6,7 +6,7 @@ import type { Session } from '../sessions/session.ts'
 import { type PolicySet, SessionPermissions } from './authorization.ts'
 import type { Client } from './client.ts'
 import type { BrokerParts } from './parts.ts'
-import type { TenantBook } from './tenants.ts'
+import type { ConfiguredTenants } from './tenants.ts'
 
 /** Log-ins and permissions that a reload would bring. */
 export interface NextAccess {
@@ -14,7 +14,7 @@ export interface NextAccess {
   /** Gives the next identity for a current one; undefined: the client must log in again. */
   readonly judge: (identity: Identity) => Identity | undefined
   readonly policySet: PolicySet
-  readonly tenants: TenantBook
+  readonly tenants: ConfiguredTenants
 }
 
 /** What a reload would do to clients. */

@@ -9,13 +9,13 @@ export interface TenantSettings extends TenantLimits {
 }
 
 /** The tenants of the configuration. */
-export interface TenantBook {
+export interface ConfiguredTenants {
   readonly named: ReadonlyMap<string, TenantSettings>
   /** For each tenant that is not named; undefined: its clients are refused. */
   readonly others: TenantSettings | undefined
 }
 
-export const noTenants: TenantBook = { named: new Map(), others: undefined }
+export const noTenants: ConfiguredTenants = { named: new Map(), others: undefined }
 
 /** For tenants that were removed from the configuration: their sessions and retained messages are kept until they expire. */
 const unlimited: TenantSettings = {
@@ -33,15 +33,15 @@ const unlimited: TenantSettings = {
  */
 export class Tenants {
   readonly #most: number
-  #book: TenantBook
+  #configured: ConfiguredTenants
   readonly #active = new Map<string, Tenant>()
   readonly #idle = new Map<string, Tenant>()
   readonly #forgottenTraffic = new Traffic()
   forgotten = 0
 
   /** @param most limit for active and idle tenants; tenants with restored sessions may exceed it */
-  constructor(book: TenantBook, most = 10_000) {
-    this.#book = book
+  constructor(configured: ConfiguredTenants, most = 10_000) {
+    this.#configured = configured
     this.#most = most
   }
 
@@ -66,7 +66,7 @@ export class Tenants {
 
   /** The configuration key of its limits. */
   keyOf(name: string): string {
-    return `tenants.${this.#book.named.has(name) ? name : '*'}`
+    return `tenants.${this.#configured.named.has(name) ? name : '*'}`
   }
 
   /** A session has begun here or was imported. @returns its tenant */
@@ -89,18 +89,18 @@ export class Tenants {
   }
 
   /** @returns true when rates have changed */
-  reload(book: TenantBook): boolean {
-    const ratesOf = ({ named, others }: TenantBook) =>
+  reload(configured: ConfiguredTenants): boolean {
+    const ratesOf = ({ named, others }: ConfiguredTenants) =>
       JSON.stringify([others?.rates, [...named].map(([name, { rates }]) => [name, rates])])
-    const changed = ratesOf(book) !== ratesOf(this.#book)
-    this.#book = book
+    const changed = ratesOf(configured) !== ratesOf(this.#configured)
+    this.#configured = configured
     for (const tenant of this.known()) tenant.limits = this.#settingsOf(tenant.name) ?? unlimited
     return changed
   }
 
   /** Names in the configuration. */
   get named(): Iterable<string> {
-    return this.#book.named.keys()
+    return this.#configured.named.keys()
   }
 
   *known(): Generator<Tenant, void, void> {
@@ -114,7 +114,7 @@ export class Tenants {
   }
 
   #settingsOf(name: string): TenantSettings | undefined {
-    return this.#book.named.get(name) ?? this.#book.others
+    return this.#configured.named.get(name) ?? this.#configured.others
   }
 
   #add(name: string): Tenant {

@@ -307,8 +307,8 @@ export class ClusterNode implements Cluster {
     return this.retained.retains(message)
   }
 
-  number(message: Message): void {
-    this.forwarding.number(message)
+  assignSerial(message: Message): void {
+    this.forwarding.assignSerial(message)
   }
 
   refusal(message: Message, durability: Durability, local: Match<Session>): string | undefined {

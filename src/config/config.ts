@@ -4,8 +4,8 @@ import { finish, type Steps } from '../access/steps.ts'
 import type { DurabilityRule } from '../broker/durability.ts'
 import { defaultLimits, type Limits } from '../broker/limits.ts'
 import type { Rates } from '../broker/rates.ts'
-import { noTenants, type TenantBook } from '../broker/tenants.ts'
-import type { Overflow } from '../sessions/outlet.ts'
+import { noTenants, type ConfiguredTenants } from '../broker/tenants.ts'
+import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'
 import { type AdminConfig, adminListener } from './admin.ts'
 import { authOf, type AuthConfig } from './auth.ts'
@@ -60,7 +60,7 @@ export interface Config {
   /** Send rates of clients and users; undefined: unlimited. */
   readonly rates: Rates | undefined
   /** Tenants and their limits. */
-  readonly tenants: TenantBook
+  readonly tenants: ConfiguredTenants
   /** Memory limit of the process; undefined: no load shedding. */
   readonly memory: { readonly limitBytes: number } | undefined
   /** Undefined: messages are not traced. */

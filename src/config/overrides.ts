@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import type { Limits } from '../broker/limits.ts'
-import type { Overflow } from '../sessions/outlet.ts'
+import type { Overflow } from '../sessions/outbox-context.ts'
 import type { DurabilityClass } from '../broker/durability.ts'
 import { issueText } from './file.ts'
 import type { ListenAddress } from './listener.ts'

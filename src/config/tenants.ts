@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { wholeNumber } from '../admin/fields.ts'
-import type { TenantBook, TenantSettings } from '../broker/tenants.ts'
+import type { ConfiguredTenants, TenantSettings } from '../broker/tenants.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { object } from './object.ts'
 import { sendingKeys, sendingSchema } from './rates.ts'
@@ -43,7 +43,7 @@ const wrong: z.core.$ZodErrorMap = ({ code }) => {
 export const tenantsSchema = z
   .record(name, tenantLimitsSchema, { error: wrong })
   .refine((map) => Object.keys(map).length > 0, 'must name a tenant, or be left out')
-  .transform((map): TenantBook => {
+  .transform((map): ConfiguredTenants => {
     const named = new Map(Object.entries(map))
     const terms = named.get(others)
     named.delete(others)

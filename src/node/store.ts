@@ -26,7 +26,7 @@ export async function openStore(
   config: Config,
   host: Host,
   topics: TopicTable,
-  places: QueueEntryPages,
+  entryPages: QueueEntryPages,
   standIn?: StandIn,
 ): Promise<OpenStore> {
   const { data, store: settings, durability } = config
@@ -57,7 +57,7 @@ export async function openStore(
       log,
       storeId,
       topics,
-      places,
+      entryPages,
       checksum,
       durability,
     })

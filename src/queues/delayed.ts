@@ -12,8 +12,8 @@ import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100
-/** Fewer places are not worth moving messages for. */
-const minimumPlaces = 4096
+/** Fewer slots are not worth moving messages for. */
+const minimumSlots = 4096
 
 export interface DelayedContext extends StoredContext {
   readonly topics: TopicTable
@@ -113,11 +113,11 @@ export class DelayedMessages extends StoredMessages {
   }
 
   /**
-   * A message with a long delay at the head would keep the places of all later ones. It is added again at the end once
-   * most places behind it are empty.
+   * A message with a long delay at the head would keep the slots of all later ones. It is added again at the end once
+   * most slots behind it are empty.
    */
   #moveOldest(): void {
-    if (this.length < minimumPlaces || this.length < 4 * this.size) return
+    if (this.length < minimumSlots || this.length < 4 * this.size) return
     const { store } = this.context
     const seq = this.head
     const lsn = this.lsnOf(seq)

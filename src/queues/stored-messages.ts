@@ -1,6 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
-import type { DeliveryOptions, OutboxContext } from '../sessions/outlet.ts'
+import type { DeliveryOptions, OutboxContext } from '../sessions/outbox-context.ts'
 import { Ring } from '../sessions/ring.ts'
 import { Entry, isAlive, type Lsn, type RecoveredSession, type SessionState } from '../store/port.ts'
 import type { StoredSessions } from './stored-sessions.ts'

@@ -2,7 +2,7 @@ import type { Message } from '../mqtt/message.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import type { MessageLoss } from './ledger.ts'
-import type { Outlet, OutboxContext, OutboxOwner, DeliveryOptions } from './outlet.ts'
+import type { OutboxSender, OutboxContext, OutboxOwner, DeliveryOptions } from './outbox-context.ts'
 import { packetIdOf, packetIdCount, Ring } from './ring.ts'
 
 /**
@@ -225,10 +225,10 @@ export class Outbox extends Ring {
     retain: boolean,
     options: DeliveryOptions,
     keep: boolean,
-    outlet: Outlet | undefined,
+    sender: OutboxSender | undefined,
     full = this.full,
   ): number {
-    const passed = this.sendNow(message, qos, retain, options, keep, outlet)
+    const passed = this.sendNow(message, qos, retain, options, keep, sender)
     return passed === PushResult.waits ? this.enqueue(message, qos, retain, options, keep, full) : passed
   }
 
@@ -239,21 +239,21 @@ export class Outbox extends Ring {
     retain: boolean,
     options: DeliveryOptions,
     keep: boolean,
-    outlet: Outlet | undefined,
+    sender: OutboxSender | undefined,
   ): number {
     const stored = this.keepUntilAcked && this.#isStored(message, qos)
     if (
-      outlet === undefined ||
+      sender === undefined ||
       this.#cursor !== this.length ||
       this.#unacked >= this.window ||
       this.length >= maxSpan ||
-      outlet.congested ||
+      sender.congested ||
       // A QoS 2 message must be durable before it is sent, or a crash could lead to a duplicate.
       (stored && qos === 2)
     )
       return PushResult.waits
     const seq = this.next
-    if (!outlet.send(message, qos, retain, false, packetIdOf(seq), options.subscriptionIds)) {
+    if (!sender.send(message, qos, retain, false, packetIdOf(seq), options.subscriptionIds)) {
       this.context.ledger.lose('too-large', this.#owner, message)
       return PushResult.refused
     }
@@ -297,7 +297,7 @@ export class Outbox extends Ring {
   /**
    * Starts on a new connection. All unacknowledged messages are sent again in order, before new ones [MQTT-4.4.0-1].
    */
-  resume(window: number, outlet: Outlet): void {
+  resume(window: number, sender: OutboxSender): void {
     this.window = window
     this.#sentTo = this.sentTo
     this.#cursor = 0
@@ -307,7 +307,7 @@ export class Outbox extends Ring {
       const state = this.state(offset)
       if (state === waiting && this.head + offset >= this.#sentTo) break
       if (state !== released) continue
-      outlet.pubrel(packetIdOf(this.head + offset))
+      sender.pubrel(packetIdOf(this.head + offset))
       this.#unacked++
     }
   }
@@ -316,11 +316,11 @@ export class Outbox extends Ring {
    * Sends as many messages as the window and the socket allow.
    * @returns the lsn of the next message when it must be read from the disk first; else 0
    */
-  pump(outlet: Outlet, nowMs: number): Lsn {
+  pump(sender: OutboxSender, nowMs: number): Lsn {
     const { store } = this.context
     const { rights } = this.#owner
     let missing: Lsn = 0
-    while (this.#cursor < this.length && this.#unacked < this.window && this.#cursor < maxSpan && !outlet.congested) {
+    while (this.#cursor < this.length && this.#unacked < this.window && this.#cursor < maxSpan && !sender.congested) {
       const offset = this.#cursor
       const slot = this.slot(offset)
       const entry = this.entries[slot]!
@@ -353,13 +353,13 @@ export class Outbox extends Ring {
       }
       // The rights may have changed since the message was queued or first sent.
       if (rights !== undefined && !rights.receives(message.topic)) {
-        this.#withhold(slot, offset, message, outlet)
+        this.#withhold(slot, offset, message, sender)
         continue
       }
       const seq = this.head + offset
       const dup = state === sent || seq < this.#sentTo
       const qos = entry & qos2 ? 2 : 1
-      if (!outlet.send(message, qos, (entry & retainBit) !== 0, dup, packetIdOf(seq), subscriptionIds, shared)) {
+      if (!sender.send(message, qos, (entry & retainBit) !== 0, dup, packetIdOf(seq), subscriptionIds, shared)) {
         this.#lose('too-large', slot, offset, message)
         continue
       }
@@ -524,7 +524,7 @@ export class Outbox extends Ring {
    * have received it, and would take the next message with this packet id for a duplicate. So the id is released with
    * PUBREL, as after a PUBREC (MQTT 5.0, 4.3.3).
    */
-  #withhold(slot: number, offset: number, message: Message, outlet: Outlet): void {
+  #withhold(slot: number, offset: number, message: Message, sender: OutboxSender): void {
     const entry = this.entries[slot]!
     if ((entry & (stateBits | qos2)) !== (sent | qos2)) return this.#lose('not-allowed', slot, offset, message)
     const seq = this.head + offset
@@ -533,7 +533,7 @@ export class Outbox extends Ring {
     this.#unacked++
     if (this.page.lsn(slot) !== 0) this.context.store.pubrec(this.#owner.number, seq)
     else this.releaseMessage(slot)
-    outlet.pubrel(packetIdOf(seq))
+    sender.pubrel(packetIdOf(seq))
   }
 
   /** Drops the oldest waiting message, if the overflow policy allows that. */

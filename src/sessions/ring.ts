@@ -1,7 +1,7 @@
 import type { Message } from '../mqtt/message.ts'
-import { noPage, type QueueEntryPage, placesFor } from '../store/queue-entry-pages.ts'
+import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
-import type { OutboxContext, DeliveryOptions } from './outlet.ts'
+import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
 
 const { stateBits, gone, bytesShift, mostBytes } = Entry
 const flagMask = (1 << bytesShift) - 1
@@ -9,11 +9,11 @@ const flagMask = (1 << bytesShift) - 1
 export const packetIdCount = 65_535
 
 /**
- * The entries of an outbox, as a ring buffer in a block of places of a page. Queues share pages, so that many small
+ * The entries of an outbox, as a ring buffer in a block of slots of a page. Queues share pages, so that many small
  * queues need few arrays. `Outbox` is a subclass and does not own a `Ring`, as one more object would cost each delivery
  * one more cache line.
  *
- * A ring of 8 places (mask 7) with 5 entries, e0 to e4; the next one goes behind e4:
+ * A ring of 8 slots (mask 7) with 5 entries, e0 to e4; the next one goes behind e4:
  *
  *     base                                base + start
  *     ┌──────┬──────┬──────┬──────┬──────┬──────┬──────┬──────┐
@@ -28,9 +28,9 @@ export abstract class Ring implements QueueView {
   protected page: QueueEntryPage = noPage
   protected entries: Uint32Array = noPage.entries
   #base = 0
-  /** Number of places, which is a power of two, less 1; -1: no places. */
+  /** Number of slots, which is a power of two, less 1; -1: no slots. */
   #mask = -1
-  /** Position of the head in the ring. Invariant: 0 <= start <= mask, or 0 when there are no places. */
+  /** Position of the head in the ring. Invariant: 0 <= start <= mask, or 0 when there are no slots. */
   #start = 0
   /** Sequence number of the first entry. */
   #head = 0
@@ -131,13 +131,13 @@ export abstract class Ring implements QueueView {
 
   /** Starts an empty ring at sequence number `head`, with `length` completed entries. */
   startAt(head: number, length: number): void {
-    if (length > this.#mask + 1) this.#resize(placesFor(length))
+    if (length > this.#mask + 1) this.#resize(slotsFor(length))
     this.#head = head
     this.#length = length
   }
 
   protected append(entry: number): number {
-    if (this.#length > this.#mask) this.#resize(placesFor(this.#length + 1))
+    if (this.#length > this.#mask) this.#resize(slotsFor(this.#length + 1))
     const slot = this.slot(this.#length++)
     this.entries[slot] = entry
     return slot
@@ -188,39 +188,39 @@ export abstract class Ring implements QueueView {
       steps++
     }
     this.#head += steps
-    // After a very long queue, return the places to the page.
-    if (this.#length === 0 && this.#mask > packetIdCount) this.#releasePlaces()
+    // After a very long queue, return the slots to the page.
+    if (this.#length === 0 && this.#mask > packetIdCount) this.#releaseSlots()
     return steps
   }
 
-  /** Removes all entries and returns the places to the page. */
+  /** Removes all entries and returns the slots to the page. */
   protected clear(): void {
     this.context.queued.bytes -= this.#bytes
     this.#length = this.#bytes = 0
-    this.#releasePlaces()
+    this.#releaseSlots()
   }
 
-  /** Copies the ring into another block, so that the head is its first place. */
-  #resize(places: number): void {
-    const page = this.context.places.page(places)
+  /** Copies the ring into another block, so that the head is its first slot. */
+  #resize(slots: number): void {
+    const page = this.context.entryPages.page(slots)
     const base = page.take()
     const start = this.#start
     const straight = this.#mask + 1 - start
     this.page.copy(this.#base + start, straight, page, base)
     this.page.copy(this.#base, start, page, base + straight)
-    if (this.#messages) this.#messages = unrolled(this.#messages, start, places)
-    if (this.#options) this.#options = unrolled(this.#options, start, places)
+    if (this.#messages) this.#messages = unrolled(this.#messages, start, slots)
+    if (this.#options) this.#options = unrolled(this.#options, start, slots)
     if (this.#mask >= 0) this.page.release(this.#base)
-    this.#usePlaces(page, base, places - 1)
+    this.#useSlots(page, base, slots - 1)
   }
 
-  #releasePlaces(): void {
+  #releaseSlots(): void {
     this.#messages = this.#options = undefined
     if (this.#mask >= 0) this.page.release(this.#base)
-    this.#usePlaces(noPage, 0, -1)
+    this.#useSlots(noPage, 0, -1)
   }
 
-  #usePlaces(page: QueueEntryPage, base: number, mask: number): void {
+  #useSlots(page: QueueEntryPage, base: number, mask: number): void {
     this.page = page
     this.entries = page.entries
     this.#base = base
@@ -234,6 +234,6 @@ export function packetIdOf(seq: number): number {
 }
 
 /** Copies a ring whose first element is at `from` into a larger array, beginning with that element. */
-function unrolled<T>(ring: (T | undefined)[], from: number, places: number): (T | undefined)[] {
-  return [...ring.slice(from), ...ring.slice(0, from), ...new Array<undefined>(places - ring.length).fill(undefined)]
+function unrolled<T>(ring: (T | undefined)[], from: number, slots: number): (T | undefined)[] {
+  return [...ring.slice(from), ...ring.slice(0, from), ...new Array<undefined>(slots - ring.length).fill(undefined)]
 }

@@ -2,7 +2,7 @@ import type { Message } from '../mqtt/message.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
-import type { OutboxContext, OutboxLimits } from './outlet.ts'
+import type { OutboxContext, OutboxLimits } from './outbox-context.ts'
 import type { Rights } from './rights.ts'
 import type { Session } from './session.ts'
 

@@ -9,7 +9,7 @@ import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
 import { Backpressure } from './backpressure.ts'
 import type { Ledger } from './ledger.ts'
-import type { DeliveryOptions } from './outlet.ts'
+import type { DeliveryOptions } from './outbox-context.ts'
 import type { Rights } from './rights.ts'
 import { Session } from './session.ts'
 import type { SessionContext, SessionLimits } from './session-context.ts'
@@ -48,7 +48,7 @@ export interface SessionsOptions {
   readonly wheel: TimingWheel
   readonly effects: SessionEffects
   /** Shared with the store, so that queue entries that it has read are not in memory twice. */
-  readonly places?: QueueEntryPages | undefined
+  readonly entryPages?: QueueEntryPages | undefined
 }
 
 /** Timer for the next message that expires in one session's queue. */
@@ -70,7 +70,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly ledger: Ledger
   readonly slab: Slab
   readonly store: Store
-  readonly places: QueueEntryPages
+  readonly entryPages: QueueEntryPages
   readonly queued = { bytes: 0 }
   readsLost = false
   readonly limits: SessionLimits
@@ -96,8 +96,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   takenOver = 0
 
   constructor(options: SessionsOptions) {
-    const { ledger, slab, store, limits, clock, wheel, effects, places = new QueueEntryPages() } = options
-    this.places = places
+    const { ledger, slab, store, limits, clock, wheel, effects, entryPages = new QueueEntryPages() } = options
+    this.entryPages = entryPages
     this.ledger = ledger
     this.slab = slab
     this.store = store

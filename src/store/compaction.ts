@@ -250,8 +250,8 @@ export class SegmentCompaction {
       log.hold(to)
       log.free(from)
       source.moved(session, seq, to)
-      const track = dirtySessions.byNumber.get(session)
-      if (track) dirtySessions.entryChanged(track, seq)
+      const tracked = dirtySessions.byNumber.get(session)
+      if (tracked) dirtySessions.entryChanged(tracked, seq)
     }
   }
 }

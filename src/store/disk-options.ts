@@ -16,7 +16,7 @@ export interface DiskStoreOptions {
   readonly storeId: number
   readonly topics: TopicTable
   /** Memory for the queues that are read. The broker passes its own, so that it can take them over. */
-  readonly places?: QueueEntryPages
+  readonly entryPages?: QueueEntryPages
   /** Size of a segment of the log. Default: a sixteenth of the volume, 1 to 64 MiB. */
   readonly segmentBytes?: number
   /** Log between two checkpoints, which the next start has to replay. Default: 64 MiB. */

@@ -196,9 +196,9 @@ export class DiskStore implements Store {
   }
 
   ended(session: number): Lsn {
-    const track = this.dirtySessions.byNumber.get(session)
-    if (track === undefined) return 0
-    this.dirtySessions.end(track)
+    const tracked = this.dirtySessions.byNumber.get(session)
+    if (tracked === undefined) return 0
+    this.dirtySessions.end(tracked)
     this.log.begin(RecordType.ended).varint(session)
     return this.log.end(this.#syncs)
   }
@@ -226,12 +226,13 @@ export class DiskStore implements Store {
     shared: string | undefined,
   ): void {
     if (this.#openMessage === 0) this.#beginMessage(message)
-    const track = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.byNumber.get(session)
     // A record contains the low 16 bits of `seq`, which are ambiguous after a larger gap and for a smaller `seq`.
-    const wide = track !== undefined && (seq - track.next > 0xffff || seq < track.next || seq < track.indexedNext)
+    const wide =
+      tracked !== undefined && (seq - tracked.next > 0xffff || seq < tracked.next || seq < tracked.indexedNext)
     this.#recipients.write(this.#writer, session, seq, flags, wide, subscriptionIds, shared)
     if ((flags & Entry.qos2) !== 0) this.#hasQos2Recipient = true
-    if (track !== undefined) this.dirtySessions.appended(track, seq)
+    if (tracked !== undefined) this.dirtySessions.appended(tracked, seq)
   }
 
   message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn {
@@ -261,15 +262,15 @@ export class DiskStore implements Store {
     const writer = this.log.begin(RecordType.pubrec)
     writer.varint(session)
     writer.varint(seq)
-    const track = this.dirtySessions.byNumber.get(session)
-    if (track) this.dirtySessions.entryChanged(track, seq)
+    const tracked = this.dirtySessions.byNumber.get(session)
+    if (tracked) this.dirtySessions.entryChanged(tracked, seq)
     return this.log.end(this.#syncs)
   }
 
   settled(session: number, head: number, seq: number, lsn: Lsn): void {
     if (lsn !== 0) this.log.free(lsn)
-    const track = this.dirtySessions.byNumber.get(session)
-    if (track !== undefined) this.dirtySessions.settled(track, head, seq)
+    const tracked = this.dirtySessions.byNumber.get(session)
+    if (tracked !== undefined) this.dirtySessions.settled(tracked, head, seq)
   }
 
   read(lsn: Lsn, session: number, seq: number): StoredCopy | undefined {
@@ -331,17 +332,17 @@ export class DiskStore implements Store {
   }
 
   #headChanged(session: number): Lsn {
-    const track = this.dirtySessions.byNumber.get(session)
-    if (track) {
-      track.headChanged = true
-      this.dirtySessions.markDirty(track)
+    const tracked = this.dirtySessions.byNumber.get(session)
+    if (tracked) {
+      tracked.headChanged = true
+      this.dirtySessions.markDirty(tracked)
     }
     return this.log.end(this.#syncs)
   }
 
   #queueChanged(session: number): void {
-    const track = this.dirtySessions.byNumber.get(session)
-    if (track) this.dirtySessions.queueChanged(track)
+    const tracked = this.dirtySessions.byNumber.get(session)
+    if (tracked) this.dirtySessions.queueChanged(tracked)
   }
 
   /** Records what was settled since the last commit. */
@@ -349,10 +350,10 @@ export class DiskStore implements Store {
     const { unloggedSettled } = this.dirtySessions
     if (unloggedSettled.length === 0) return
     const writer = this.log.begin(RecordType.settled)
-    for (const track of unloggedSettled) {
-      if (!track.ended) writeSettled(writer, track.number, track.head, track.settledAboveHead)
-      track.hasUnloggedSettled = false
-      track.settledAboveHead = undefined
+    for (const tracked of unloggedSettled) {
+      if (!tracked.ended) writeSettled(writer, tracked.number, tracked.head, tracked.settledAboveHead)
+      tracked.hasUnloggedSettled = false
+      tracked.settledAboveHead = undefined
     }
     unloggedSettled.length = 0
     this.log.end(false)
@@ -376,10 +377,10 @@ export class DiskStore implements Store {
       this.#lastBytes = bytes
       this.#lastStart = start
     }
-    const track = this.dirtySessions.byNumber.get(session)
-    const block = reader.find(session, seq, track?.recipientBlock ?? 0)
+    const tracked = this.dirtySessions.byNumber.get(session)
+    const block = reader.find(session, seq, tracked?.recipientBlock ?? 0)
     if (block < 0) return undefined
-    if (track) track.recipientBlock = block
+    if (tracked) tracked.recipientBlock = block
     return { message: this.#lastMessage, subscriptionIds: reader.ids(), shared: reader.filter() }
   }
 

@@ -1,16 +1,16 @@
 import type { Lsn } from './port.ts'
 
 /** Slots of a page that several queues share. */
-export const pagePlaces = 4096
+export const pageSlots = 4096
 const minBlockSlots = 4
 /** A larger block has a page of its own. */
-const maxSharedSlots = pagePlaces / 8
+const maxSharedSlots = pageSlots / 8
 
 /** Slots of the block for a queue of `length` messages: a power of two. */
-export function placesFor(length: number): number {
-  let places = minBlockSlots
-  while (places < length) places *= 2
-  return places
+export function slotsFor(length: number): number {
+  let slots = minBlockSlots
+  while (slots < length) slots *= 2
+  return slots
 }
 
 /**
@@ -27,13 +27,13 @@ export class QueueEntryPages {
   /** Pages with a free block, by the size of their blocks. */
   readonly #open = new Map<number, Set<QueueEntryPage>>()
 
-  /** A page with a free block of `places` slots (a power of two). The caller takes it with `take`. */
-  page(places: number): QueueEntryPage {
-    if (places > maxSharedSlots) return new QueueEntryPage(places, places, undefined)
-    let open = this.#open.get(places)
-    if (open === undefined) this.#open.set(places, (open = new Set()))
+  /** A page with a free block of `slots` slots (a power of two). The caller takes it with `take`. */
+  page(slots: number): QueueEntryPage {
+    if (slots > maxSharedSlots) return new QueueEntryPage(slots, slots, undefined)
+    let open = this.#open.get(slots)
+    if (open === undefined) this.#open.set(slots, (open = new Set()))
     for (const page of open) return page
-    const page = new QueueEntryPage(pagePlaces, places, open)
+    const page = new QueueEntryPage(pageSlots, slots, open)
     open.add(page)
     return page
   }
@@ -45,7 +45,7 @@ export class QueueEntryPage {
   /** Created with the first lsn, because queues that are only in memory have none. */
   #lsns: Float64Array | undefined = undefined
   #expiries: Uint32Array | undefined = undefined
-  readonly #blockPlaces: number
+  readonly #blockSlots: number
   /** All pages of this block size that have a free block. Undefined for a page with a single block. */
   readonly #open: Set<QueueEntryPage> | undefined
   /** First slot of the block that was released last, plus 1; 0: there is none. */
@@ -55,34 +55,34 @@ export class QueueEntryPage {
   /** Blocks in use. */
   #taken = 0
 
-  constructor(places: number, blockPlaces: number, open: Set<QueueEntryPage> | undefined) {
-    this.entries = new Uint32Array(places)
-    this.#blockPlaces = blockPlaces
+  constructor(slots: number, blockSlots: number, open: Set<QueueEntryPage> | undefined) {
+    this.entries = new Uint32Array(slots)
+    this.#blockSlots = blockSlots
     this.#open = open
   }
 
   /** 0: the message is only in memory. */
-  lsn(place: number): Lsn {
-    return this.#lsns === undefined ? 0 : this.#lsns[place]!
+  lsn(slot: number): Lsn {
+    return this.#lsns === undefined ? 0 : this.#lsns[slot]!
   }
 
-  setLsn(place: number, lsn: Lsn): void {
-    ;(this.#lsns ??= new Float64Array(this.entries.length))[place] = lsn
+  setLsn(slot: number, lsn: Lsn): void {
+    ;(this.#lsns ??= new Float64Array(this.entries.length))[slot] = lsn
   }
 
   /** As a result of `dropSeconds`; 0: never. */
-  expiry(place: number): number {
-    return this.#expiries === undefined ? 0 : this.#expiries[place]!
+  expiry(slot: number): number {
+    return this.#expiries === undefined ? 0 : this.#expiries[slot]!
   }
 
-  setExpiry(place: number, atSeconds: number): void {
-    ;(this.#expiries ??= new Uint32Array(this.entries.length))[place] = atSeconds
+  setExpiry(slot: number, atSeconds: number): void {
+    ;(this.#expiries ??= new Uint32Array(this.entries.length))[slot] = atSeconds
   }
 
   /** Removes the lsn and the expiry of a slot, but not its entry. */
-  forget(place: number): void {
-    if (this.#lsns !== undefined) this.#lsns[place] = 0
-    if (this.#expiries !== undefined) this.#expiries[place] = 0
+  forget(slot: number): void {
+    if (this.#lsns !== undefined) this.#lsns[slot] = 0
+    if (this.#expiries !== undefined) this.#expiries[slot] = 0
   }
 
   /** Takes a free block and returns its first slot. All slots are 0. */
@@ -91,10 +91,10 @@ export class QueueEntryPage {
     let first = this.#free - 1
     if (first < 0) {
       first = this.#touched
-      this.#touched += this.#blockPlaces
+      this.#touched += this.#blockSlots
     } else {
       this.#free = this.entries[first]!
-      const end = first + this.#blockPlaces
+      const end = first + this.#blockSlots
       this.entries.fill(0, first, end)
       this.#lsns?.fill(0, first, end)
       this.#expiries?.fill(0, first, end)

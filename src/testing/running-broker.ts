@@ -49,11 +49,11 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const { disk, clock, faults, hooks, log, observer, ports } = options
   const host = { clock, random, log }
   const topics = new TopicTable(random.below(0x1_0000_0000))
-  const places = new QueueEntryPages()
-  const { store, recovered } = openDiskStore({ disk, clock, log, storeId, topics, places, ...storeSizes })
+  const entryPages = new QueueEntryPages()
+  const { store, recovered } = openDiskStore({ disk, clock, log, storeId, topics, entryPages, ...storeSizes })
   // A client that must stay connected while time advances can have the keep alive 0.
   const limits = { ...defaultLimits, sysSeconds: 0, keepAliveSeconds: 0xffff, ...options.limits }
-  const parts = { host, limits, store, topics, places, cluster: alone, hooks, observer, version, heapBytes }
+  const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
   const broker = new FaultyBroker(parts, faults)
   broker.restore(recovered)
   const pending = new PendingConnections({ clock, log, admission: unlimited, limits, maxSockets: Infinity })

@@ -4,7 +4,7 @@ import { type Verdict, verdictOf } from '../../src/admin/verdict.ts'
 import { compileRules, type Rule } from '../../src/access/rules.ts'
 import { DurabilityRules } from '../../src/broker/durability.ts'
 import type { Limits } from '../../src/broker/limits.ts'
-import type { Overflow } from '../../src/sessions/outlet.ts'
+import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 
 // Each answer is compared with the result of publishing the same message.

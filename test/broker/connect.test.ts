@@ -8,13 +8,13 @@ import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
 
 test('refuses another user whose hook answered after the client id was taken', () => {
-  const entrances: ((entrance: SessionDecision) => void)[] = []
+  const decisions: ((decision: SessionDecision) => void)[] = []
   // Other nodes need time to answer whether they have the session.
-  const cluster: Cluster = { ...alone, alone: false, locateSession: (_, then) => void entrances.push(then) }
+  const cluster: Cluster = { ...alone, alone: false, locateSession: (_, then) => void decisions.push(then) }
   const server = new InProcessBroker({ cluster, hooks: { authenticate: () => true } })
   const enter = (username: string) => server.open().send(connectPacket(5, { clientId: 'c', username }))
   const [ann, eve, again] = [enter('ann'), enter('eve'), enter('ann')]
-  for (const then of entrances) then({ epoch: 1 })
+  for (const then of decisions) then({ epoch: 1 })
   server.runTurns()
   expect(eve.takePackets()).toMatchObject([{ cmd: 'connack', reasonCode: Reason.clientIdNotValid }])
   expect(eve.closed).toBe(true)

@@ -3,7 +3,7 @@ import type { Identity } from '../../src/access/identity.ts'
 import { actions, compileRules, type Rule } from '../../src/access/rules.ts'
 import { Broker } from '../../src/broker/broker.ts'
 import { defaultLimits } from '../../src/broker/limits.ts'
-import type { TenantBook } from '../../src/broker/tenants.ts'
+import type { ConfiguredTenants } from '../../src/broker/tenants.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { Clock, Stream } from '../../src/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
@@ -26,7 +26,7 @@ const groups = ['north', 'south', undefined] as const
 type Group = (typeof groups)[number]
 
 const unlimited = { messages: Infinity, bytes: Infinity }
-const book: TenantBook = {
+const configuredTenants: ConfiguredTenants = {
   named: new Map(),
   others: { connections: Infinity, sessions: Infinity, subscriptions: Infinity, retained: unlimited, rates: {} },
 }
@@ -114,7 +114,7 @@ class PersistentBroker {
       ...{ store, topics, cluster: alone, hooks: {}, observer: {}, version: 'tenants', heapBytes: () => 0 },
       access: { logIns, audit: undefined },
       policySet: policySet(rules),
-      tenants: book,
+      tenants: configuredTenants,
     })
     this.broker.restore(recovered)
   }

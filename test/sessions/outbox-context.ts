@@ -1,6 +1,6 @@
 import { Slab } from '../../src/mqtt/message.ts'
 import { Ledger } from '../../src/sessions/ledger.ts'
-import type { OutboxContext, OutboxLimits } from '../../src/sessions/outlet.ts'
+import type { OutboxContext, OutboxLimits } from '../../src/sessions/outbox-context.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { QueueEntryPages } from '../../src/store/queue-entry-pages.ts'
 
@@ -15,7 +15,7 @@ export function outboxContext(
     ledger,
     slab: new Slab(),
     store,
-    places: new QueueEntryPages(),
+    entryPages: new QueueEntryPages(),
     readsLost: false,
     queued: { bytes: 0 },
   }

@@ -5,7 +5,7 @@ import type { QoS } from '../../src/mqtt/topic.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
 import { Ledger, type MessageLoss, losses } from '../../src/sessions/ledger.ts'
 import { Outbox } from '../../src/sessions/outbox.ts'
-import type { Outlet, DeliveryOptions } from '../../src/sessions/outlet.ts'
+import type { OutboxSender, DeliveryOptions } from '../../src/sessions/outbox-context.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { SeededRandom } from '../support/random.ts'
 import { outboxContext } from './outbox-context.ts'
@@ -19,7 +19,7 @@ function message(qos: QoS, payloadBytes = 1, expiresAtMs = Infinity): Message {
 }
 
 /** A connection that accepts `budget` packets, and no message in `tooLarge`. */
-class FakeOutlet implements Outlet {
+class FakeSender implements OutboxSender {
   budget = Infinity
   readonly tooLarge = new Set<Message>()
   readonly sent: Sent[] = []
@@ -84,10 +84,10 @@ class NaiveOutbox {
     return this.entries.reduce((sum, { message, held }) => sum + (held ? message.bytes : 0), 0)
   }
 
-  push(entry: Entry, outlet: FakeOutlet | undefined, overfill: boolean): void {
+  push(entry: Entry, sender: FakeSender | undefined, overfill: boolean): void {
     const behind = this.entries.some(({ state, current }) => state === 'waiting' || (state === 'sent' && !current))
-    if (outlet && !behind && this.unacked < this.window && !outlet.congested) {
-      if (outlet.tooLarge.has(entry.message)) return void this.lost.push('too-large')
+    if (sender && !behind && this.unacked < this.window && !sender.congested) {
+      if (sender.tooLarge.has(entry.message)) return void this.lost.push('too-large')
       this.entries.push({ ...entry, state: 'sent', current: true, held: entry.keep || this.keepsSent })
       this.#send(entry, false)
     } else if ((this.waiting >= limits.queueMessages || this.bytes >= limits.queueBytes) && !overfill)
@@ -103,12 +103,12 @@ class NaiveOutbox {
     }
   }
 
-  pump(outlet: FakeOutlet, budget: number, nowMs: number): void {
+  pump(sender: FakeSender, budget: number, nowMs: number): void {
     for (const entry of [...this.entries]) {
       if (entry.current || entry.state === 'released') continue
       if (this.unacked >= this.window || budget <= 0) return
       if (entry.state === 'waiting' && entry.message.expiresAtMs <= nowMs) this.#lose(entry, 'expired')
-      else if (outlet.tooLarge.has(entry.message)) this.#lose(entry, 'too-large')
+      else if (sender.tooLarge.has(entry.message)) this.#lose(entry, 'too-large')
       else {
         this.#send(entry, entry.state === 'sent')
         budget--
@@ -227,13 +227,13 @@ describe('an outbox', () => {
   test('uses each packet id in turn, and again, with acknowledgements in any order', () => {
     const random = new SeededRandom(7)
     const outbox = new Outbox({ clientId: 'c', number: 0 }, outboxContext({}))
-    const outlet = new FakeOutlet()
+    const sender = new FakeSender()
     const inFlight: number[] = []
     const times = new Uint8Array(65_536)
-    outbox.resume(100, outlet)
+    outbox.resume(100, sender)
     for (let n = 0; n < 200_000; n++) {
-      outbox.push(message(1), 1, false, terms, false, outlet)
-      const { packetId } = outlet.sent.pop()!
+      outbox.push(message(1), 1, false, terms, false, sender)
+      const { packetId } = sender.sent.pop()!
       if (inFlight.includes(packetId)) expect.fail(`id ${packetId} is in flight`)
       times[packetId]!++
       inFlight.push(packetId)
@@ -266,26 +266,26 @@ describe('an outbox', () => {
   test('never reuses a packet id that was not acknowledged', () => {
     const ledger = new Ledger()
     const outbox = new Outbox({ clientId: 'c', number: 0 }, outboxContext({}, ledger))
-    const outlet = new FakeOutlet()
-    outbox.resume(2, outlet)
-    outbox.push(message(1), 1, false, terms, false, outlet)
-    const forgotten = outlet.sent.pop()!.packetId
+    const sender = new FakeSender()
+    outbox.resume(2, sender)
+    outbox.push(message(1), 1, false, terms, false, sender)
+    const forgotten = sender.sent.pop()!.packetId
     let passed = 0
     for (let n = 0; n < 70_000; n++) {
-      outbox.push(message(1), 1, false, terms, false, outlet)
-      const next = outlet.sent.pop()
+      outbox.push(message(1), 1, false, terms, false, sender)
+      const next = sender.sent.pop()
       if (next === undefined) continue
       passed++
       if (next.packetId === forgotten) expect.fail('an id was used twice')
       outbox.puback(next.packetId, 0)
-      outbox.pump(outlet, 0)
+      outbox.pump(sender, 0)
     }
     expect(passed).toBe(65_533)
     expect(outbox.waiting).toBe(10)
     expect(ledger.lost['queue-full']).toBe(70_000 - passed - 10)
     outbox.puback(forgotten, 0)
-    outbox.pump(outlet, 0)
-    expect(outlet.sent.length).toBe(2)
+    outbox.pump(sender, 0)
+    expect(sender.sent.length).toBe(2)
   })
 })
 
@@ -306,18 +306,18 @@ function run({
   outbox.keepUntilAcked = naive.keepsSent = keepsSent
   useIds(outbox, before)
   ledger.delivered = 0
-  let outlet: FakeOutlet | undefined
+  let sender: FakeSender | undefined
   let nowMs = 0
 
   const pump = (): void => {
-    if (!outlet) return
-    naive.pump(outlet, outlet.budget, nowMs)
-    outbox.pump(outlet, nowMs)
+    if (!sender) return
+    naive.pump(sender, sender.budget, nowMs)
+    outbox.pump(sender, nowMs)
   }
 
   /** The sent packets must equal those of the model, and use free packet ids. */
   const compareSent = (): void => {
-    const sent = outlet?.sent.splice(0) ?? []
+    const sent = sender?.sent.splice(0) ?? []
     expect(sent.map(({ packetId: _, ...rest }) => rest)).toEqual(naive.out.splice(0))
     for (const { message, dup, packetId } of sent) {
       if (packetId < 1 || packetId > 65_535) expect.fail(`packet id ${packetId}`)
@@ -341,7 +341,7 @@ function run({
       naive.delivered,
       naive.delivered + naive.entries.length + naive.lost.length,
     ])
-    if (outlet) expect(unacked).toBe(naive.unacked)
+    if (sender) expect(unacked).toBe(naive.unacked)
     expect(losses.flatMap((why) => Array<string>(ledger.lost[why]).fill(why))).toEqual(naive.lost.sort(byLoss))
   }
 
@@ -349,7 +349,7 @@ function run({
     switch (it.do) {
       case 'push': {
         const copy = message(it.qos, it.kind === 1 ? 500 : 10, it.kind === 2 ? nowMs + 50 : Infinity)
-        if (it.kind === 3) outlet?.tooLarge.add(copy)
+        if (it.kind === 3) sender?.tooLarge.add(copy)
         const retain = it.kind === 4
         const entry: Entry = {
           message: copy,
@@ -362,13 +362,13 @@ function run({
           held: true,
         }
         ledger.copies++
-        naive.push(entry, outlet, it.overfill)
-        outbox.push(copy, it.qos, retain, terms, it.keep, outlet, outbox.full && !it.overfill)
+        naive.push(entry, sender, it.overfill)
+        outbox.push(copy, it.qos, retain, terms, it.keep, sender, outbox.full && !it.overfill)
         break
       }
       case 'ack': {
         const inFlight = naive.entries.filter(({ state }) => state !== 'waiting')
-        if (inFlight.length === 0 || !outlet) break
+        if (inFlight.length === 0 || !sender) break
         const { packetId, qos, state } = inFlight[it.which % inFlight.length]!
         if (qos === 2 && state === 'sent') {
           expect(outbox.pubrec(packetId, it.reason) >= 0).toBe(naive.pubrec(packetId, it.reason))
@@ -390,20 +390,20 @@ function run({
         break
       }
       case 'drain':
-        if (outlet) outlet.budget = it.budget
+        if (sender) sender.budget = it.budget
         pump()
         break
       case 'leave':
         // A session that is not persistent ends with its connection.
         if (!keepsSent && naive.entries.some(({ state }) => state === 'sent')) break
-        outlet = undefined
+        sender = undefined
         break
       case 'resume':
         if (!keepsSent && naive.entries.some(({ state }) => state === 'sent')) break
-        outlet = new FakeOutlet()
-        outlet.budget = it.budget
+        sender = new FakeSender()
+        sender.budget = it.budget
         naive.resume(it.window)
-        outbox.resume(it.window, outlet)
+        outbox.resume(it.window, sender)
         pump()
         break
       case 'later':
@@ -440,12 +440,12 @@ function byLoss(a: MessageLoss, b: MessageLoss): number {
 
 /** Sends `count` messages, so that packet ids approach their maximum. */
 function useIds(outbox: Outbox, count: number): void {
-  const outlet = new FakeOutlet()
+  const sender = new FakeSender()
   const copy = message(1)
-  outbox.resume(1, outlet)
+  outbox.resume(1, sender)
   for (let n = 0; n < count; n++) {
-    outbox.push(copy, 1, false, terms, false, outlet)
-    outbox.puback(outlet.sent.pop()!.packetId, 0)
+    outbox.push(copy, 1, false, terms, false, sender)
+    outbox.puback(sender.sent.pop()!.packetId, 0)
   }
-  outbox.resume(0, outlet)
+  outbox.resume(0, sender)
 }

@@ -303,8 +303,8 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
           Outbox.prototype,
           'pump',
           (pump) =>
-            function (this: Outbox, outlet) {
-              return pump.call(this, outlet, 0)
+            function (this: Outbox, sender) {
+              return pump.call(this, sender, 0)
             },
         ),
         patch(Outbox.prototype, 'dropExpired', () => () => {}),

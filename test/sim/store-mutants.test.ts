@@ -169,8 +169,8 @@ const mutants: readonly Mutant[] = [
         'ended',
         () =>
           function (this: DiskStore, session) {
-            const track = this.dirtySessions.byNumber.get(session)
-            if (track) this.dirtySessions.end(track)
+            const tracked = this.dirtySessions.byNumber.get(session)
+            if (tracked) this.dirtySessions.end(tracked)
             return 0
           },
       ),
@@ -239,9 +239,9 @@ const mutants: readonly Mutant[] = [
         DirtySessions.prototype,
         'markDirty',
         (markDirty) =>
-          function (this: DirtySessions, track) {
-            if (!track.dirty && forget()) track.dirty = true
-            else markDirty.call(this, track)
+          function (this: DirtySessions, tracked) {
+            if (!tracked.dirty && forget()) tracked.dirty = true
+            else markDirty.call(this, tracked)
           },
       )
     },

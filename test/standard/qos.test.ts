@@ -4,7 +4,7 @@ import { Reason } from '../../src/mqtt/reason.ts'
 import { Topic } from '../../src/mqtt/topic.ts'
 import { Ledger } from '../../src/sessions/ledger.ts'
 import { Outbox } from '../../src/sessions/outbox.ts'
-import type { Outlet } from '../../src/sessions/outlet.ts'
+import type { OutboxSender } from '../../src/sessions/outbox-context.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import type { Received } from '../support/raw.ts'
 import { covers } from './covering.ts'
@@ -419,7 +419,7 @@ covers(['3.1.1:MQTT-4.3.3-2'], 'allows MQTT 3.1 clients to set DUP in PUBREL', a
 /** An outbox and its sent packets. `sent` has the packet ids in use. */
 function outboxOf(window: number) {
   const ids: number[] = []
-  const outlet: Outlet = {
+  const sender: OutboxSender = {
     congested: false,
     send: (_message, _qos, _retain, _dup, packetId) => ids.push(packetId) > 0,
     pubrel: () => {},
@@ -429,11 +429,11 @@ function outboxOf(window: number) {
     { clientId: 'client', number: 0 },
     outboxContext({ queueMessages: 100_000, queueBytes: 2 ** 30 }, ledger),
   )
-  outbox.resume(window, outlet)
+  outbox.resume(window, sender)
   const payload = new Uint8Array(0)
   const message = new Message(new Topic('t', payload), 1, false, payload, 0, 0)
-  const push = (qos: 1 | 2) => outbox.push(message, qos, false, { subscriptionIds: undefined }, false, outlet)
-  return { outbox, outlet, ids, push }
+  const push = (qos: 1 | 2) => outbox.push(message, qos, false, { subscriptionIds: undefined }, false, sender)
+  return { outbox, sender, ids, push }
 }
 
 covers(['5:MQTT-2.2.1-4', '3.1.1:MQTT-2.3.1-4'], 'reuses a packet id only after its message is completed', () => {
@@ -455,7 +455,7 @@ covers(['5:MQTT-2.2.1-4', '3.1.1:MQTT-2.3.1-4'], 'reuses a packet id only after 
 })
 
 covers(['5:MQTT-2.2.1-4', '3.1.1:MQTT-2.3.1-4'], 'never reuses the packet id of an unacknowledged message', () => {
-  const { outbox, outlet, ids, push } = outboxOf(10)
+  const { outbox, sender, ids, push } = outboxOf(10)
   push(1)
   const [kept] = ids
   for (let i = 0; i < 70_000; i++) {
@@ -468,7 +468,7 @@ covers(['5:MQTT-2.2.1-4', '3.1.1:MQTT-2.3.1-4'], 'never reuses the packet id of 
   expect(outbox.waiting).toBe(70_000 - 65_533)
   ids.length = 0
   expect(outbox.puback(kept!, 0)).toBe(true)
-  outbox.pump(outlet, 0)
+  outbox.pump(sender, 0)
   expect(ids).toHaveLength(10)
 })
 

@@ -13,7 +13,7 @@ import { patch } from '../sim/patch.ts'
 import { Process } from '../sim/process.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { silent } from './model.ts'
-import { aliveIn } from './places.ts'
+import { aliveIn } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
 // Stores data that expires after an hour, changes the wall clock, restarts the store, and checks the remaining time.

@@ -12,7 +12,7 @@ import {
   type StateSource,
   type Store,
 } from '../../src/store/port.ts'
-import { placesOf } from './places.ts'
+import { entriesOf } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
 /** The storage of a store, which can be opened several times. */
@@ -80,15 +80,15 @@ function state(head: SessionHead, queue?: SessionState['queue']): SessionState {
  */
 export function describeStore(name: string, home: () => StoreHome, keeps = true): void {
   const withStore = (run: (store: Store, broker: Broker, home: StoreHome) => Promise<void> | void) => async () => {
-    const place = home()
+    const modelEntry = home()
     try {
-      const { store } = place.open()
+      const { store } = modelEntry.open()
       const broker = new Broker()
       store.setStateSource(broker)
-      await run(store, broker, place)
-      await place.wait(store.close())
+      await run(store, broker, modelEntry)
+      await modelEntry.wait(store.close())
     } finally {
-      place.remove()
+      modelEntry.remove()
     }
   }
   const publish = (store: Store, number: number, seqs: readonly number[], durability: Durability = 'fsync') =>
@@ -205,9 +205,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
     )
 
     test('after a restart all changes are there, and settled messages are not', async () => {
-      const place = home()
+      const modelEntry = home()
       try {
-        const { store, recovered } = place.open()
+        const { store, recovered } = modelEntry.open()
         expect([...recovered.sessions, ...recovered.retained]).toEqual([])
         const broker = new Broker()
         store.setStateSource(broker)
@@ -239,25 +239,25 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
             lsnOf: (seq) => lsns[seq]!,
           },
         })
-        await place.wait(store.close())
+        await modelEntry.wait(store.close())
 
-        const again = place.open()
+        const again = modelEntry.open()
         const [back, ...others] = again.recovered.sessions
         expect(others).toEqual([])
         expect(back).toMatchObject({ number, clientId: 'c', epoch: 3, username: 'u', expirySeconds: 77, incoming: [9] })
         expect(new Map(back!.subscriptions)).toEqual(new Map([['a/#', -5]]))
-        const places = placesOf(back!.queue)
-        expect(places.map(({ seq }) => seq)).toEqual([1, 2, 3])
-        expect(places.map(({ entry }) => entry & Entry.stateBits)).toEqual([Entry.waiting, Entry.gone, Entry.waiting])
-        expect(again.store.readNow(places[2]!.lsn, number, 3)!.subscriptionIds).toEqual([3])
+        const restored = entriesOf(back!.queue)
+        expect(restored.map(({ seq }) => seq)).toEqual([1, 2, 3])
+        expect(restored.map(({ entry }) => entry & Entry.stateBits)).toEqual([Entry.waiting, Entry.gone, Entry.waiting])
+        expect(again.store.readNow(restored[2]!.lsn, number, 3)!.subscriptionIds).toEqual([3])
         const retained = unpacked(again.recovered.retained)
         expect(retained.map((message) => Buffer.from(message.payload()).toString())).toEqual(['kept'])
         expect(retained[0]!.publisher).toMatchObject({ clientId: 'p' })
         expect(again.store.newSessionNumber()).toBeGreaterThan(gone)
         again.store.setStateSource(broker)
-        await place.wait(again.store.close())
+        await modelEntry.wait(again.store.close())
       } finally {
-        place.remove()
+        modelEntry.remove()
       }
     })
   })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { DiskFault } from '../../src/host.ts'
 import type { LogLoss } from '../../src/store/recovery/loss.ts'
 import { clone, StoreSimulation } from './model.ts'
-import { aliveIn } from './places.ts'
+import { aliveIn } from './queue-entries.ts'
 
 const sizes = { segmentBytes: 4096, checkpointBytes: 1 << 20, cacheBytes: 4096 }
 
@@ -29,7 +29,7 @@ function flip(simulation: StoreSimulation, lsn: number): void {
 test('damage in the log affects only the messages there, which are counted by client', () => {
   const simulation = filled(30)
   const [session] = simulation.state.sessions.values()
-  const { lsn } = session!.queue.places.get(10)!
+  const { lsn } = session!.queue.entries.get(10)!
   simulation.disk = clone(simulation.disk, simulation.random, simulation.later)
   flip(simulation, lsn)
   simulation.open()
@@ -50,7 +50,7 @@ test('damage found by a read is reported for all affected clients', async () => 
   const simulation = filled(30)
   await simulation.close()
   const [session] = simulation.state.sessions.values()
-  const { lsn } = session!.queue.places.get(10)!
+  const { lsn } = session!.queue.entries.get(10)!
   flip(simulation, lsn)
   simulation.open()
   expect(simulation.store.losses).toEqual([])
@@ -70,8 +70,8 @@ test('a missing file of the log affects only its messages', async () => {
   await simulation.close()
   const [, second] = simulation.disk.list('log')
   const from = parseInt(second!, 16)
-  const places = [...[...simulation.state.sessions.values()][0]!.queue.places.values()]
-  const lost = places.filter(({ lsn }) => lsn >= from && lsn < from + sizes.segmentBytes).length
+  const entries = [...[...simulation.state.sessions.values()][0]!.queue.entries.values()]
+  const lost = entries.filter(({ lsn }) => lsn >= from && lsn < from + sizes.segmentBytes).length
   expect(lost).toBeGreaterThan(5)
   simulation.disk.remove(`log/${second}`)
   simulation.open()
@@ -129,7 +129,7 @@ test('old segments that are mostly unneeded are compacted and removed', () => {
 test('a copied message that is settled does not keep its segment', async () => {
   const simulation = filled(100, { checkpointBytes: 4096 })
   const [session] = simulation.state.sessions.values()
-  while (session!.queue.places.size > 0) simulation.settleLast(session!)
+  while (session!.queue.entries.size > 0) simulation.settleLast(session!)
   simulation.run(1000)
   await simulation.close()
   expect(simulation.store.figures.droppedBytes).toBeGreaterThan(0)

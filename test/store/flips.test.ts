@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import { DamagedIndexError } from '../../src/host.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
-import { audit } from '../../src/store/inspect/verify.ts'
+import { verifyStore } from '../../src/store/inspect/verify.ts'
 import { openDiskStore } from '../../src/store/disk-store.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
 import { SimulationRandom } from '../sim/random.ts'
 import type { SimDisk } from '../sim/disk.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { clone, silent, storeId, StoreSimulation } from './model.ts'
-import { aliveIn } from './places.ts'
+import { aliveIn } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
 // Changes single bytes of a stopped store: `verify` must report the damage, and a start must recover everything or report what is missing.
@@ -61,7 +61,7 @@ test.each([0, 1, 2, 3, 4, 5])('changed bytes are reported, and nothing is lost s
   const { disk, random } = simulation
   const whole = start(disk)
   expect(whole.errors).toEqual([])
-  expect(audit(readStore({ disk, storeId })).damage).toEqual([])
+  expect(verifyStore(readStore({ disk, storeId })).damage).toEqual([])
   const names = ['index', 'log'].flatMap((folder) => disk.list(folder).map((own) => `${folder}/${own}`))
   let changed = 0
   for (let round = 0; round < 60; round++) {
@@ -76,7 +76,7 @@ test.each([0, 1, 2, 3, 4, 5])('changed bytes are reported, and nothing is lost s
     if (content === whole.content) continue
     changed++
     expect(errors, flips.join(', ')).not.toEqual([])
-    expect(audit(readStore({ disk: damaged, storeId })).damage, flips.join(', ')).not.toEqual([])
+    expect(verifyStore(readStore({ disk: damaged, storeId })).damage, flips.join(', ')).not.toEqual([])
   }
   expect(changed).toBeGreaterThan(0)
 })

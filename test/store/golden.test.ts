@@ -16,7 +16,7 @@ import { Entry, type RecoveredSession } from '../../src/store/port.ts'
 import { format } from '../../src/store/index/format.ts'
 import { type Golden, type GoldenMessage, goldenOf, type GoldenSession, makeGolden } from './golden/make.ts'
 import { silent } from './model.ts'
-import { aliveIn } from './places.ts'
+import { aliveIn } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
 // Data folders of all released formats, with the same content. All later versions must be able to read them.

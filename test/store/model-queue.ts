@@ -5,7 +5,7 @@ import { dropSeconds } from '../../src/store/store-time.ts'
 export const offsetMs = 1_700_000_000_000
 
 /** An entry in a queue of the model. */
-export interface Place {
+export interface ModelEntry {
   lsn: Lsn
   entry: number
   readonly payload: string
@@ -19,22 +19,22 @@ export interface Place {
 export class Queue implements QueueView {
   head = 0
   next = 0
-  readonly places = new Map<number, Place>()
+  readonly entries = new Map<number, ModelEntry>()
 
   lsnOf(seq: number): Lsn {
-    return this.places.get(seq)?.lsn ?? 0
+    return this.entries.get(seq)?.lsn ?? 0
   }
 
   entryOf(seq: number): number {
-    return this.places.get(seq)?.entry ?? Entry.gone
+    return this.entries.get(seq)?.entry ?? Entry.gone
   }
 
   expiryOf(seq: number): number {
-    const at = this.places.get(seq)?.expiresAtMs ?? Infinity
+    const at = this.entries.get(seq)?.expiresAtMs ?? Infinity
     return dropSeconds(at + offsetMs)
   }
 
   trim(): void {
-    while (this.head < this.next && !this.places.has(this.head)) this.head++
+    while (this.head < this.next && !this.entries.has(this.head)) this.head++
   }
 }

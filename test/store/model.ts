@@ -16,8 +16,8 @@ import { RecordReader } from '../../src/store/records/codec.ts'
 import { SimulationRandom } from '../sim/random.ts'
 import { SimDisk } from '../sim/disk.ts'
 import { SimulatedClock } from '../sim/clock.ts'
-import { offsetMs, type Place, Queue } from './model-queue.ts'
-import { aliveIn } from './places.ts'
+import { offsetMs, type ModelEntry, Queue } from './model-queue.ts'
+import { aliveIn } from './queue-entries.ts'
 import type { PackedRetained } from '../../src/store/records/packed-message.ts'
 import { unpacked } from './unpacked.ts'
 import { clearingMessage } from '../../src/retain/tombstones.ts'
@@ -133,8 +133,8 @@ export class StoreSimulation implements StateSource {
   }
 
   moved(session: number, seq: number, lsn: Lsn): void {
-    const place = this.state.sessions.get(session)?.queue.places.get(seq)
-    if (place) place.lsn = lsn
+    const modelEntry = this.state.sessions.get(session)?.queue.entries.get(seq)
+    if (modelEntry) modelEntry.lsn = lsn
   }
 
   // Actions of a broker.
@@ -195,7 +195,7 @@ export class StoreSimulation implements StateSource {
   }
 
   end(session: ModelSession): void {
-    for (const [seq, { lsn }] of session.queue.places) this.store.settled(session.number, session.queue.head, seq, lsn)
+    for (const [seq, { lsn }] of session.queue.entries) this.store.settled(session.number, session.queue.head, seq, lsn)
     this.state.sessions.delete(session.number)
     this.#changed(this.store.ended(session.number), (state) => void state.sessions.delete(session.number))
   }
@@ -233,7 +233,7 @@ export class StoreSimulation implements StateSource {
     const all = [...this.state.sessions.values()]
     const durability = random.pick(['fsync', 'fsync', 'os'] as const)
     const expected = store.next
-    const copies: { readonly session: ModelSession; readonly seq: number; readonly place: Place }[] = []
+    const copies: { readonly session: ModelSession; readonly seq: number; readonly modelEntry: ModelEntry }[] = []
     for (let left = all.length > 0 ? recipients : 0; left > 0; left--) {
       const session = random.pick(all)
       const seq = session.queue.next++
@@ -241,10 +241,10 @@ export class StoreSimulation implements StateSource {
       const ids = random.chance(0.3) ? [1, 200_000_000, random.below(1000)] : undefined
       const shared = flags & Entry.shared ? '$share/g/a/#' : undefined
       const entry = (message.bytes << Entry.bytesShift) | Entry.waiting | flags
-      const place = { lsn: expected, entry, payload, topic: topic.name, expiresAtMs, ids, shared }
-      session.queue.places.set(seq, place)
+      const modelEntry = { lsn: expected, entry, payload, topic: topic.name, expiresAtMs, ids, shared }
+      session.queue.entries.set(seq, modelEntry)
       store.recipient(message, session.number, seq, flags, ids, shared)
-      copies.push({ session, seq, place: { ...place } })
+      copies.push({ session, seq, modelEntry: { ...modelEntry } })
     }
     const sender = random.chance(0.3) && all.length > 0 ? random.pick(all) : undefined
     const packetId = sender ? 1 + random.below(65_535) : 0
@@ -254,9 +254,9 @@ export class StoreSimulation implements StateSource {
     if (lsn !== 0) expect(lsn).toBe(expected)
     if (lsn !== 0)
       this.#changed(lsn, (state) => {
-        for (const { session, seq, place } of copies) {
+        for (const { session, seq, modelEntry } of copies) {
           const queue = state.sessions.get(session.number)?.queue
-          queue?.places.set(seq, { ...place })
+          queue?.entries.set(seq, { ...modelEntry })
           if (queue) queue.next = Math.max(queue.next, seq + 1)
         }
         if (sender) state.sessions.get(sender.number)?.ids.add(packetId)
@@ -275,22 +275,22 @@ export class StoreSimulation implements StateSource {
     const entry = (message.bytes << Entry.bytesShift) | Entry.waiting
     this.store.recipient(message, number, seq, 0, undefined, undefined)
     const lsn = this.store.message(message, false, 0, 0, 'fsync')
-    const place = { lsn, entry, payload, topic: 'a', expiresAtMs: Infinity, ids: undefined, shared: undefined }
-    queue.places.set(seq, place)
+    const modelEntry = { lsn, entry, payload, topic: 'a', expiresAtMs: Infinity, ids: undefined, shared: undefined }
+    queue.entries.set(seq, modelEntry)
     this.#changed(lsn, (state) => {
       const same = state.sessions.get(number)?.queue
-      same?.places.set(seq, { ...place })
+      same?.entries.set(seq, { ...modelEntry })
       if (same) same.next = Math.max(same.next, seq + 1)
     })
   }
 
   /** Finishes the last message of a queue. */
   settleLast({ number, queue }: ModelSession): void {
-    const [seq, place] = [...queue.places].at(-1)!
-    queue.places.delete(seq)
+    const [seq, modelEntry] = [...queue.entries].at(-1)!
+    queue.entries.delete(seq)
     queue.trim()
     this.settled.add(`${number}/${seq}`)
-    this.store.settled(number, queue.head, seq, place.lsn)
+    this.store.settled(number, queue.head, seq, modelEntry.lsn)
   }
 
   release({ number, ids }: ModelSession): void {
@@ -301,32 +301,32 @@ export class StoreSimulation implements StateSource {
   }
 
   receive({ number, queue }: ModelSession): void {
-    const [seq, place] = this.#some(queue)
-    if (place === undefined || !(place.entry & Entry.qos2)) return
-    place.entry = released(place.entry)
+    const [seq, modelEntry] = this.#some(queue)
+    if (modelEntry === undefined || !(modelEntry.entry & Entry.qos2)) return
+    modelEntry.entry = released(modelEntry.entry)
     this.#changed(this.store.pubrec(number, seq), (state) => {
-      const same = state.sessions.get(number)?.queue.places.get(seq)
+      const same = state.sessions.get(number)?.queue.entries.get(seq)
       if (same) same.entry = released(same.entry)
     })
   }
 
   settle(session: ModelSession): void {
     const { number, queue } = session
-    const [seq, place] = this.random.chance(0.7)
-      ? (queue.places.entries().next().value ?? [0, undefined])
+    const [seq, modelEntry] = this.random.chance(0.7)
+      ? (queue.entries.entries().next().value ?? [0, undefined])
       : this.#some(queue)
-    if (place === undefined) return
-    queue.places.delete(seq)
+    if (modelEntry === undefined) return
+    queue.entries.delete(seq)
     queue.trim()
     this.settled.add(`${number}/${seq}`)
-    this.store.settled(number, queue.head, seq, place.lsn)
+    this.store.settled(number, queue.head, seq, modelEntry.lsn)
   }
 
   /** Finishes almost all messages of a queue. */
   drain({ number, queue }: ModelSession): void {
-    for (const [seq, { lsn }] of [...queue.places]) {
+    for (const [seq, { lsn }] of [...queue.entries]) {
       if (this.random.chance(0.1)) continue
-      queue.places.delete(seq)
+      queue.entries.delete(seq)
       queue.trim()
       this.settled.add(`${number}/${seq}`)
       this.store.settled(number, queue.head, seq, lsn)
@@ -447,48 +447,48 @@ export class StoreSimulation implements StateSource {
     }
     const { head, next } = session.queue
     // Data with durability `memory` leaves no trace.
-    expect(next).toBeGreaterThanOrEqual(Math.max(0, ...Array.from(same.queue.places.keys(), (seq) => seq + 1)))
+    expect(next).toBeGreaterThanOrEqual(Math.max(0, ...Array.from(same.queue.entries.keys(), (seq) => seq + 1)))
     const alive = new Set<number>()
     // Checks of single messages use `assert`, because `expect` would take 40% of the time of a simulation.
     for (const { seq, entry, lsn, expiry } of aliveIn(session.queue)) {
       alive.add(seq)
-      const place = same.queue.places.get(seq)
-      assert(place, `message ${seq} of ${number} comes from nowhere`)
-      assert.equal(entry, place.entry)
-      place.lsn = lsn
+      const modelEntry = same.queue.entries.get(seq)
+      assert(modelEntry, `message ${seq} of ${number} comes from nowhere`)
+      assert.equal(entry, modelEntry.entry)
+      modelEntry.lsn = lsn
       assert.equal(expiry, same.queue.expiryOf(seq))
-      this.#checkCopy(number, seq, place)
+      this.#checkCopy(number, seq, modelEntry)
     }
     if (next > head) expect(alive.has(head)).toBe(true)
-    for (const seq of same.queue.places.keys()) {
+    for (const seq of same.queue.entries.keys()) {
       if (alive.has(seq)) {
         if (this.settled.delete(`${number}/${seq}`)) expect(exact, `${seq} of ${number} came back`).toBe(false)
         continue
       }
       expect(this.settled.has(`${number}/${seq}`), `message ${seq} of ${number} is lost`).toBe(true)
-      same.queue.places.delete(seq)
+      same.queue.entries.delete(seq)
     }
     same.queue.head = head
     same.queue.next = next
   }
 
-  #checkCopy(number: number, seq: number, place: Place): void {
-    const copy = this.store.readNow(place.lsn, number, seq)
+  #checkCopy(number: number, seq: number, modelEntry: ModelEntry): void {
+    const copy = this.store.readNow(modelEntry.lsn, number, seq)
     assert(copy, `message ${seq} of ${number} cannot be read`)
     const { message, subscriptionIds, shared } = copy
-    assert.equal(Buffer.from(message.payload()).toString(), place.payload)
-    assert.equal(message.topic.name, place.topic)
-    assert.deepEqual(subscriptionIds, place.ids)
-    assert.deepEqual(shared, place.shared)
-    expectNear(message.expiresAtMs, place.expiresAtMs)
+    assert.equal(Buffer.from(message.payload()).toString(), modelEntry.payload)
+    assert.equal(message.topic.name, modelEntry.topic)
+    assert.deepEqual(subscriptionIds, modelEntry.ids)
+    assert.deepEqual(shared, modelEntry.shared)
+    expectNear(message.expiresAtMs, modelEntry.expiresAtMs)
   }
 
   #changed(lsn: Lsn, apply: (state: State) => void): void {
     this.changes.push({ lsn, apply })
   }
 
-  #some(queue: Queue): [number, Place | undefined] {
-    const all = [...queue.places]
+  #some(queue: Queue): [number, ModelEntry | undefined] {
+    const all = [...queue.entries]
     return all.length > 0 ? this.random.pick(all) : [0, undefined]
   }
 

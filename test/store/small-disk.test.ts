@@ -30,7 +30,7 @@ for (const [left, kept] of [
     test(`a disk that was full of one segment has room when ${left} is left${restarts ? ', after a restart' : ''}`, async () => {
       const simulation = full()
       const [reader, away] = simulation.state.sessions.values()
-      while (reader!.queue.places.size > 0) simulation.settleLast(reader!)
+      while (reader!.queue.entries.size > 0) simulation.settleLast(reader!)
       if (kept === 0) simulation.settleLast(away!)
       if (restarts) {
         await simulation.close()

@@ -246,11 +246,11 @@ export function noSuchSource(address: string): MqttError {
 }
 
 function sourceContext({ sessions, stored, topics, clock, deadLetters }: BrokerParts): SourceContext {
-  const { limits, ledger, slab, store, places } = sessions
+  const { limits, ledger, slab, store, entryPages } = sessions
   // Messages on disk have the limits of their source, not that of all session queues.
   const queued = store.next === 0 ? sessions.queued : { bytes: 0 }
   return {
-    queues: { limits, ledger, slab, store, places, queued, readsLost: false },
+    queues: { limits, ledger, slab, store, entryPages, queued, readsLost: false },
     ...{ stored, topics, clock, deadLetters },
     ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
   }

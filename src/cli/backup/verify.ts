@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { audit } from '../../store/inspect/verify.ts'
+import { verifyStore } from '../../store/inspect/verify.ts'
 import type { BackupFlags } from '../backup.ts'
 import { withFileFaults } from '../file-fault.ts'
 import { CliError, Exit, type Io } from '../io.ts'
@@ -30,7 +30,7 @@ export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<v
 export function inspectStore(backup: string): Promise<StoreContent> {
   return withStore(join(backup, 'data'), ({ store }) => {
     const { sessions, queued, retained } = figuresOf(store)
-    const damage = audit(store).damage.map(({ place, what }) => `${place}: ${what}`)
+    const damage = verifyStore(store).damage.map(({ place, what }) => `${place}: ${what}`)
     return { sessions, queued: queued.messages, retained: retained.messages, damage }
   })
 }

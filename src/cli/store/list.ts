@@ -95,10 +95,10 @@ function sessionRow({ session, messages, bytes }: ListedSession, { lastMs, ahead
 }
 
 /** What was sent and awaits PUBACK or PUBREC is not kept; what awaits PUBCOMP is. */
-function inFlight({ places }: OfflineQueue): { released: number } {
+function inFlight({ entries }: OfflineQueue): { released: number } {
   let released = 0
-  for (let seq = places.head; seq < places.next; seq++)
-    if ((places.entryOf(seq) & Entry.stateBits) === Entry.released) released++
+  for (let seq = entries.head; seq < entries.next; seq++)
+    if ((entries.entryOf(seq) & Entry.stateBits) === Entry.released) released++
   return { released }
 }
 

@@ -1,4 +1,4 @@
-import { audit } from '../../store/inspect/verify.ts'
+import { verifyStore } from '../../store/inspect/verify.ts'
 import type { Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
@@ -35,7 +35,7 @@ interface Report extends QueueFigures {
 export async function verify(directory: string, json: boolean, io: Io): Promise<boolean> {
   const report = await withStore(directory, (opened): Report => {
     const { path, folder, store } = opened
-    const { segments, records, damage } = audit(store)
+    const { segments, records, damage } = verifyStore(store)
     return {
       directory: path,
       lastHeardOf: timeOf(store.lastMs + store.aheadMs),

@@ -56,7 +56,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly internalSessions = new InternalSessions()
   readonly ledger = new Ledger()
   readonly slab = new Slab()
-  readonly places = new QueueEntryPages()
+  readonly entryPages = new QueueEntryPages()
   readonly queued = { bytes: 0 }
   readsLost = false
   /** Outboxes have no limits here: `refusal` applies those of the configuration before a message is queued. */
@@ -226,7 +226,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Gives a message its serial, which with the node's name is unique in the cluster and over restarts. */
-  number(message: Message): void {
+  assignSerial(message: Message): void {
     message.serial = ++this.#serial
   }
 

@@ -2,7 +2,7 @@ import type { RemoteAckCounter } from '../../broker/cluster-port.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'
-import type { Outlet, OutboxContext, DeliveryOptions } from '../../sessions/outlet.ts'
+import type { OutboxSender, OutboxContext, DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { type Durability, Entry, type Lsn, type QueueView, type RecoveredSession } from '../../store/port.ts'
 import { InternalSession } from '../internal-sessions.ts'
 import { InFlightBytes } from './in-flight-bytes.ts'
@@ -85,7 +85,7 @@ interface StreamMessage {
  *
  * The sequence number of a message never changes, so the receiver detects messages that are sent again.
  */
-export class OutgoingStream extends InternalSession implements Outlet {
+export class OutgoingStream extends InternalSession implements OutboxSender {
   readonly outbox: Outbox
   /** The position of this stream in the last `streams` frame. */
   index = 0
@@ -184,8 +184,8 @@ export class OutgoingStream extends InternalSession implements Outlet {
     outbox.keepUntilAcked = stored
     this.#pushedOptions = options
     this.#context.ledger.copies++
-    const outlet = linked ? this : undefined
-    const pushed = outbox.push(message, message.qos as 1 | 2, message.retain, options, true, outlet, false)
+    const sender = linked ? this : undefined
+    const pushed = outbox.push(message, message.qos as 1 | 2, message.retain, options, true, sender, false)
     this.#pushedOptions = undefined
     if (wait) {
       wait.hold()

@@ -1,6 +1,6 @@
 import { Message } from '../../mqtt/message.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
-import type { DeliveryOptions } from '../../sessions/outlet.ts'
+import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { PublishReader, PublishWriter } from '../forwarding/publish-frame.ts'

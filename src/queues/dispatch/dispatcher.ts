@@ -3,7 +3,7 @@ import { type Attachment, type AttachRequest, type Consumer, type Detached, Outc
 import type { Redelivery, Strategy } from '../definition.ts'
 import { type LogContext, type MessageLog, sizeOf } from '../log/message-log.ts'
 import { stepsPerRun } from '../tasks.ts'
-import { type KeyLine, KeyLines } from './key-lines.ts'
+import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { Lane, OpenMessage } from './lane.ts'
 import { Member, Members } from './members.ts'
 
@@ -50,8 +50,8 @@ export class Dispatcher {
   redelivered = 0
   readonly #policy: DispatchPolicy
   readonly #clock: LogContext['clock']
-  readonly #lines = new KeyLines()
-  /** Messages without a line whose delay is over, and those that have failed too often. */
+  readonly #keyQueues = new KeyQueues()
+  /** Messages without a key queue whose delay is over, and those that have failed too often. */
   readonly #due = new Set<OpenMessage>()
   #open = 0
   /** No time limit or delay ends before this time. */
@@ -112,7 +112,7 @@ export class Dispatcher {
     else this.#due.delete(open)
     open.lane.close(open)
     this.#open--
-    if (open.line !== undefined) this.#lines.close(open.line)
+    if (open.keyQueue !== undefined) this.#keyQueues.close(open.keyQueue)
     this.wake()
   }
 
@@ -130,7 +130,7 @@ export class Dispatcher {
       else if (member === undefined) this.#resume(open)
       else {
         this.#fail(open)
-        if (open.line !== undefined && !member.isStalled) this.#setStalled(member, true)
+        if (open.keyQueue !== undefined && !member.isStalled) this.#setStalled(member, true)
       }
     }
   }
@@ -141,7 +141,7 @@ export class Dispatcher {
     this.#nowMs = Math.floor(this.#clock.now())
     this.#steps = stepsPerRun
     // Each part returns false when it must wait for the disk or has no steps left.
-    if (this.#deliverDue() && this.#deliverLines()) this.lanes.every((lane) => this.#deliverNew(lane))
+    if (this.#deliverDue() && this.#deliverKeyQueues()) this.lanes.every((lane) => this.#deliverNew(lane))
     if (this.#steps <= 0) this.wake()
     this.#policy.dispatched()
   }
@@ -162,18 +162,18 @@ export class Dispatcher {
     return true
   }
 
-  #deliverLines(): boolean {
-    for (const line of this.#lines.take())
-      for (let open = line.first; open !== undefined; open = line.first) {
-        const member = this.#memberFor(line, open)
+  #deliverKeyQueues(): boolean {
+    for (const keyQueue of this.#keyQueues.take())
+      for (let open = keyQueue.first; open !== undefined; open = keyQueue.first) {
+        const member = this.#memberFor(keyQueue, open)
         if (member === undefined) break
         const message = this.#read(open)
         if (!open.isOpen) continue
         if (message === undefined) {
-          this.#lines.activate(line)
+          this.#keyQueues.activate(keyQueue)
           return false
         }
-        line.shift()
+        keyQueue.shift()
         this.#send(open, message, member)
       }
     return true
@@ -192,8 +192,8 @@ export class Dispatcher {
       const open = lane.open(sizeOf(message))
       this.#open++
       if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')
-      else if (strategy === 'key') this.#enterLine(open, message, this.#policy.keyOf(message))
-      else if (strategy === 'single-active') this.#enterLine(open, message, '')
+      else if (strategy === 'key') this.#addToKeyQueue(open, message, this.#policy.keyOf(message))
+      else if (strategy === 'single-active') this.#addToKeyQueue(open, message, '')
       else this.#send(open, message, member!)
     }
     return true
@@ -208,10 +208,10 @@ export class Dispatcher {
     return true
   }
 
-  #enterLine(open: OpenMessage, message: Message, key: string): void {
-    const line = (open.line = this.#lines.open(key))
-    const member = line.first === undefined ? this.#memberFor(line, open) : undefined
-    if (member === undefined) line.push(open)
+  #addToKeyQueue(open: OpenMessage, message: Message, key: string): void {
+    const keyQueue = (open.keyQueue = this.#keyQueues.open(key))
+    const member = keyQueue.first === undefined ? this.#memberFor(keyQueue, open) : undefined
+    if (member === undefined) keyQueue.push(open)
     else this.#send(open, message, member)
   }
 
@@ -222,16 +222,19 @@ export class Dispatcher {
     return active?.consumer.ready ? active : undefined
   }
 
-  /** Who gets the next message of a line. Undefined: it must wait. */
-  #memberFor(line: KeyLine, open: OpenMessage): Member | undefined {
+  /** Who gets the next message of a key queue. Undefined: it must wait. */
+  #memberFor(keyQueue: KeyQueue, open: OpenMessage): Member | undefined {
     const { strategy, keyPrefetch } = this.#policy
-    const member = strategy === 'single-active' ? this.members.all[0] : this.members.ownerOf(line.hash)
+    const member = strategy === 'single-active' ? this.members.all[0] : this.members.ownerOf(keyQueue.hash)
     if (member === undefined || open.dueMs !== 0) return undefined
     // A message that has failed is repeated alone. If it crashes its consumer, the following ones do not fail with it.
-    if (line.inFlight > 0 && (line.holder !== member || open.failedAt !== undefined || line.inFlight >= keyPrefetch))
+    if (
+      keyQueue.inFlight > 0 &&
+      (keyQueue.holder !== member || open.failedAt !== undefined || keyQueue.inFlight >= keyPrefetch)
+    )
       return undefined
     if (member.consumer.ready) return member
-    this.#lines.park(line, member)
+    this.#keyQueues.park(keyQueue, member)
     return undefined
   }
 
@@ -249,16 +252,16 @@ export class Dispatcher {
 
   #send(open: OpenMessage, message: Message, member: Member): void {
     const { redelivery } = this.#policy
-    const { line, bytes, failures } = open
+    const { keyQueue, bytes, failures } = open
     open.member = member
     member.inFlight++
     this.inFlight++
     this.inFlightBytes += bytes
     this.#steps -= bytes >> stepShift
     if (failures > 0) this.redelivered++
-    if (line !== undefined) {
-      line.inFlight++
-      line.holder = failures === 0 ? member : undefined
+    if (keyQueue !== undefined) {
+      keyQueue.inFlight++
+      keyQueue.holder = failures === 0 ? member : undefined
     }
     if (redelivery !== undefined) this.#setDue(open, this.#nowMs + redelivery.ackSeconds * 1000)
     const outcome = member.consumer.take(this.#policy.present(message, open.offset, failures), open)
@@ -304,9 +307,9 @@ export class Dispatcher {
   #return(open: OpenMessage, seconds = 0): void {
     open.failedAt = open.member
     this.#release(open)
-    open.line?.putBack(open)
-    // An earlier message of the line may have waited for this one to return.
-    if (open.line !== undefined) this.#lines.activate(open.line)
+    open.keyQueue?.putBack(open)
+    // An earlier message of the key queue may have waited for this one to return.
+    if (open.keyQueue !== undefined) this.#keyQueues.activate(open.keyQueue)
     if (seconds === 0 || this.#isExhausted(open)) this.#resume(open)
     else this.#setDue(open, Math.ceil(this.#clock.now() + seconds * 1000))
     this.wake()
@@ -315,8 +318,8 @@ export class Dispatcher {
   /** The delay of a message is over. */
   #resume(open: OpenMessage): void {
     open.dueMs = 0
-    if (open.line === undefined || this.#isExhausted(open)) this.#due.add(open)
-    else this.#lines.activate(open.line)
+    if (open.keyQueue === undefined || this.#isExhausted(open)) this.#due.add(open)
+    else this.#keyQueues.activate(open.keyQueue)
     this.wake()
   }
 
@@ -325,7 +328,7 @@ export class Dispatcher {
     open.member = undefined
     this.inFlight--
     this.inFlightBytes -= open.bytes
-    if (open.line !== undefined) open.line.inFlight--
+    if (open.keyQueue !== undefined) open.keyQueue.inFlight--
   }
 
   #isExhausted({ failures }: OpenMessage): boolean {
@@ -343,7 +346,7 @@ export class Dispatcher {
   }
 
   #membersChanged(): void {
-    this.#lines.activateAll()
+    this.#keyQueues.activateAll()
     this.wake()
   }
 }

@@ -1,6 +1,6 @@
 import type { Ticket } from '../consumer.ts'
 import type { MessageLog } from '../log/message-log.ts'
-import type { KeyLine } from './key-lines.ts'
+import type { KeyQueue } from './key-queues.ts'
 import type { Member } from './members.ts'
 
 /** A message that was taken from its log, and is not completed. It is in flight, or waits for a consumer. */
@@ -12,7 +12,7 @@ export class OpenMessage implements Ticket {
   failures = 0
   /** In flight: when the delivery fails. Otherwise: when it may be delivered again. Monotonic, in whole milliseconds. */
   dueMs = 0
-  line: KeyLine | undefined = undefined
+  keyQueue: KeyQueue | undefined = undefined
   isOpen = true
   previous: OpenMessage | undefined = undefined
   next: OpenMessage | undefined = undefined

@@ -1,5 +1,5 @@
 import { type Message, overheadBytes } from '../../mqtt/message.ts'
-import type { DeliveryOptions } from '../../sessions/outlet.ts'
+import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { Entry } from '../../store/port.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { StoredMessages } from '../stored-messages.ts'

@@ -142,13 +142,13 @@ export class Checkpoint {
   /** Earlier frames stay in the index, and become valid with the next checkpoint. */
   #refused(fault: DiskFault): void {
     const { dirtySessions } = this.#context
-    for (const track of this.#sessions) {
-      track.headChanged = track.queueChanged = true
-      track.appendedFrom = 0
-      dirtySessions.markDirty(track)
+    for (const tracked of this.#sessions) {
+      tracked.headChanged = tracked.queueChanged = true
+      tracked.appendedFrom = 0
+      dirtySessions.markDirty(tracked)
     }
     // These still have `dirty` set.
-    for (const track of this.#sessionsLeft) dirtySessions.dirty.push(track)
+    for (const tracked of this.#sessionsLeft) dirtySessions.dirty.push(tracked)
     for (const topic of this.#topics) dirtySessions.dirtyTopics.add(topic)
     for (const topic of this.#topicsLeft) dirtySessions.dirtyTopics.add(topic)
     this.#reset()
@@ -168,9 +168,9 @@ export class Checkpoint {
   /** Encodes the changes since the last checkpoint. */
   *#encodeChanges(): Generator<void, void, void> {
     // `#sessionsLeft` must contain those that are not encoded yet.
-    for (let track = this.#sessionsLeft.pop(); track; track = this.#sessionsLeft.pop()) {
-      this.#sessions.push(track)
-      yield* this.#encodeSession(track)
+    for (let tracked = this.#sessionsLeft.pop(); tracked; tracked = this.#sessionsLeft.pop()) {
+      this.#sessions.push(tracked)
+      yield* this.#encodeSession(tracked)
     }
     for (const topic of this.#topicsLeft) {
       this.#topicsLeft.delete(topic)
@@ -186,10 +186,10 @@ export class Checkpoint {
    */
   *#encodeAll(): Generator<void, void, void> {
     const { dirtySessions, source } = this.#context
-    for (const track of dirtySessions.byNumber.values()) {
-      track.headChanged = track.queueChanged = true
-      track.appendedFrom = 0
-      yield* this.#encodeSession(track)
+    for (const tracked of dirtySessions.byNumber.values()) {
+      tracked.headChanged = tracked.queueChanged = true
+      tracked.appendedFrom = 0
+      yield* this.#encodeSession(tracked)
     }
     for (const topic of source.retainedTopics()) {
       this.#encodeRetained(topic)
@@ -197,24 +197,24 @@ export class Checkpoint {
     }
   }
 
-  *#encodeSession(track: TrackedSession): Generator<void, void, void> {
+  *#encodeSession(tracked: TrackedSession): Generator<void, void, void> {
     const { source, next, offsetMs } = this.#context
-    const { number, headChanged, queueChanged, appendedFrom, changedChunks } = track
-    track.dirty = track.headChanged = track.queueChanged = false
-    track.appendedFrom = undefined
-    track.changedChunks = undefined
-    const state = track.ended ? undefined : source.session(number)
+    const { number, headChanged, queueChanged, appendedFrom, changedChunks } = tracked
+    tracked.dirty = tracked.headChanged = tracked.queueChanged = false
+    tracked.appendedFrom = undefined
+    tracked.changedChunks = undefined
+    const state = tracked.ended ? undefined : source.session(number)
     if (state === undefined) {
-      if (track.indexed) this.#frame.ended(number)
+      if (tracked.indexed) this.#frame.ended(number)
       return yield
     }
-    track.indexed = true
+    tracked.indexed = true
     if (headChanged) this.#frame.session(state, next, offsetMs)
     if (queueChanged) {
       const { queue } = state
       const head = queue?.head ?? 0
       const end = queue?.next ?? 0
-      track.indexedNext = end
+      tracked.indexedNext = end
       this.#frame.queue(number, next, head, end, state.incoming())
       // Changes of the queue while its chunks are encoded are in the log behind `next`, and are replayed.
       const from = chunkOf(head)

@@ -66,74 +66,74 @@ export class DirtySessions {
     return this.#byClient.get(clientId)
   }
 
-  add(track: TrackedSession): void {
-    this.byNumber.set(track.number, track)
-    this.#byClient.set(track.clientId, track)
+  add(tracked: TrackedSession): void {
+    this.byNumber.set(tracked.number, tracked)
+    this.#byClient.set(tracked.clientId, tracked)
   }
 
   /** Adds a session, or updates it after a change of its head. */
   update(head: SessionHead): TrackedSession {
-    let track = this.byNumber.get(head.number)
-    if (track === undefined) this.add((track = new TrackedSession(head.number, head.clientId, head.epoch)))
-    if (track.clientId !== head.clientId) this.#rename(track, head.clientId)
-    track.epoch = head.epoch
-    if (track.online !== head.online) this.online += head.online ? 1 : -1
-    track.online = head.online
-    track.headChanged = true
-    this.markDirty(track)
-    return track
+    let tracked = this.byNumber.get(head.number)
+    if (tracked === undefined) this.add((tracked = new TrackedSession(head.number, head.clientId, head.epoch)))
+    if (tracked.clientId !== head.clientId) this.#rename(tracked, head.clientId)
+    tracked.epoch = head.epoch
+    if (tracked.online !== head.online) this.online += head.online ? 1 : -1
+    tracked.online = head.online
+    tracked.headChanged = true
+    this.markDirty(tracked)
+    return tracked
   }
 
   /** A session from another node has a temporary client id until its transfer is complete. */
-  #rename(track: TrackedSession, clientId: string): void {
-    if (this.#byClient.get(track.clientId) === track) this.#byClient.delete(track.clientId)
-    track.clientId = clientId
-    this.#byClient.set(clientId, track)
+  #rename(tracked: TrackedSession, clientId: string): void {
+    if (this.#byClient.get(tracked.clientId) === tracked) this.#byClient.delete(tracked.clientId)
+    tracked.clientId = clientId
+    this.#byClient.set(clientId, tracked)
   }
 
-  end(track: TrackedSession): void {
-    track.ended = true
-    if (track.online) this.online--
-    track.online = false
-    this.byNumber.delete(track.number)
-    if (this.#byClient.get(track.clientId) === track) this.#byClient.delete(track.clientId)
-    this.markDirty(track)
+  end(tracked: TrackedSession): void {
+    tracked.ended = true
+    if (tracked.online) this.online--
+    tracked.online = false
+    this.byNumber.delete(tracked.number)
+    if (this.#byClient.get(tracked.clientId) === tracked) this.#byClient.delete(tracked.clientId)
+    this.markDirty(tracked)
   }
 
-  queueChanged(track: TrackedSession): void {
-    track.queueChanged = true
-    if (!track.dirty) this.markDirty(track)
+  queueChanged(tracked: TrackedSession): void {
+    tracked.queueChanged = true
+    if (!tracked.dirty) this.markDirty(tracked)
   }
 
-  appended(track: TrackedSession, seq: number): void {
+  appended(tracked: TrackedSession, seq: number): void {
     // A message that was only in memory may be stored after later ones.
-    if (track.appendedFrom === undefined || seq < track.appendedFrom) track.appendedFrom = seq
-    if (seq >= track.next) track.next = seq + 1
-    this.queueChanged(track)
+    if (tracked.appendedFrom === undefined || seq < tracked.appendedFrom) tracked.appendedFrom = seq
+    if (seq >= tracked.next) tracked.next = seq + 1
+    this.queueChanged(tracked)
   }
 
   /** The entry of message `seq` has changed. */
-  entryChanged(track: TrackedSession, seq: number): void {
-    if (track.appendedFrom === undefined || seq < track.appendedFrom)
-      (track.changedChunks ??= new Set<number>()).add(chunkOf(seq))
-    this.queueChanged(track)
+  entryChanged(tracked: TrackedSession, seq: number): void {
+    if (tracked.appendedFrom === undefined || seq < tracked.appendedFrom)
+      (tracked.changedChunks ??= new Set<number>()).add(chunkOf(seq))
+    this.queueChanged(tracked)
   }
 
-  settled(track: TrackedSession, head: number, seq: number): void {
-    track.head = head
+  settled(tracked: TrackedSession, head: number, seq: number): void {
+    tracked.head = head
     if (seq >= head) {
-      ;(track.settledAboveHead ??= []).push(seq)
-      this.entryChanged(track, seq)
-    } else this.queueChanged(track)
-    if (track.hasUnloggedSettled) return
-    track.hasUnloggedSettled = true
-    this.unloggedSettled.push(track)
+      ;(tracked.settledAboveHead ??= []).push(seq)
+      this.entryChanged(tracked, seq)
+    } else this.queueChanged(tracked)
+    if (tracked.hasUnloggedSettled) return
+    tracked.hasUnloggedSettled = true
+    this.unloggedSettled.push(tracked)
   }
 
   /** The next checkpoint will write it. */
-  markDirty(track: TrackedSession): void {
-    if (track.dirty) return
-    track.dirty = true
-    this.dirty.push(track)
+  markDirty(tracked: TrackedSession): void {
+    if (tracked.dirty) return
+    tracked.dirty = true
+    this.dirty.push(tracked)
   }
 }

@@ -29,7 +29,7 @@ export interface Damage {
 
 /** The queue of a session, with its totals. */
 export interface OfflineQueue {
-  readonly places: QueueView
+  readonly entries: QueueView
   readonly messages: number
   readonly bytes: number
 }
@@ -142,7 +142,7 @@ function sessionOf({ head, subscriptions, incoming, queue }: SessionBuilder): Of
     messages++
     bytes += entry >>> Entry.bytesShift
   }
-  return { head, subscriptions: new Map(subscriptions), incoming, queue: { places: queue, messages, bytes } }
+  return { head, subscriptions: new Map(subscriptions), incoming, queue: { entries: queue, messages, bytes } }
 }
 
 /** Reads the intact parts of the index, and returns the number of its records. */

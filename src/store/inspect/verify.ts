@@ -26,7 +26,7 @@ export interface VerificationReport {
 }
 
 /** Verifies every frame and record of the log, and that all queued messages exist. Blocks. */
-export function audit(store: OfflineStore): VerificationReport {
+export function verifyStore(store: OfflineStore): VerificationReport {
   return new StoreVerification(store).run()
 }
 
@@ -50,7 +50,7 @@ class StoreVerification {
   constructor(store: OfflineStore) {
     this.#store = store
     this.#segments = new Segments(store.disk)
-    for (const [number, { queue }] of store.sessions) this.#queues.set(number, new ExpectedMessages(queue.places))
+    for (const [number, { queue }] of store.sessions) this.#queues.set(number, new ExpectedMessages(queue.entries))
   }
 
   run(): VerificationReport {

@@ -28,7 +28,7 @@ export interface RecoveredStore {
  */
 export function recover(options: DiskStoreOptions): RecoveredStore {
   const time = new StoreTime(options.clock)
-  const replay = new RecordReplay(options.log, options.places)
+  const replay = new RecordReplay(options.log, options.entryPages)
   const indexEnd = loadIndex(options, keyOf(options), replay)
   const log = WriteAheadLog.open({ ...options, time }, replay.replayFrom, replay.floor, replay)
   replay.finish()
@@ -130,14 +130,14 @@ function sessionOf(restored: SessionBuilder, diedMs: number, offsetMs: number): 
   }
 }
 
-function track({ track, head, queue }: SessionBuilder, dirtySessions: DirtySessions): void {
-  track.online = head.online
+function track({ tracked, head, queue }: SessionBuilder, dirtySessions: DirtySessions): void {
+  tracked.online = head.online
   if (head.online) dirtySessions.online++
-  track.next = queue.next
-  track.appendedFrom = queue.appendedFrom
-  track.changedChunks = queue.changedChunks
-  if (queue.changedChunks) track.queueChanged = true
-  if (!track.indexed) track.headChanged = true
-  if (track.headChanged || track.queueChanged) dirtySessions.markDirty(track)
-  dirtySessions.add(track)
+  tracked.next = queue.next
+  tracked.appendedFrom = queue.appendedFrom
+  tracked.changedChunks = queue.changedChunks
+  if (queue.changedChunks) tracked.queueChanged = true
+  if (!tracked.indexed) tracked.headChanged = true
+  if (tracked.headChanged || tracked.queueChanged) dirtySessions.markDirty(tracked)
+  dirtySessions.add(tracked)
 }

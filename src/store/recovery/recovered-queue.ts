@@ -1,4 +1,4 @@
-import { noPage, type QueueEntryPage, type QueueEntryPages, placesFor } from '../queue-entry-pages.ts'
+import { noPage, type QueueEntryPage, type QueueEntryPages, slotsFor } from '../queue-entry-pages.ts'
 import { Entry, isAlive, type Lsn, type QueueView } from '../port.ts'
 import { chunkOf } from '../index/dirty-sessions.ts'
 
@@ -27,8 +27,8 @@ export class RecoveredQueue implements QueueView {
   /** Message number of the first slot. Invariant: base <= head <= next <= base + size. */
   #base = 0
 
-  constructor(places: QueueEntryPages) {
-    this.#pages = places
+  constructor(entryPages: QueueEntryPages) {
+    this.#pages = entryPages
   }
 
   lsnOf(seq: number): Lsn {
@@ -172,7 +172,7 @@ export class RecoveredQueue implements QueueView {
 
   /** @param before free slots in front of the existing entries */
   #resize(length: number, before = 0): void {
-    const size = placesFor(length)
+    const size = slotsFor(length)
     const page = this.#pages.page(size)
     const block = page.take()
     this.#page.copy(this.#block, Math.min(this.#size, size - before), page, block + before)

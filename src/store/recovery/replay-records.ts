@@ -22,7 +22,7 @@ export class StoreFormatError extends Error {
 
 /** A session that is rebuilt from the index and the log. */
 export class SessionBuilder {
-  readonly track: TrackedSession
+  readonly tracked: TrackedSession
   /** `head` and `subscriptions` contain all changes before this lsn. */
   lsn: Lsn = 0
   /** Packet ids of QoS 2 messages that wait for PUBREL. Most sessions share the empty set. */
@@ -33,11 +33,11 @@ export class SessionBuilder {
 
   constructor(
     public head: HeadRecord,
-    places: QueueEntryPages,
+    entryPages: QueueEntryPages,
     public subscriptions = new PackedSubscriptions(),
   ) {
-    this.queue = new RecoveredQueue(places)
-    this.track = new TrackedSession(head.number, head.clientId, head.epoch)
+    this.queue = new RecoveredQueue(entryPages)
+    this.tracked = new TrackedSession(head.number, head.clientId, head.epoch)
   }
 
   holdPacketId(packetId: number): void {
@@ -93,8 +93,8 @@ export class RecordReplay implements WalVisitor {
   #segment: Lsn = 0
   #segmentReferences = 0
 
-  constructor(log: Log, places = new QueueEntryPages()) {
-    this.#pages = places
+  constructor(log: Log, entryPages = new QueueEntryPages()) {
+    this.#pages = entryPages
     this.#log = log
     this.losses = new LogLosses(log)
   }
@@ -190,11 +190,11 @@ export class RecordReplay implements WalVisitor {
     else {
       if (restored.head.clientId !== head.clientId) this.#rename(restored, head.clientId)
       restored.head = head
-      restored.track.epoch = head.epoch
+      restored.tracked.epoch = head.epoch
       restored.subscriptions = subscriptions
     }
     restored.lsn = lsn
-    restored.track.indexed = true
+    restored.tracked.indexed = true
     this.floor = Math.max(this.floor, lsn)
   }
 
@@ -339,8 +339,8 @@ export class RecordReplay implements WalVisitor {
     if (lsn < restored.lsn) return
     if (restored.head.clientId !== head.clientId) this.#rename(restored, head.clientId)
     restored.head = head
-    restored.track.epoch = head.epoch
-    restored.track.headChanged = true
+    restored.tracked.epoch = head.epoch
+    restored.tracked.headChanged = true
   }
 
   /** A session from another node got its final client id, so an earlier session with this id has ended. */
@@ -348,7 +348,7 @@ export class RecordReplay implements WalVisitor {
     const owner = this.#byClient.get(clientId)
     if (owner && owner !== restored) this.#end(owner)
     if (this.#byClient.get(restored.head.clientId) === restored) this.#byClient.delete(restored.head.clientId)
-    restored.track.clientId = clientId
+    restored.tracked.clientId = clientId
     this.#byClient.set(clientId, restored)
   }
 
@@ -361,11 +361,11 @@ export class RecordReplay implements WalVisitor {
   }
 
   #end(restored: SessionBuilder): void {
-    const { track } = restored
+    const { tracked } = restored
     this.#forget(restored)
-    if (!track.indexed) return
-    track.ended = true
-    this.ended.push(track)
+    if (!tracked.indexed) return
+    tracked.ended = true
+    this.ended.push(tracked)
   }
 
   #forget({ head, queue }: SessionBuilder): void {
@@ -378,7 +378,7 @@ export class RecordReplay implements WalVisitor {
   #sessionForHead(number: number, lsn: Lsn): SessionBuilder | undefined {
     const restored = this.sessions.get(this.#reserveNumber(number))
     if (restored === undefined || lsn < restored.lsn) return undefined
-    restored.track.headChanged = true
+    restored.tracked.headChanged = true
     return restored
   }
 
@@ -386,7 +386,7 @@ export class RecordReplay implements WalVisitor {
   #sessionForQueue(number: number, lsn: Lsn): SessionBuilder | undefined {
     const restored = this.sessions.get(this.#reserveNumber(number))
     if (restored === undefined || lsn < restored.queue.lsn) return undefined
-    restored.track.queueChanged = true
+    restored.tracked.queueChanged = true
     return restored
   }
 

@@ -242,7 +242,7 @@ export class Node implements Peers {
       sessionBarrier: () => undefined,
       subscribeBarrier: () => this.#barrier(),
       acceptsRetained: () => true,
-      number: (message) => forwarding.number(message),
+      assignSerial: (message) => forwarding.assignSerial(message),
       refusal: (message, durability, local) => forwarding.refusal(message, durability, local),
       forward: (message, durability, local, isAwaited) => forwarding.forward(message, durability, local, isAwaited),
       sharesWith: (group) => forwarding.sharesWith(group),

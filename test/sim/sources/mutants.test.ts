@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { KeyLine } from '../../../src/queues/dispatch/key-lines.ts'
+import { KeyQueue } from '../../../src/queues/dispatch/key-queues.ts'
 import { SourceSegment } from '../../../src/queues/log/segment.ts'
 import { Source } from '../../../src/queues/source.ts'
 import { StreamReader } from '../../../src/streams/reader.ts'
@@ -19,10 +19,10 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
     7,
     () =>
       patch(
-        KeyLine.prototype,
+        KeyQueue.prototype,
         'putBack',
         () =>
-          function (this: KeyLine, message) {
+          function (this: KeyQueue, message) {
             this.push(message)
           },
       ),

@@ -221,7 +221,7 @@ async function stamped(data: string, first: number, then: () => void): Promise<v
         message.stamp = { ms: 1_700_000_000_000 + count, count: count++, node: 'näher' }
         return true
       },
-      number: (message) => void (message.serial = count),
+      assignSerial: (message) => void (message.serial = count),
     },
   })
   broker.restore(recovered)

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { DamagedIndexError, type DiskFault } from '../../../src/host.ts'
-import { audit } from '../../../src/store/inspect/verify.ts'
+import { verifyStore } from '../../../src/store/inspect/verify.ts'
 import { readStore } from '../../../src/store/inspect/offline.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { patch } from '../../sim/patch.ts'
 import { clone, storeId, StoreSimulation } from '../model.ts'
-import { aliveIn } from '../places.ts'
+import { aliveIn } from '../queue-entries.ts'
 
 // The index consists of two files with the same content, which checkpoints write.
 
@@ -30,7 +30,7 @@ const filesOf = (disk: SimDisk) => disk.list('index').map((own) => `index/${own}
 function contentOf(disk: SimDisk): unknown {
   const { sessions, retained, replayFrom } = readStore({ disk, storeId })
   const all = Array.from(sessions.values(), ({ head, subscriptions, incoming, queue }) => {
-    return { head, subscriptions: [...subscriptions], incoming: [...incoming], alive: aliveIn(queue.places) }
+    return { head, subscriptions: [...subscriptions], incoming: [...incoming], alive: aliveIn(queue.entries) }
   })
   return { all, retained: Array.from(retained, ([name, message]) => [name, message.payload()]), replayFrom }
 }
@@ -47,7 +47,7 @@ describe('damage', () => {
       // An odd step reaches all fields.
       for (let at = 0; at < content.length; at += (content.length >> 6) | 1) {
         simulation.disk.damage(name, at)
-        const { damage } = audit(readStore({ disk: simulation.disk, storeId }))
+        const { damage } = verifyStore(readStore({ disk: simulation.disk, storeId }))
         if (damage.length > 0) found++
         // Only the marker that the last checkpoint is synced may be damaged without an error, because it has no data.
         else expect(at, name).toBeGreaterThan(content.length - 17)
@@ -77,7 +77,7 @@ describe('damage', () => {
       simulation.check(died, true)
       simulation.store.maintenance.startCheckpoint()
       simulation.rest()
-      expect(audit(readStore({ disk: simulation.disk, storeId })).damage).toEqual([])
+      expect(verifyStore(readStore({ disk: simulation.disk, storeId })).damage).toEqual([])
       expect(filesOf(simulation.disk)).toHaveLength(2)
       expect(filesOf(simulation.disk)).not.toContain(name)
     }

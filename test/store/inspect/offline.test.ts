@@ -1,13 +1,13 @@
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { lmdbEntries } from '../../../src/platform/files/lmdb.ts'
-import { type VerificationReport, audit } from '../../../src/store/inspect/verify.ts'
+import { type VerificationReport, verifyStore } from '../../../src/store/inspect/verify.ts'
 import { segmentHead } from '../../../src/store/wal/frame-format.ts'
 import { type OfflineStore, readStore } from '../../../src/store/inspect/offline.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { StoreSimulation } from '../model.ts'
-import { aliveIn, placesOf } from '../places.ts'
+import { aliveIn, entriesOf } from '../queue-entries.ts'
 import { unpacked } from '../unpacked.ts'
 
 /** The store id of the simulation. */
@@ -22,7 +22,7 @@ class OfflineReadSimulation extends StoreSimulation {
   override open(): void {
     const before = picture(this)
     const store = readOffline(this)
-    expect(audit(store).damage).toEqual([])
+    expect(verifyStore(store).damage).toEqual([])
     expect(picture(this)).toEqual(before)
     super.open()
     this.compare(store)
@@ -37,7 +37,7 @@ class OfflineReadSimulation extends StoreSimulation {
       expect({ ...head }).toMatchObject({ clientId, epoch, expirySeconds, username, will })
       expect(subscriptions).toEqual(new Map(session.subscriptions))
       expect([...incoming].sort()).toEqual([...session.incoming].sort())
-      expect(placesOf(queue.places)).toEqual(placesOf(session.queue))
+      expect(entriesOf(queue.entries)).toEqual(entriesOf(session.queue))
       expect(queue.messages).toBe(aliveIn(session.queue).length)
     }
     const kept = unpacked(recovered.retained).filter(({ payloadLength }) => payloadLength > 0)
@@ -79,7 +79,7 @@ function settledSimulation(seed: number): StoreSimulation {
 
 function audited(simulation: StoreSimulation): { store: OfflineStore; report: VerificationReport } {
   const store = readOffline(simulation)
-  return { store, report: audit(store) }
+  return { store, report: verifyStore(store) }
 }
 
 test('every changed byte of the log is detected', () => {
@@ -120,7 +120,7 @@ test('a missing file is reported with the affected clients', () => {
       const first = parseInt(name.slice(4), 16)
       const waiting = new Map<string, number>()
       for (const { head, queue } of store.sessions.values())
-        for (const { lsn } of aliveIn(queue.places))
+        for (const { lsn } of aliveIn(queue.entries))
           // Data that is newer than the index is only in the log.
           if (lsn >= first + segmentHead && lsn < first + content.length && lsn < store.replayFrom)
             waiting.set(head.clientId, (waiting.get(head.clientId) ?? 0) + 1)

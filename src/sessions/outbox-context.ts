@@ -8,7 +8,7 @@ import type { Rights } from './rights.ts'
 // What an `Outbox` needs from its connection, its session and the broker.
 
 /** The sender of a connection. */
-export interface Outlet {
+export interface OutboxSender {
   /** False when the message is larger than the client's maximum packet size. */
   send(
     message: Message,
@@ -47,7 +47,7 @@ export interface OutboxContext {
   readonly ledger: Ledger
   readonly slab: Slab
   readonly store: Store
-  readonly places: QueueEntryPages
+  readonly entryPages: QueueEntryPages
   /** Lost messages that are only on disk are read, because somebody keeps them. */
   readsLost: boolean
   /** The bytes of all queues. */

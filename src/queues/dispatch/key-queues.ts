@@ -1,0 +1,90 @@
+import { hashOf } from '../hash.ts'
+import type { OpenMessage } from './lane.ts'
+import type { Member } from './members.ts'
+
+/** The open messages of one key. Those in flight are all at the same member. */
+export class KeyQueue {
+  /** In the order of delivery. May contain closed messages. */
+  readonly #waiting: OpenMessage[] = []
+  readonly hash: number
+  open = 0
+  inFlight = 0
+  /** Who has the messages in flight. Undefined while a repeated one is in flight, which no other may follow. */
+  holder: Member | undefined = undefined
+
+  constructor(readonly key: string) {
+    this.hash = hashOf(key)
+  }
+
+  /** The next message to deliver. */
+  get first(): OpenMessage | undefined {
+    const waiting = this.#waiting
+    while (waiting[0]?.isOpen === false) waiting.shift()
+    return waiting[0]
+  }
+
+  push(message: OpenMessage): void {
+    this.#waiting.push(message)
+  }
+
+  shift(): void {
+    this.#waiting.shift()
+  }
+
+  /** Puts a message that has failed before those that came after it. */
+  putBack(message: OpenMessage): void {
+    const at = this.#waiting.findIndex(({ failedAt, offset }) => failedAt === undefined || offset > message.offset)
+    this.#waiting.splice(at < 0 ? this.#waiting.length : at, 0, message)
+  }
+}
+
+/** The key queues of all keys that have open messages. */
+export class KeyQueues {
+  /** Key queues whose first message can perhaps be delivered. */
+  readonly #active = new Set<KeyQueue>()
+  /** Key queues that wait until their member is ready. */
+  readonly #parked = new Map<Member, Set<KeyQueue>>()
+  readonly #keyQueues = new Map<string, KeyQueue>()
+
+  /** Counts a new open message. */
+  open(key: string): KeyQueue {
+    let keyQueue = this.#keyQueues.get(key)
+    if (keyQueue === undefined) this.#keyQueues.set(key, (keyQueue = new KeyQueue(key)))
+    keyQueue.open++
+    return keyQueue
+  }
+
+  close(keyQueue: KeyQueue): void {
+    if (--keyQueue.open > 0) return this.activate(keyQueue)
+    this.#keyQueues.delete(keyQueue.key)
+    this.#active.delete(keyQueue)
+  }
+
+  activate(keyQueue: KeyQueue): void {
+    if (keyQueue.first !== undefined) this.#active.add(keyQueue)
+  }
+
+  /** The members have changed. */
+  activateAll(): void {
+    this.#parked.clear()
+    for (const keyQueue of this.#keyQueues.values()) this.activate(keyQueue)
+  }
+
+  park(keyQueue: KeyQueue, member: Member): void {
+    this.#parked.set(member, (this.#parked.get(member) ?? new Set<KeyQueue>()).add(keyQueue))
+  }
+
+  /** Removes and yields the key queues that may continue. */
+  *take(): Generator<KeyQueue, void> {
+    for (const [member, keyQueues] of this.#parked)
+      for (const keyQueue of keyQueues) {
+        if (!member.consumer.ready) break
+        keyQueues.delete(keyQueue)
+        yield keyQueue
+      }
+    for (const keyQueue of this.#active) {
+      this.#active.delete(keyQueue)
+      yield keyQueue
+    }
+  }
+}
