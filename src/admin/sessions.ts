@@ -140,6 +140,7 @@ export class SessionAdmin {
   }
 
   disconnectAll(filter: SessionFilter, dismissal: Dismissal, dryRun: boolean): Promise<SelectedSessions> {
+    if (filter.state === 'offline') return Promise.resolve({ sessions: 0, online: 0, messages: 0 })
     const connected = { ...filter, state: 'online' as const }
     return this.#each(connected, (session) => dryRun || disconnect(session, dismissal))
   }
