@@ -28,8 +28,9 @@ const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
 if (process.argv[2] === 'start') (await import('./platform/process.ts')).keepHeapHeadroom()
 
-const code = await run(process.argv.slice(2), processIo())
-// `bench` sets its exit code itself.
-process.exitCode ||= code
+const { Exit } = await import('./cli/io.ts')
+process.exitCode = await run(process.argv.slice(2), processIo())
+// An interrupted command may have requests in progress, which would keep the process running. The empty write flushes stdout.
+if (process.exitCode === Exit.interrupted) process.stdout.write('', () => process.exit())
 // A blocked stderr must not keep a stopped broker running.
 if (process.argv[2] === 'start') setTimeout(() => process.exit(), 3000).unref()
