@@ -1,4 +1,4 @@
-import { interruption, type Io } from './io.ts'
+import { interruption, type Io, whenClosed } from './io.ts'
 
 /**
  * Repeats `poll` until it returns true or nobody reads stdout any more.
@@ -7,9 +7,7 @@ import { interruption, type Io } from './io.ts'
 export async function follow(io: Io, everyMs: number, poll: () => Promise<boolean>): Promise<void> {
   const interrupted = interruption(io)
   let timer: NodeJS.Timeout | undefined
-  const closed = new Promise<true>((resolve) => {
-    io.stdout.once('error', () => resolve(true)).once('close', () => resolve(true))
-  })
+  const closed = whenClosed(io.stdout)
   const pause = (): Promise<false> => new Promise((resolve) => (timer = setTimeout(() => resolve(false), everyMs)))
   try {
     for (;;) {

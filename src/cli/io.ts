@@ -62,6 +62,14 @@ export function note(io: Io, text: string): void {
   io.stderr.write(`${text}\n`)
 }
 
+/** Resolves when the reader of the stream, such as `head`, has closed it. */
+export function whenClosed(stream: Screen): Promise<true> {
+  return new Promise((resolve) => {
+    if (stream.destroyed) resolve(true)
+    else stream.once('error', () => resolve(true)).once('close', () => resolve(true))
+  })
+}
+
 /** The same process, without notes. */
 export function silenced(io: Io): Io {
   const nowhere: Screen = new Writable({ write: (_chunk, _encoding, done) => done() })

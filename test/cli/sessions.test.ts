@@ -33,6 +33,13 @@ describe('godwit sessions ls', () => {
     expect(JSON.parse(json.out)).toMatchObject({ schemaVersion: 1, client: 'dev/\u202e1', subscriptions: 1 })
   })
 
+  test('ends when the reader of its pipe has gone', async () => {
+    const { data } = await node()
+    const command = new Godwit(['sessions', 'ls', '--data', data])
+    command.out.screen.destroy()
+    expect(await command.code).toBe(0)
+  })
+
   test('names what is wrong with a flag', async () => {
     const { run } = await node()
     for (const [args, code, text] of [
@@ -65,6 +72,16 @@ describe('godwit sessions kick', () => {
     expect(await run(args)).toMatchObject({ code: 4 })
     expect(await run(['kick', 'keeper'])).toMatchObject({ code: 5, err: 'error: the client is not connected\n' })
     expect(await run(['kick', 'keeper', '--reason-code', '7'])).toMatchObject({ code: 2 })
+  })
+
+  test('with --state offline disconnects nobody', async () => {
+    const { run, online } = await node()
+    expect(await run(['kick', '--state', 'offline', '--yes'])).toEqual({
+      code: 0,
+      out: '',
+      err: 'no session matches\n',
+    })
+    await online.expectQuiet()
   })
 
   test('disconnects those that match, after a question', async () => {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { whole } from '../flags.ts'
-import { CliError, Exit, type Io, note } from '../io.ts'
+import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
 import { countText } from '../store/text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
@@ -44,6 +44,7 @@ export async function showList<Row extends object>(
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const limit = flags.limit ?? (io.stdout.isTTY && !flags.json ? shownOnTerminal : Infinity)
+  const closed = whenClosed(io.stdout)
   const missing = new Set<string>()
   let shown = 0
   let cursor: string | undefined
@@ -54,7 +55,7 @@ export async function showList<Row extends object>(
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0
     const lines = flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
-    if (!io.stdout.write(lines)) await drained(io)
+    if (!io.stdout.write(lines) && (await Promise.race([closed, drained(io)]))) return
     for (const node of page.unreachable ?? []) missing.add(node)
     shown += page.items.length
     total = Math.max(total, page.total ?? 0)

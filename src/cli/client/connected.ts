@@ -10,7 +10,7 @@ export interface ConnectedOptions {
   /** Time limit for everything, after which the command ends with exit code 27. */
   readonly waitSeconds?: number | undefined
   /** Resolves when nobody needs the result any more; then the command succeeds. */
-  readonly closed?: Promise<void>
+  readonly closed?: Promise<unknown>
 }
 
 /**

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
-import type { Screen } from '../io.ts'
+import { type Screen, whenClosed } from '../io.ts'
 import type { Receive } from './link.ts'
 import type { Printer } from './printer.ts'
 
@@ -21,7 +21,7 @@ export class Inbox {
   /** Resolves after `count` messages. Later ones are not acknowledged, so that the session keeps them. */
   readonly full: Promise<void>
   /** Resolves when stdout was closed. */
-  readonly closed: Promise<void>
+  readonly closed: Promise<true>
   /** Retained messages that are being cleared. */
   readonly clearing = new Set<Promise<unknown>>()
   readonly #settings: InboxSettings
@@ -39,7 +39,7 @@ export class Inbox {
     this.#print = print
     this.#stdout = stdout
     this.full = new Promise((resolve) => (this.#end = resolve))
-    this.closed = new Promise((resolve) => stdout.once('error', () => resolve()).once('close', () => resolve()))
+    this.closed = whenClosed(stdout)
   }
 
   readonly receive: Receive = (topic, packet, client) => {
