@@ -2,7 +2,8 @@ import { sameBytes } from './bytes.ts'
 
 const userProperty = 0x26
 const payloadFormatIndicator = 0x01
-const decoder = new TextDecoder()
+// A leading U+FEFF is part of the text [MQTT-1.5.4-3].
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /**
  * The first value of a user property in `Message.properties`, without decoding the others.
