@@ -6,7 +6,7 @@ import { type Credentials, type Denial, type DenyingSource, type Identity, sourc
 import { type ScramExchange, scramMethod } from '../access/scram.ts'
 import type { AuthPacket, ConnectPacket } from '../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../mqtt/reason.ts'
-import { addressOf, type Client, clientInfo, holdUntilAnswered } from './client.ts'
+import { addressOf, type Client, clientInfo, holdUntilAnswered, lacksLogIn } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 
 /** Where log-ins are checked and recorded. A reload replaces both members: read them on each use. */
@@ -354,15 +354,12 @@ export class ClientAuthentication {
       client.endedWhileHeld = undefined
       then(end)
     }
-    const timer = { dueMs: Infinity, tick: -1, due: () => finish('due') }
+    const timer = wheel.at(clock.now() + waitMs, () => finish('due'))
     this.#waiting++
     client.endedWhileHeld = () => {
-      wheel.cancel(timer)
-      // The wheel refers to a cancelled timer until its slot comes; the client can be freed now.
-      timer.due = () => {}
+      timer.discard()
       finish('disconnected')
     }
-    wheel.schedule(timer, clock.now() + waitMs)
   }
 
   // ── reload and disconnect ──────────────────────────────────────────────────────────────────────────────────────
@@ -377,9 +374,7 @@ export class ClientAuthentication {
     this.#wasRequired = this.isRequired
     return [...clients].filter((client) => {
       const logIn = this.#parts.identities.get(client)
-      // Without log-ins the user name of CONNECT was not verified.
-      if (!logIn)
-        return isNewlyRequired && client.state !== 'opened' && !(client.allowAnonymous && client.username === undefined)
+      if (!logIn) return isNewlyRequired && lacksLogIn(client)
       const identity = judge(logIn.identity)
       if (!identity || this.#tenantRefusal(identity) !== undefined) return true
       logIn.identity = identity

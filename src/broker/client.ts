@@ -1,6 +1,7 @@
 import { neighbourOf } from '../access/address.ts'
 import type { ClientInfo } from '../access/hooks.ts'
 import type { Connection } from '../mqtt/connection.ts'
+import { asError } from '../mqtt/reason.ts'
 import type { Session } from '../sessions/session.ts'
 
 /** The connection of a client, with its session once CONNECT has been accepted. */
@@ -9,6 +10,12 @@ export type Client = Connection<Session>
 /** What hooks learn about a client. */
 export function clientInfo({ clientId: id, username, topicPrefix, remote, version }: Client): ClientInfo {
   return { id, username, tenant: topicPrefix?.tenant, remote, version }
+}
+
+/** Whether a client that has not logged in must disconnect when a reload makes log-ins necessary. */
+export function lacksLogIn({ state, allowAnonymous, username }: Client): boolean {
+  // Without log-ins the user name of CONNECT was not verified.
+  return state !== 'opened' && !(allowAnonymous && username === undefined)
 }
 
 /** The address by which failed log-ins are counted. */
@@ -35,11 +42,22 @@ export function holdUntilAnswered<T>(
     try {
       then(value)
     } catch (fault) {
-      client.fail(fault instanceof Error ? fault : new Error(String(fault)))
+      client.fail(asError(fault))
     }
     client.release()
   })
   if (state !== 'asking') return
   state = 'held'
   client.hold()
+}
+
+/** As `holdUntilAnswered`, but `then` is not called if the client has disconnected meanwhile. */
+export function holdWhileConnected<T>(
+  client: Client,
+  ask: (answer: (value: T) => void) => void,
+  then: (value: T) => void,
+): void {
+  holdUntilAnswered<T>(client, ask, (value) => {
+    if (client.state !== 'closed') then(value)
+  })
 }

@@ -7,7 +7,7 @@ import { sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Lsn, skipsWaiting, whyFull } from '../store/port.ts'
 import type { ClientAuthentication } from './authentication.ts'
-import { type Client, holdUntilAnswered } from './client.ts'
+import { type Client, holdUntilAnswered, holdWhileConnected } from './client.ts'
 import type { SessionDecision } from './cluster-port.ts'
 import type { Limits } from './limits.ts'
 import type { BrokerParts } from './parts.ts'
@@ -69,11 +69,10 @@ export class ConnectHandshake {
     if (cluster.alone) return then(0)
     const { connectNumber, username } = client
     const claimant = authentication.verifiesUsers ? { user: username } : undefined
-    holdUntilAnswered<SessionDecision>(
+    holdWhileConnected<SessionDecision>(
       client,
       (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),
       (decision) => {
-        if (client.state === 'closed') return
         if ('epoch' in decision) then(decision.epoch)
         else this.#refusedByCluster(client, decision)
       },

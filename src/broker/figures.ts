@@ -1,14 +1,14 @@
-import { Traffic } from '../mqtt/output.ts'
 import type { HeldMemory } from './memory.ts'
 import type { BrokerCoreOptions } from './options.ts'
 import type { BrokerParts } from './parts.ts'
 import type { SysFigures } from './sys.ts'
+import { totalTraffic } from './traffic-rates.ts'
 
 // Estimates.
 const bytesOfSession = 1000
 const bytesOfSubscription = 300
 
-/** Visits every connection. */
+/** Visits every connection: about 6 ms for 100,000. */
 export function heldMemory({
   sessions,
   retained,
@@ -35,10 +35,8 @@ export function readFigures(
   parts: BrokerParts,
   options: BrokerCoreOptions,
 ): Omit<SysFigures, 'uptimeSeconds' | 'logInsDenied'> {
-  const { sessions, ledger, retained, tree, memory, tenants, turn } = parts
-  const traffic = new Traffic()
-  traffic.add(turn.traffic)
-  tenants.addTraffic(traffic)
+  const { sessions, ledger, retained, tree, memory } = parts
+  const traffic = totalTraffic(parts)
   const { lostTotal } = ledger
   return {
     version: options.version,

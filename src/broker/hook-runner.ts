@@ -1,6 +1,6 @@
 import { ask, type HookResult } from '../access/hooks.ts'
 import type { TimingWheel } from '../sessions/wheel.ts'
-import { type Client, holdUntilAnswered } from './client.ts'
+import { type Client, holdWhileConnected } from './client.ts'
 
 /** Calls the hooks of the host program, with a time limit. */
 export class HookRunner {
@@ -16,13 +16,7 @@ export class HookRunner {
 
   /** Holds the client until the hook answers. `then` is not called when the client has disconnected meanwhile. */
   run<T>(client: Client, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
-    holdUntilAnswered<HookResult<T>>(
-      client,
-      (answer) => void ask(hook, this.#delay, answer),
-      (result) => {
-        if (client.state !== 'closed') then(result)
-      },
-    )
+    holdWhileConnected<HookResult<T>>(client, (answer) => void ask(hook, this.#delay, answer), then)
   }
 
   /** Calls a hook that no client waits for: for the will of a client that has disconnected. */
@@ -31,12 +25,7 @@ export class HookRunner {
   }
 
   readonly #delay = (run: () => void): (() => void) => {
-    const timer = { dueMs: Infinity, tick: -1, due: run }
-    this.#wheel.schedule(timer, this.#now() + this.#limits.hookSeconds * 1000)
-    return () => {
-      this.#wheel.cancel(timer)
-      // The wheel refers to a cancelled timer until its slot comes; the message in the closure can be freed now.
-      timer.due = () => {}
-    }
+    const timer = this.#wheel.at(this.#now() + this.#limits.hookSeconds * 1000, run)
+    return () => timer.discard()
   }
 }

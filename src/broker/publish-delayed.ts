@@ -43,11 +43,11 @@ export class PublishDelayed {
   }
 
   #accept(from: Client, target: Message, stored: Message, packetId: number): void {
-    const { delayed, store } = this.#parts
+    const { delayed, store, durabilityPolicy } = this.#parts
     const steps = this.#steps
     const key = this.#once.keyOf(from, target)
     if (key !== undefined && this.#once.answerDuplicate(from, target, packetId, key)) return
-    const durability = key === undefined ? steps.durability(target.topic, from.durability) : 'fsync'
+    const durability = key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : 'fsync'
     stored.persistent = store.next !== 0 && durability !== 'memory'
     if (stored.persistent && store.full) return steps.refusals.reject(from, target, packetId, whyFull(store))
     if (delayed.full) return steps.refusals.reject(from, target, packetId, 'too many delayed messages')

@@ -1,6 +1,5 @@
 import type { Message } from '../mqtt/message.ts'
 import type { MqttError } from '../mqtt/reason.ts'
-import type { Topic } from '../mqtt/topic.ts'
 import type { AddReceipt } from '../queues/receipts.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, Lsn } from '../store/port.ts'
@@ -13,7 +12,6 @@ export interface PublishSteps {
   readonly refusals: PublishRefusals
   /** Checks the topic and the permissions, and asks the hook. `then` is not called if the client disconnects meanwhile. */
   authorize(from: Client, message: Message, then: (denied: MqttError | undefined) => void): void
-  durability(topic: Topic, otherwise: Durability): Durability
   /** Why a synced message cannot be stored for all its recipients. */
   refusal(message: Message, publisher: Session | undefined): string | undefined
   /** Delivers a message. Its record is synced, and has the receipt and the copies for other nodes. */

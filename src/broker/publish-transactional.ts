@@ -11,7 +11,7 @@ import { Action, TransactionOutcome, type TransactionRequest } from '../queues/t
 import { isTransactional, mostIdBytes, parseTransactional } from '../queues/transactions/topic.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
-import { type Client, holdUntilAnswered } from './client.ts'
+import { type Client, holdWhileConnected } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import type { PublishOnce } from './publish-once.ts'
 import type { PublishSteps } from './publish-steps.ts'
@@ -78,7 +78,7 @@ export class PublishTransactional {
   readonly #cluster: ClusterTransactions
 
   constructor(parts: BrokerParts, steps: PublishSteps, once: PublishOnce) {
-    const { cluster, gate, store } = parts
+    const { cluster, store } = parts
     this.#parts = parts
     this.#steps = steps
     this.#once = once
@@ -86,8 +86,7 @@ export class PublishTransactional {
       ...parts,
       queues: parts.sessions,
       deduplication: once.deduplication,
-      isReady: () => cluster.ready,
-      whenDurable: (lsn, then) => gate.whenDurable(lsn, then),
+
       hasRoomFor: (message) => !store.full && steps.refusal(message, undefined) === undefined,
       publish: (message, client, addReceipt) => this.#deliver(message, client, addReceipt),
       inject: (message) => steps.inject(message),
@@ -141,7 +140,7 @@ export class PublishTransactional {
   }
 
   #add(received: Received): void {
-    whileHeld<string | undefined>(
+    holdWhileConnected<string | undefined>(
       received.from,
       (answer) => this.#cluster.locate(received.request, answer),
       (node) => (node === undefined ? this.#addHere(received) : this.#addThere(received, node)),
@@ -154,15 +153,15 @@ export class PublishTransactional {
     const record = (half: Message): Lsn => (lsn = this.#steps.record(from, half, packetId, 'fsync', true))
     const outcome = this.#local.add(request, false, record)
     if (outcome === TransactionOutcome.open) return this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
-    whileHeld<TransactionOutcome>(
+    holdWhileConnected<TransactionOutcome>(
       from,
-      (answer) => this.#local.whenDurable(() => answer(outcome)),
+      (answer) => this.#local.whenRecorded(() => answer(outcome)),
       () => this.#answer(received, outcome, false),
     )
   }
 
   #addThere(received: Received, node: string): void {
-    whileHeld<TransactionOutcome>(
+    holdWhileConnected<TransactionOutcome>(
       received.from,
       (answer) => this.#cluster.send(node, received.request, answer),
       (outcome) => {
@@ -181,7 +180,7 @@ export class PublishTransactional {
     const wanted: readonly TransactionOutcome[] = commits
       ? [TransactionOutcome.committed]
       : [TransactionOutcome.aborted, TransactionOutcome.unknown]
-    whileHeld<TransactionOutcome>(
+    holdWhileConnected<TransactionOutcome>(
       from,
       (answer) => this.#cluster.decide({ ...request, count }, answer),
       (outcome) => this.#answer(received, outcome, wanted.includes(outcome)),
@@ -197,7 +196,7 @@ export class PublishTransactional {
 
   /** Refuses a half message, after its transaction is aborted on disk. */
   #fail(received: Received, fault: MqttError): void {
-    whileHeld<TransactionOutcome>(
+    holdWhileConnected<TransactionOutcome>(
       received.from,
       (answer) => this.#cluster.fail(received.request, answer),
       (outcome) => this.#refuse(received, fault, outcome),
@@ -221,18 +220,10 @@ export class PublishTransactional {
     const tenant = tenantOf(client)
     // The limits of the tenant hold also when the session has ended or is on another node.
     const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant) }
-    const { topic, qos, retain, source, payloadStart: start, payloadEnd: end, properties, expiresAtMs } = half
-    const message = new Message(topic, qos, retain, source, start, end, properties, expiresAtMs, publisher).keep()
+    const message = withTopic(half, half.topic, half.expiresAtMs, publisher).keep()
     observer.published?.(message, clientIdOf(client))
     return this.#steps.route(message, undefined, 0, addReceipt)
   }
-}
-
-/** As `holdUntilAnswered`, but `then` is not called when the client has disconnected. */
-function whileHeld<T>(client: Client, ask: (answer: (value: T) => void) => void, then: (value: T) => void): void {
-  holdUntilAnswered<T>(client, ask, (value) => {
-    if (client.state !== 'closed') then(value)
-  })
 }
 
 /** The number in the payload of a commit. 0: it is empty. Undefined: it is something else. */

@@ -92,7 +92,6 @@ export class Publishing {
         if (forbidden === undefined && hooks.authorizePublish) this.#askHost(from, message, then)
         else then(forbidden)
       },
-      durability: (topic, otherwise) => this.#durability(topic, otherwise),
       refusal: (message, publisher) => this.refusal(message, publisher, 'fsync'),
       route: (message, from, packetId, addReceipt) =>
         this.#route(message, from?.session, packetId, 'fsync', addReceipt),

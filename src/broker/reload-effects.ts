@@ -4,7 +4,7 @@ import { itemsPerStep, type Steps } from '../access/steps.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import type { Session } from '../sessions/session.ts'
 import { type PolicySet, SessionPermissions } from './authorization.ts'
-import type { Client } from './client.ts'
+import { type Client, lacksLogIn } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import type { ConfiguredTenants } from './tenants.ts'
 
@@ -59,8 +59,7 @@ function reviewed(client: Client, parts: BrokerParts, next: NextAccess): Identit
   const logIn = parts.identities.get(client)
   if (!logIn) {
     const isNewlyRequired = next.requiresLogIn && parts.access.logIns === undefined
-    const needsNone = client.state === 'opened' || (client.allowAnonymous && client.username === undefined)
-    return isNewlyRequired && !needsNone ? false : undefined
+    return isNewlyRequired && lacksLogIn(client) ? false : undefined
   }
   const identity = next.judge(logIn.identity)
   if (!identity) return false

@@ -1,3 +1,4 @@
+import { asError } from '../mqtt/reason.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import type { Client } from './client.ts'
 import type { BrokerParts } from './parts.ts'
@@ -21,7 +22,7 @@ export function whenMatched({ tree, pace, clock }: BrokerParts, from: Client, to
       try {
         then()
       } catch (fault) {
-        from.fail(fault as Error)
+        from.fail(asError(fault))
       }
       from.release()
     },

@@ -108,6 +108,7 @@ export class Tenants {
     yield* this.#idle.values()
   }
 
+  /** Adds the traffic of all tenants to `sum`. */
   addTraffic(sum: Traffic): void {
     sum.add(this.#forgottenTraffic)
     for (const { traffic } of this.known()) sum.add(traffic)

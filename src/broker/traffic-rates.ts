@@ -39,13 +39,17 @@ export class TrafficRates {
   }
 
   totals(): TrafficTotals {
-    const { now, turn, tenants } = this.#parts
-    const total = new Traffic()
-    total.add(turn.traffic)
-    tenants.addTraffic(total)
-    const { messagesIn, messagesOut, bytesIn, bytesOut } = total
-    return { atMs: now(), messagesIn, messagesOut, bytesIn, bytesOut }
+    const { messagesIn, messagesOut, bytesIn, bytesOut } = totalTraffic(this.#parts)
+    return { atMs: this.#parts.now(), messagesIn, messagesOut, bytesIn, bytesOut }
   }
+}
+
+/** Since the start of the node. Clients of a tenant count in its own `Traffic`. */
+export function totalTraffic({ turn, tenants }: Pick<BrokerParts, 'turn' | 'tenants'>): Traffic {
+  const total = new Traffic()
+  total.add(turn.traffic)
+  tenants.addTraffic(total)
+  return total
 }
 
 export function ratesBetween(before: TrafficTotals, now: TrafficTotals): TrafficPerSecond {

@@ -11,7 +11,7 @@ import type { Pace } from './pace.ts'
 import { checkPayloadFormat, type PacketDecoder, type ProtocolVersion } from './packets.ts'
 import { forwardedProperties } from './properties.ts'
 import { malformed, protocolError } from './reader.ts'
-import { connackReasons, connackCodes, connectReasons, disconnectReasons } from './reason.ts'
+import { asError, connackCodes, connackReasons, connectReasons, disconnectReasons } from './reason.ts'
 import { MqttError, Reason, reasonName, allowedReason } from './reason.ts'
 import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
 import type { LogThrottle } from './log-throttle.ts'
@@ -181,7 +181,7 @@ export class Connection<S> implements StreamEvents {
       if (partialPackets.bytes > maxPartialBytes && this.unreadBytes >= minFaultyBytes)
         throw new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', 'incomplete packets use too much memory')
     } catch (fault) {
-      this.fail(fault instanceof Error ? fault : new Error(String(fault)))
+      this.fail(asError(fault))
     }
   }
 
@@ -231,7 +231,7 @@ export class Connection<S> implements StreamEvents {
     try {
       this.#frames.release()
     } catch (fault) {
-      this.fail(fault instanceof Error ? fault : new Error(String(fault)))
+      this.fail(asError(fault))
     }
     // It may be held again.
     if (this.#holds > 0) return

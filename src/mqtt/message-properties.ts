@@ -19,6 +19,9 @@ const Id = {
   userProperty: 0x26,
 } as const
 
+/** For properties that the broker adds to a message that it has accepted, or creates itself. */
+export const noPropertyLimits: PropertyLimits = { userProperties: Infinity, userPropertyBytes: Infinity }
+
 /** Decodes `Message.properties`. Undefined when there are none. */
 export function decodeMessageProperties(block: Uint8Array | undefined): ApplicationProperties | undefined {
   if (block === undefined) return undefined

@@ -134,15 +134,6 @@ export class Message {
     return this
   }
 
-  /** A copy of the message that expires at another time. */
-  withExpiry(atMs: number): Message {
-    const { topic, qos, retain, source, payloadStart, payloadEnd, properties, publisher } = this
-    const other = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, atMs, publisher)
-    other.stamp = this.stamp
-    other.#isOwnCopy = this.#isOwnCopy
-    return other
-  }
-
   /** Remaining lifetime in whole seconds, at least 0 [MQTT-3.3.2-6]; -1: never expires. */
   expirySecondsLeft(nowMs: number): number {
     if (this.expiresAtMs === Infinity) return -1

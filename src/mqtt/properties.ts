@@ -221,19 +221,6 @@ export function forwardedProperties(bytes: Uint8Array, block: CheckedProperties)
   return kept.length === 0 ? undefined : Uint8Array.from(kept)
 }
 
-/** The value of the first user property with this name in the properties of a message. */
-export function userPropertyIn(properties: Uint8Array, name: string): string | undefined {
-  const textAt = (at: number) =>
-    Buffer.from(properties.subarray(at + 2, at + valueLength(properties, at, 'text'))).toString()
-  for (let at = 0; at < properties.length;) {
-    const kind = kinds[properties[at]!]!
-    const value = at + 1
-    if (kind === 'pair' && textAt(value) === name) return textAt(value + valueLength(properties, value, 'text'))
-    at = value + valueLength(properties, value, kind)
-  }
-  return undefined
-}
-
 /** Length of a value that has been checked. */
 function valueLength(bytes: Uint8Array, at: number, kind: PropertyType): number {
   const prefixed = (start: number) => 2 + ((bytes[start]! << 8) | bytes[start + 1]!)

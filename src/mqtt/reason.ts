@@ -108,16 +108,21 @@ export class MqttError extends Error {
     readonly reason: Reason,
     readonly clause: string,
     message: string,
-    told?: string,
+    peerMessage?: string,
   ) {
     super(shortened(message))
-    this.peerMessage = told ?? this.message
+    this.peerMessage = peerMessage ?? this.message
   }
 }
 
 /** Shortens texts that quote the client, as a reason string has 65,535 bytes at most. */
 function shortened(message: string): string {
   return message.length <= 300 ? message : `${message.slice(0, 200)}…${message.slice(-99)}`
+}
+
+/** A hook of the host program can throw any value. */
+export function asError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown))
 }
 
 /** Throws when an invariant of the broker does not hold. */

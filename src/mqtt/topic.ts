@@ -59,6 +59,11 @@ export class Topic {
   get shown(): string {
     return this.name.slice(this.hiddenBytes)
   }
+
+  /** `$tenant/NAME/`; empty when the topic belongs to no tenant. */
+  get tenantPrefix(): string {
+    return this.name.slice(0, this.hiddenBytes)
+  }
 }
 
 export interface ParsedFilter {

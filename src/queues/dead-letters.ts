@@ -1,7 +1,8 @@
 import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
-import { decodeMessageProperties, encodeMessageProperties } from '../mqtt/message-properties.ts'
+import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
 import { MqttError } from '../mqtt/reason.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
@@ -57,10 +58,13 @@ const ownNames: ReadonlySet<string> = new Set(Object.values(names))
 
 /** Other losses concern QoS 0, are wanted, or leave no message. */
 const keptLosses: ReadonlySet<string> = new Set<MessageLoss>([
-  ...(['queue-full', 'expired', 'too-large', 'refused-by-client', 'session-ended', 'not-allowed'] as const),
+  'queue-full',
+  'expired',
+  'too-large',
+  'refused-by-client',
+  'session-ended',
+  'not-allowed',
 ])
-/** The properties were within the limits of the broker when the message was published. */
-const noLimits = { userProperties: Infinity, userPropertyBytes: Infinity }
 
 /**
  * QoS 1 and 2 deliveries that were lost. Each is published, and kept until an operator replays or removes it.
@@ -83,10 +87,6 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Undefined: lost deliveries are only counted. */
-  get policy(): DeadLetterPolicy | undefined {
-    return this.#policy
-  }
-
   set policy(policy: DeadLetterPolicy | undefined) {
     this.#policy = policy
     this.context.readsLost = policy !== undefined
@@ -127,19 +127,19 @@ export class DeadLetters extends StoredMessages {
     const rest = userProperties.filter(([name]) => name === names.count || !ownNames.has(name))
     const properties = encodeMessageProperties(
       { ...others, ...(rest.length > 0 && { userProperties: rest }) },
-      noLimits,
+      noPropertyLimits,
     )
     const topic = valueOf(names.topic)
-    const hidden = stored.topic.name.slice(0, stored.topic.name.length - stored.topic.shown.length)
+    const { tenantPrefix } = stored.topic
     return {
       reason: valueOf(names.reason),
       client: valueOf(names.client),
       isOfSource: valueOf(names.source) !== '',
       at: valueOf(names.time),
-      tenant: hidden === '' ? undefined : hidden.split('/')[1],
+      tenant: tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix),
       topic,
       count: Number(valueOf(names.count)),
-      message: copyOf(stored, this.#context.topics.named(hidden + topic), properties, stored.expiresAtMs),
+      message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
   }
 
@@ -147,7 +147,7 @@ export class DeadLetters extends StoredMessages {
   #letter(loss: string, client: string, message: Message, failures: number | undefined): Message {
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     const { userProperties = [], ...others } = decodeMessageProperties(message.properties) ?? {}
-    const { shown, name } = message.topic
+    const { shown, tenantPrefix } = message.topic
     const before = Number(userProperties.find(([known]) => known === names.count)?.[1] ?? 0)
     const added = [
       [names.reason, loss],
@@ -158,18 +158,18 @@ export class DeadLetters extends StoredMessages {
       ...(failures === undefined ? [] : [[names.source, client] as const]),
     ] as const
     const kept = userProperties.filter(([known]) => !ownNames.has(known))
-    const properties = encodeMessageProperties({ ...others, userProperties: [...kept, ...added] }, noLimits)
-    const topic = this.#topic(name.slice(0, name.length - shown.length), loss, shown)
+    const properties = encodeMessageProperties({ ...others, userProperties: [...kept, ...added] }, noPropertyLimits)
+    const topic = this.#topic(tenantPrefix, loss, shown)
     return copyOf(message, topic, properties, this.#context.clock.now() + seconds * 1000).keep()
   }
 
-  #topic(hidden: string, loss: string, shown: string): Topic {
+  #topic(tenantPrefix: string, loss: string, shown: string): Topic {
     const { topics } = this.#context
     try {
-      return topics.named(`${hidden}${deadLetterLevel}/${loss}/${shown}`)
+      return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}/${shown}`)
     } catch (fault) {
       // The topic is too long with these levels.
-      if (fault instanceof MqttError) return topics.named(`${hidden}${deadLetterLevel}/${loss}`)
+      if (fault instanceof MqttError) return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`)
       throw fault
     }
   }

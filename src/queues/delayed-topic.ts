@@ -24,7 +24,7 @@ export interface DelayedTopic {
 }
 
 /** Splits `$delayed/SECONDS/TOPIC`. @throws MqttError 0x90 */
-export function parseDelayed({ name, shown }: Topic): DelayedTopic {
+export function parseDelayed({ tenantPrefix, shown }: Topic): DelayedTopic {
   const [, digits, inner] = /^\$delayed\/([0-9]{1,10})\/(.+)$/s.exec(shown) ?? []
   const seconds = Number(digits)
   if (digits === undefined || inner === undefined || seconds > lastTimestamp || inner.startsWith(`${delayedLevel}/`))
@@ -33,7 +33,7 @@ export function parseDelayed({ name, shown }: Topic): DelayedTopic {
       'godwit',
       'a delayed message has a topic like $delayed/60/a/b: seconds or a Unix timestamp, then the topic',
     )
-  return { seconds, name: name.slice(0, name.length - shown.length) + inner }
+  return { seconds, name: tenantPrefix + inner }
 }
 
 /** When a message for the topic is due, in milliseconds of the store's time. @param nowMs the same clock */
@@ -42,7 +42,6 @@ export function dueTime(seconds: number, nowMs: number): number {
 }
 
 /** The topic under which a delayed message is stored. @param expirySeconds its lifetime after it is published; 0: unlimited */
-export function storedTopic(client: Topic, { name }: DelayedTopic, expirySeconds: number): string {
-  const hidden = client.name.length - client.shown.length
-  return `${name.slice(0, hidden)}${delayedLevel}/${expirySeconds}/${name.slice(hidden)}`
+export function storedTopic({ tenantPrefix }: Topic, { name }: DelayedTopic, expirySeconds: number): string {
+  return `${tenantPrefix}${delayedLevel}/${expirySeconds}/${name.slice(tenantPrefix.length)}`
 }

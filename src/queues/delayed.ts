@@ -4,7 +4,7 @@ import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import type { Topic, TopicTable } from '../mqtt/topic.ts'
 import { sessionKey } from '../sessions/client-key.ts'
 import type { Tenant } from '../sessions/tenant.ts'
-import type { Timed, TimingWheel } from '../sessions/wheel.ts'
+import type { TimingWheel } from '../sessions/wheel.ts'
 import type { Lsn } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { dueTime, parseDelayed, storedTopic } from './delayed-topic.ts'
@@ -50,7 +50,7 @@ export class DelayedMessages extends StoredMessages {
   publish!: (message: Message) => void
   readonly #context: DelayedContext
   /** By the second in which they are due, of the store's time. */
-  readonly #bySecond = new Map<number, DueSecond>()
+  readonly #bySecond = new Map<number, number[]>()
   /** Messages that are due. Those before `#readyAt` are published. */
   #ready: number[] = []
   #readyAt = 0
@@ -131,14 +131,14 @@ export class DelayedMessages extends StoredMessages {
   protected override added(seq: number): void {
     const second = this.expiryOf(seq)
     const due = this.#bySecond.get(second)
-    if (due) return void due.messages.push(seq)
-    const added = new DueSecond([seq], (messages) => {
+    if (due) return void due.push(seq)
+    const messages = [seq]
+    this.#bySecond.set(second, messages)
+    this.#context.wheel.at(second * 1000 - this.context.store.offsetMs, () => {
       this.#bySecond.delete(second)
       for (const ready of messages) this.#ready.push(ready)
       this.#run()
     })
-    this.#bySecond.set(second, added)
-    this.#context.wheel.schedule(added, second * 1000 - this.context.store.offsetMs)
   }
 
   /** Publishes what is due, some messages in each turn. */
@@ -199,22 +199,4 @@ export class DelayedMessages extends StoredMessages {
 export function withTopic(message: Message, topic: Topic, expiresAtMs: number, publisher = message.publisher): Message {
   const { qos, retain, source, payloadStart, payloadEnd, properties } = message
   return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
-}
-
-/** The messages that are due in one second. */
-class DueSecond implements Timed {
-  dueMs = Infinity
-  tick = -1
-  readonly #then: (messages: readonly number[]) => void
-
-  constructor(
-    readonly messages: number[],
-    then: (messages: readonly number[]) => void,
-  ) {
-    this.#then = then
-  }
-
-  due(): void {
-    this.#then(this.messages)
-  }
 }

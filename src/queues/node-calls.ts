@@ -1,5 +1,5 @@
 import type { Clock } from '../host.ts'
-import type { Timed, TimingWheel } from '../sessions/wheel.ts'
+import type { TimingWheel } from '../sessions/wheel.ts'
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import type { Channel, ChannelKind, ChannelListener, OpenChannel } from './channel.ts'
 
@@ -57,15 +57,12 @@ export class NodeCalls {
     const open = this.#links.get(node)
     if (open === undefined) return then(undefined)
     const number = ++this.#number
-    const timer: Timed = { dueMs: Infinity, tick: -1, due: () => open.get(number)?.(undefined) }
+    const timer = wheel.at(clock.now() + mostMs, () => open.get(number)?.(undefined))
     open.set(number, (code) => {
       open.delete(number)
-      wheel.cancel(timer)
-      // The wheel refers to a cancelled timer until its slot comes; the content can be freed now.
-      timer.due = ignore
+      timer.discard()
       then(code)
     })
-    wheel.schedule(timer, clock.now() + mostMs)
     if (!this.#send(node, Frame.call, number, write)) open.get(number)?.(undefined)
   }
 
@@ -114,5 +111,3 @@ export class NodeCalls {
     if (open.size > 0) this.#context.clock.endOfTurn(() => open.forEach((answered) => answered(undefined)))
   }
 }
-
-function ignore(): void {}

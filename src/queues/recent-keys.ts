@@ -1,7 +1,7 @@
 import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
 import type { TopicTable } from '../mqtt/topic.ts'
-import type { Timed, TimingWheel } from '../sessions/wheel.ts'
+import { Timer, type TimingWheel } from '../sessions/wheel.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import { OwnerCounts } from './owner-counts.ts'
@@ -45,7 +45,7 @@ export class RecentKeys extends StoredMessages {
   /** By the number of their message. */
   readonly #blocks = new Map<number, Block>()
   #newest = new Block()
-  readonly #timer: Timed = { dueMs: Infinity, tick: -1, due: () => this.#flush() }
+  readonly #timer = new Timer(() => this.#flush())
 
   /** @param flushed all keys are in the log, so they are durable before any later change */
   constructor(clientId: string, context: RecentKeysContext, most: () => number, flushed: () => void) {

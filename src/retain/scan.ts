@@ -1,3 +1,5 @@
+import { topicMatches } from '../mqtt/topic.ts'
+
 const slash = '/'
 /** The character after "/": `a0` is later than all names that start with `a/`. */
 const afterSlash = '0'
@@ -12,12 +14,14 @@ const afterDollar = '%'
  *                    at b/…: no later name matches
  */
 export class FilterScan {
+  readonly #filter: string
   readonly #levels: readonly string[]
   readonly #startsWithWildcard: boolean
   /** The first name that can match. */
   readonly start: string
 
   constructor(filter: string) {
+    this.#filter = filter
     this.#levels = filter.split(slash)
     this.#startsWithWildcard = this.#levels[0] === '+' || this.#levels[0] === '#'
     const wildcard = this.#levels.findIndex((level) => level === '+' || level === '#')
@@ -25,20 +29,7 @@ export class FilterScan {
   }
 
   matches(name: string): boolean {
-    // A filter that starts with a wildcard does not match a topic that starts with "$" [MQTT-4.7.2-1].
-    if (this.#startsWithWildcard && name.startsWith('$')) return false
-    const last = this.#levels.length - 1
-    let start = 0
-    for (let at = 0; at <= last; at++) {
-      const level = this.#levels[at]!
-      if (level === '#') return true
-      const stop = levelEnd(name, start)
-      if (level !== '+' && !isLevel(level, name, start, stop)) return false
-      // "a/#" matches "a" too.
-      if (stop === name.length) return at === last || (at === last - 1 && this.#levels[last] === '#')
-      start = stop + 1
-    }
-    return false
+    return topicMatches(this.#filter, name)
   }
 
   /** For a name that does not match: the next name that could. Undefined when no later name can match. */

@@ -110,8 +110,7 @@ export class SubscriptionTree<S extends Subscriber> {
   group({ filter, group }: ParsedFilter): SharedGroup<S> | undefined {
     if (group === undefined) return undefined
     const number = this.#filters.find(this.#path.readText(filter))
-    const name = number === 0 ? 0 : this.#filters.levels.find(this.#groupPath.readText(group), 0)
-    const entry = name === 0 ? 0 : this.#findEntry(number, -name)
+    const entry = number === 0 ? 0 : this.#findGroupEntry(number, group)
     return entry === 0 ? undefined : this.#groups[this.#lists.grant(entry)]
   }
 
@@ -221,8 +220,7 @@ export class SubscriptionTree<S extends Subscriber> {
 
   #joinGroup(number: number, filter: ParsedFilter['filter'], group: string, subscriber: S, grant: Grant): boolean {
     const { levels } = this.#filters
-    const name = levels.find(this.#groupPath.readText(group), 0)
-    const entry = name === 0 ? 0 : this.#findEntry(number, -name)
+    const entry = this.#findGroupEntry(number, group)
     // Matches refer to the group, so a change of its members does not affect them.
     if (entry !== 0) return !this.#groups[this.#lists.grant(entry)]!.join(subscriber, grant)
     const shared = new SharedGroup<S>(group, filter)
@@ -237,8 +235,7 @@ export class SubscriptionTree<S extends Subscriber> {
 
   #leaveGroup(number: number, group: string, subscriber: S): boolean {
     const { levels } = this.#filters
-    const name = levels.find(this.#groupPath.readText(group), 0)
-    const entry = name === 0 ? 0 : this.#findEntry(number, -name)
+    const entry = this.#findGroupEntry(number, group)
     if (entry === 0) return false
     const place = this.#lists.grant(entry)
     const shared = this.#groups[place]!
@@ -246,6 +243,7 @@ export class SubscriptionTree<S extends Subscriber> {
     if (shared.members > 0) return true
     this.#groups[place] = undefined
     this.#freeGroups.push(place)
+    const name = -this.#lists.ownerOf(entry)
     this.#removeEntry(number, entry)
     levels.release(name)
     return true
@@ -254,6 +252,12 @@ export class SubscriptionTree<S extends Subscriber> {
   /** The entry of a subscriber or group in the list of filter `number`; 0 when there is none. */
   #findEntry(number: number, owner: number): number {
     return this.#lists.find(this.#filters.head(number), number, owner)
+  }
+
+  /** As `#findEntry`. The owner of a group's entry is the negative level number of its name, which `#groupPath` has afterwards. */
+  #findGroupEntry(number: number, group: string): number {
+    const name = this.#filters.levels.find(this.#groupPath.readText(group), 0)
+    return name === 0 ? 0 : this.#findEntry(number, -name)
   }
 
   /** Adds an entry to the list of the filter in `#path`. */

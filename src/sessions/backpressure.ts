@@ -1,34 +1,28 @@
 import type { Session } from './session.ts'
-import type { Timed, TimingWheel } from './wheel.ts'
+import { Timer, type TimingWheel } from './wheel.ts'
 
 /** Longest time for which a full subscriber pauses its publishers. */
 const maxHoldMs = 1000
 /** A subscriber that was still full after that time pauses nobody for this long. */
 const noHoldMs = 30_000
 
+interface PausableConnection {
+  hold(): void
+  release(): void
+}
+
 /** The publisher of a message, as far as it can be paused: a session, or another node. */
 export interface HeldPublisher {
-  readonly connection: { hold(): void; release(): void } | undefined
+  readonly connection: PausableConnection | undefined
 }
 
 /** A subscriber without room, and the publishers that are paused for it. */
-class FullSubscriber implements Timed {
-  dueMs = Infinity
-  tick = -1
+class FullSubscriber extends Timer {
   /** `maxHoldMs` has passed: messages that find no room are dropped from now on. */
   timedOut = false
-  readonly #publishers: { hold(): void; release(): void }[] = []
-  readonly #onDue: (subscriber: FullSubscriber) => void
+  readonly #publishers: PausableConnection[] = []
 
-  constructor(onDue: (subscriber: FullSubscriber) => void) {
-    this.#onDue = onDue
-  }
-
-  due(): void {
-    this.#onDue(this)
-  }
-
-  hold(publisher: { hold(): void; release(): void }): void {
+  hold(publisher: PausableConnection): void {
     publisher.hold()
     this.#publishers.push(publisher)
   }
@@ -66,7 +60,7 @@ export class Backpressure {
     if (connection === undefined || publisher === full || full.connection === undefined) return false
     let subscriber = this.#subscribers.get(full)
     if (subscriber === undefined) {
-      subscriber = new FullSubscriber((ended) => this.#holdEnded(full, ended))
+      subscriber = new FullSubscriber(() => this.#holdEnded(full))
       this.#subscribers.set(full, subscriber)
       this.#wheel.schedule(subscriber, this.#now() + maxHoldMs)
     }
@@ -91,7 +85,8 @@ export class Backpressure {
     subscriber.release()
   }
 
-  #holdEnded(session: Session, subscriber: FullSubscriber): void {
+  #holdEnded(session: Session): void {
+    const subscriber = this.#subscribers.get(session)!
     if (subscriber.timedOut) return void this.#subscribers.delete(session)
     subscriber.timedOut = true
     this.#wheel.schedule(subscriber, this.#now() + noHoldMs)

@@ -30,6 +30,16 @@ export interface DeliveryOptions {
   readonly shared?: string | undefined
 }
 
+/**
+ * Gives a message of an ended session to another member of its shared subscription. False: there is none.
+ * @param filter the name of the shared subscription, if the store has it
+ */
+export type MoveMessage = (
+  message: Message,
+  options: DeliveryOptions | undefined,
+  filter: string | undefined,
+) => boolean
+
 /** What happens to a message for a full queue. `reject`: the publish is refused, and no subscriber gets the message. */
 export type Overflow = 'drop-oldest' | 'drop-newest' | 'reject'
 
@@ -48,7 +58,7 @@ export interface OutboxContext {
   readonly slab: Slab
   readonly store: Store
   readonly entryPages: QueueEntryPages
-  /** Lost messages that are only on disk are read, because somebody keeps them. */
+  /** Lost messages that are only on disk are read, because they become dead letters. */
   readsLost: boolean
   /** The bytes of all queues. */
   readonly queued: { bytes: number }

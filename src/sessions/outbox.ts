@@ -2,7 +2,13 @@ import type { Message } from '../mqtt/message.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import type { MessageLoss } from './ledger.ts'
-import type { OutboxSender, OutboxContext, OutboxOwner, DeliveryOptions } from './outbox-context.ts'
+import {
+  type DeliveryOptions,
+  type MoveMessage,
+  type OutboxContext,
+  type OutboxOwner,
+  type OutboxSender,
+} from './outbox-context.ts'
 import { packetIdOf, packetIdCount, Ring } from './ring.ts'
 
 /**
@@ -159,10 +165,7 @@ export class Outbox extends Ring {
    * Removes all messages, as another node has taken over the session. Messages of shared subscriptions from number
    * `from` on were not handed over: they are given to `move`, as in `end`.
    */
-  handOver(
-    from: number,
-    move: (message: Message, options: DeliveryOptions | undefined, filter: string | undefined) => boolean,
-  ): void {
+  handOver(from: number, move: MoveMessage): void {
     const { ledger } = this.context
     for (let offset = 0; offset < this.length; offset++) {
       const slot = this.slot(offset)
@@ -474,7 +477,7 @@ export class Outbox extends Ring {
    * name of their shared subscription. These are not QoS 2 messages that were sent [MQTT-4.8.2-5]. All others, and
    * those for which `move` returns false, are counted as lost.
    */
-  end(move: (message: Message, options: DeliveryOptions | undefined, filter: string | undefined) => boolean): void {
+  end(move: MoveMessage): void {
     const { store } = this.context
     for (let offset = 0; offset < this.length; offset++) {
       const slot = this.slot(offset)

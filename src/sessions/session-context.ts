@@ -1,35 +1,56 @@
+import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../mqtt/message.ts'
+import type { WillPacket } from '../mqtt/packets.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
-import type { OutboxContext, OutboxLimits } from './outbox-context.ts'
+import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './outbox-context.ts'
 import type { Rights } from './rights.ts'
 import type { Session } from './session.ts'
+import type { Tenant } from './tenant.ts'
 
 export interface SessionLimits extends OutboxLimits {
   readonly inflightMessages: number
   readonly unsentBytes: number
 }
 
+/** What the sessions need from the broker. */
+export interface SessionEffects {
+  /** A client with the same client id has connected to another node. */
+  takenOver(connection: Connection<Session>, node: string): void
+  publishWill(session: Session, will: WillPacket): void
+  /** False shortly after a start, while it is not known yet which nodes have subscribers for a will. */
+  canRouteWills(): boolean
+  /** Removes the subscriptions of a session that has ended. */
+  sessionEnded(session: Session): void
+  /** Gives a message of an ended session to another member of its shared group. False when there is none. */
+  redeliver(message: Message, options: DeliveryOptions | undefined, filter: string | undefined, from: Session): boolean
+  /** `deliverUnfiltered` for a retained message of a new subscription. */
+  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean
+  /** The session has become persistent, or is no longer persistent. */
+  persistenceChanged(session: Session): void
+  /** The session's rights under the current rules. `before`: its rights under the previous ones. */
+  computeRights(session: Session, before: Rights | undefined): Rights | undefined
+  /** Counts a new session for its tenant. Undefined when it belongs to none. */
+  joinTenant(key: string): Tenant | undefined
+  /** Counts one session less. */
+  leaveTenant(tenant: Tenant): void
+}
+
 /** Services that all sessions of a broker share. */
 export interface SessionContext extends OutboxContext {
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
+  readonly effects: SessionEffects
   now(): number
   /** The time in seconds, as of the last tick. */
   readonly seconds: number
   /** Changes with each reload of the rules; above 0. */
   readonly rulesVersion: number
-  /** The session's rights under the current rules. `before`: its rights under the previous ones. */
-  computeRights(session: Session, before: Rights | undefined): Rights | undefined
   /** Calls `dropExpired` of the session when this time has come, in seconds of the store's clock. */
   scheduleQueueExpiry(session: Session, atSeconds: number): void
-  /** The session has become persistent, or is no longer persistent. */
-  persistenceChanged(session: Session): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
-  /** `deliverUnfiltered` for a retained message of a new subscription. */
-  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean
   /** Calls `pump` of the session once more records are durable. */
   pumpWhenDurable(session: Session): void
   atEndOfTurn(run: () => void): void

@@ -10,7 +10,7 @@ import type { HeldPublisher } from './backpressure.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { Outbox, PushResult } from './outbox.ts'
 import { PacketIds } from './packet-ids.ts'
-import type { DeliveryOptions } from './outbox-context.ts'
+import { type DeliveryOptions, type MoveMessage } from './outbox-context.ts'
 import type { PropertyFilters } from './property-filters.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
@@ -248,7 +248,7 @@ export class Session implements Timed, SessionState {
     const before = this.persistent
     this.expirySeconds = expirySeconds
     if (this.#outbox) this.#outbox.keepUntilAcked = this.persistent
-    if (before !== this.persistent) this.#context.persistenceChanged(this)
+    if (before !== this.persistent) this.#context.effects.persistenceChanged(this)
   }
 
   due(nowMs: number): void {
@@ -407,7 +407,7 @@ export class Session implements Timed, SessionState {
     const { store } = this.#context
     message.persistent = store.next !== 0 && !store.full
     this.#context.ledger.topics.of(message.topic).copies++
-    if (this.#context.deliverRetained(this, message, delivery)) store.message(message, false, 0, 0, 'fsync')
+    if (this.#context.effects.deliverRetained(this, message, delivery)) store.message(message, false, 0, 0, 'fsync')
   }
 
   /** Reads the next message of the queue from the disk, then continues. */
@@ -491,10 +491,7 @@ export class Session implements Timed, SessionState {
    * Another node has taken over the session. Messages of shared subscriptions from `from` on stay here; see
    * `Outbox.handOver`.
    */
-  handOver(
-    from: number,
-    move: (message: Message, options: DeliveryOptions | undefined, filter: string | undefined) => boolean,
-  ): void {
+  handOver(from: number, move: MoveMessage): void {
     this.#retainedFeeds = this.#incomingIds = undefined
     this.#outbox?.handOver(from, move)
     this.#outbox = undefined
@@ -509,7 +506,7 @@ export class Session implements Timed, SessionState {
   }
 
   /** Ends the session; see `Outbox.end`. */
-  end(move: (message: Message, options: DeliveryOptions | undefined, filter: string | undefined) => boolean): void {
+  end(move: MoveMessage): void {
     this.#retainedFeeds = this.#incomingIds = undefined
     this.#outbox?.end(move)
     this.#outbox = undefined
@@ -525,7 +522,8 @@ export class Session implements Timed, SessionState {
 
   /** Computes the rights again on first use after a reload of the rules. */
   #refreshRights(): void {
-    if (this.#rulesVersion !== this.#context.rulesVersion) this.rights = this.#context.computeRights(this, this.#rights)
+    if (this.#rulesVersion !== this.#context.rulesVersion)
+      this.rights = this.#context.effects.computeRights(this, this.#rights)
   }
 
   #resetDeliveryRights(): void {

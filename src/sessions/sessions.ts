@@ -1,43 +1,15 @@
 import type { Clock } from '../host.ts'
 import type { Connection } from '../mqtt/connection.ts'
-import type { Message, Slab } from '../mqtt/message.ts'
-import type { WillPacket } from '../mqtt/packets.ts'
+import type { Slab } from '../mqtt/message.ts'
 import { Reason } from '../mqtt/reason.ts'
-import type { Delivery } from '../routing/delivery.ts'
 import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
 import { Backpressure } from './backpressure.ts'
 import type { Ledger } from './ledger.ts'
-import type { DeliveryOptions } from './outbox-context.ts'
-import type { Rights } from './rights.ts'
 import { Session } from './session.ts'
-import type { SessionContext, SessionLimits } from './session-context.ts'
-import type { Tenant } from './tenant.ts'
-import type { Timed, TimingWheel } from './wheel.ts'
-
-/** What the sessions need from the broker. */
-export interface SessionEffects {
-  /** A client with the same client id has connected to another node. */
-  takenOver(connection: Connection<Session>, node: string): void
-  publishWill(session: Session, will: WillPacket): void
-  /** False shortly after a start, while it is not known yet which nodes have subscribers for a will. */
-  canRouteWills(): boolean
-  /** Removes the subscriptions of a session that has ended. */
-  sessionEnded(session: Session): void
-  /** Gives a message of an ended session to another member of its shared group. False when there is none. */
-  redeliver(message: Message, options: DeliveryOptions | undefined, filter: string | undefined, from: Session): boolean
-  /** `deliverUnfiltered` for a retained message of a new subscription. */
-  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean
-  /** The session has become persistent, or is no longer persistent. */
-  persistenceChanged(session: Session): void
-  /** The session's rights under the current rules. `before`: its rights under the previous ones. */
-  computeRights(session: Session, before: Rights | undefined): Rights | undefined
-  /** Counts a new session for its tenant. Undefined when it belongs to none. */
-  joinTenant(key: string): Tenant | undefined
-  /** Counts one session less. */
-  leaveTenant(tenant: Tenant): void
-}
+import { type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
+import { Timer, type TimingWheel } from './wheel.ts'
 
 export interface SessionsOptions {
   readonly ledger: Ledger
@@ -49,14 +21,6 @@ export interface SessionsOptions {
   readonly effects: SessionEffects
   /** Shared with the store, so that queue entries that it has read are not in memory twice. */
   readonly entryPages?: QueueEntryPages | undefined
-}
-
-/** Timer for the next message that expires in one session's queue. */
-class QueueExpiry implements Timed {
-  dueMs = Infinity
-  tick = -1
-
-  constructor(readonly due: (nowMs: number) => void) {}
 }
 
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
@@ -75,15 +39,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readsLost = false
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
+  readonly effects: SessionEffects
   readonly now: () => number
   readonly atEndOfTurn: (run: () => void) => void
   readonly #byId = new Map<string, Session>()
   readonly #byNumber = new PagedArray<Session>()
-  readonly #expiries = new Map<Session, QueueExpiry>()
+  /** For the next message that expires in each queue. */
+  readonly #expiries = new Map<Session, Timer>()
   #awaitingStore = new Set<Session>()
   readonly #changeListeners: ((key: string) => void)[] = []
   readonly #wheel: TimingWheel
-  readonly #effects: SessionEffects
   rulesVersion = 1
   seconds = 0
   /** Sessions with a connection. */
@@ -106,11 +71,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.#wheel = wheel
     this.backpressure = new Backpressure(wheel, this.now)
-    this.#effects = effects
-  }
-
-  computeRights(session: Session, before: Rights | undefined): Rights | undefined {
-    return this.#effects.computeRights(session, before)
+    this.effects = effects
   }
 
   scheduleQueueExpiry(session: Session, atSeconds: number): void {
@@ -120,14 +81,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
         this.#expiries.delete(session)
         session.dropExpired(Math.floor((nowMs + this.store.offsetMs) / 1000))
       }
-      this.#expiries.set(session, (expiry = new QueueExpiry(due)))
+      this.#expiries.set(session, (expiry = new Timer(due)))
     }
     const atMs = Math.max(atSeconds * 1000 - this.store.offsetMs, this.now() + minExpiryIntervalMs)
     if (atMs < expiry.dueMs) this.#wheel.schedule(expiry, atMs)
-  }
-
-  persistenceChanged(session: Session): void {
-    this.#effects.persistenceChanged(session)
   }
 
   /**
@@ -140,10 +97,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   changed({ clientId }: Session): void {
     for (const listener of this.#changeListeners) listener(clientId)
-  }
-
-  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean {
-    return this.#effects.deliverRetained(session, message, delivery)
   }
 
   pumpWhenDurable(session: Session): void {
@@ -219,9 +172,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   open(clientId: string, clean: boolean, expirySeconds: number): { session: Session; present: boolean; ended: Lsn } {
     const holder = this.#byId.get(clientId)?.connection
     if (holder) this.#close(holder)
-    const left = this.#byId.get(clientId)
-    if (left) this.due(left, this.now())
-    const known = this.#byId.get(clientId)
+    const known = this.#unexpired(clientId)
     if (known && !clean) {
       known.endDueMs = known.willDueMs = Infinity
       this.#wheel.cancel(known)
@@ -239,7 +190,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** Disconnects the client of a session that another node has taken over. */
   closeFor(node: string, { connection }: Session): void {
     if (connection === undefined) return
-    this.#effects.takenOver(connection, node)
+    this.effects.takenOver(connection, node)
     this.#close(connection)
   }
 
@@ -265,9 +216,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   startHandover(clientId: string, clean: boolean, to: string): Session | undefined {
     const held = this.#byId.get(clientId)
     if (held) this.closeFor(to, held)
-    const left = this.#byId.get(clientId)
-    if (left) this.due(left, this.now())
-    const known = this.#byId.get(clientId)
+    const known = this.#unexpired(clientId)
     if (known && clean) this.end(known)
     if (known === undefined || clean) return undefined
     this.pauseTimers(known)
@@ -303,10 +252,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   handOver(session: Session, from: number): Lsn {
     session.will = undefined
     this.#remove(session)
-    session.handOver(from, (message, options, filter) => this.#effects.redeliver(message, options, filter, session))
-    if (session.number === 0) return 0
-    this.#byNumber.delete(session.number)
-    return this.store.ended(session.number)
+    session.handOver(from, (message, options, filter) => this.effects.redeliver(message, options, filter, session))
+    return this.#recordEnd(session)
   }
 
   /** The session's connection is closed. `withWill`: false after a DISCONNECT that discards the will. */
@@ -335,7 +282,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   timerDue(session: Session, nowMs: number): void {
     // Until wills can be routed, the will stays in the store.
-    if (session.will !== undefined && !this.#effects.canRouteWills()) this.#wheel.schedule(session, nowMs + willRetryMs)
+    if (session.will !== undefined && !this.effects.canRouteWills()) this.#wheel.schedule(session, nowMs + willRetryMs)
     else this.due(session, nowMs)
   }
 
@@ -360,17 +307,28 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   end(session: Session): Lsn {
     this.#remove(session)
     this.#fireWill(session)
-    session.end((message, options, filter) => this.#effects.redeliver(message, options, filter, session))
+    session.end((message, options, filter) => this.effects.redeliver(message, options, filter, session))
     // This record comes last: after a crash before it, the session is restored and ends again.
-    if (session.number === 0) return 0
-    this.#byNumber.delete(session.number)
-    return this.store.ended(session.number)
+    return this.#recordEnd(session)
+  }
+
+  /** The session of a client id, after an overdue will or end has been handled. */
+  #unexpired(clientId: string): Session | undefined {
+    const session = this.#byId.get(clientId)
+    if (session) this.due(session, this.now())
+    return this.#byId.get(clientId)
+  }
+
+  #recordEnd({ number }: Session): Lsn {
+    if (number === 0) return 0
+    this.#byNumber.delete(number)
+    return this.store.ended(number)
   }
 
   #add(session: Session): void {
     this.#byId.set(session.clientId, session)
     this.changed(session)
-    const tenant = this.#effects.joinTenant(session.clientId)
+    const tenant = this.effects.joinTenant(session.clientId)
     if (tenant === undefined) return
     session.tenant = tenant
     tenant.subscriptions += session.subscriptions.size
@@ -383,15 +341,15 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     const expiry = this.#expiries.get(session)
     if (expiry) this.#wheel.cancel(expiry)
     this.#expiries.delete(session)
-    this.#effects.sessionEnded(session)
-    if (session.tenant !== undefined) this.#effects.leaveTenant(session.tenant)
+    this.effects.sessionEnded(session)
+    if (session.tenant !== undefined) this.effects.leaveTenant(session.tenant)
   }
 
   #fireWill(session: Session): void {
     const will = session.will
     session.will = undefined
     session.willDueMs = Infinity
-    if (will) this.#effects.publishWill(session, will)
+    if (will) this.effects.publishWill(session, will)
   }
 
   #schedule(session: Session): void {

@@ -7,6 +7,27 @@ export interface Timed {
   due(nowMs: number): void
 }
 
+/** A deadline that calls a function. */
+export class Timer implements Timed {
+  dueMs = Infinity
+  tick = -1
+  #run: ((nowMs: number) => void) | undefined
+
+  constructor(run: (nowMs: number) => void) {
+    this.#run = run
+  }
+
+  due(nowMs: number): void {
+    this.#run?.(nowMs)
+  }
+
+  /** Cancels it for good. The wheel refers to it until its slot comes, but the function can be freed now. */
+  discard(): void {
+    this.dueMs = Infinity
+    this.#run = undefined
+  }
+}
+
 const slots = 512
 
 /**
@@ -38,6 +59,13 @@ export class TimingWheel {
     if (item.tick > this.#tick && item.tick <= tick) return
     item.tick = tick
     this.#slots[tick % slots]!.push(item)
+  }
+
+  /** Calls `run` at `atMs` or up to two ticks later. */
+  at(atMs: number, run: (nowMs: number) => void): Timer {
+    const timer = new Timer(run)
+    this.schedule(timer, atMs)
+    return timer
   }
 
   cancel(item: Timed): void {

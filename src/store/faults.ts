@@ -1,3 +1,4 @@
+import type { DiskFault } from '../host.ts'
 import { MqttError } from '../mqtt/reason.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import { CorruptRecordError } from './records/codec.ts'
@@ -19,4 +20,8 @@ export function faultOf(read: () => void): string | undefined {
 export function checkFilter(filter: string): void {
   const fault = faultOf(() => parseFilter(filter))
   if (fault !== undefined) throw new CorruptRecordError(`a subscription filter is not valid: ${fault}`)
+}
+
+export function isDiskFull({ code }: DiskFault): boolean {
+  return code === 'ENOSPC' || code === 'EDQUOT'
 }

@@ -2,14 +2,16 @@ import type { Clock, DiskFault } from '../host.ts'
 import { SegmentCompaction, type CompactionContext } from './compaction.ts'
 import type { DiskStoreOptions, StoreFigures, StoreSizes } from './disk-options.ts'
 import { DiskSpace } from './disk-space.ts'
+import { isDiskFull } from './faults.ts'
 import { Checkpoint, type CheckpointContext } from './index/checkpoint.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
 import { format, type Meta } from './index/format.ts'
-import { IndexWriter, isFull } from './index/writer.ts'
+import { IndexWriter } from './index/writer.ts'
 import type { Lsn, StateSource } from './port.ts'
 import { RecordType } from './records/records.ts'
-import { keyOf, type RecoveredStore } from './recovery/recover.ts'
+import { type RecoveredStore } from './recovery/recover.ts'
 import type { StoreTime } from './store-time.ts'
+import { keyOf } from './wal/frame-format.ts'
 import type { WriteAheadLog } from './wal/wal.ts'
 
 const MiB = 1024 * 1024
@@ -230,7 +232,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
 
   checkpointRefused(fault: DiskFault): void {
     this.#unpin()
-    if (!isFull(fault)) this.fail(fault)
+    if (!isDiskFull(fault)) this.fail(fault)
     else this.#options.log.warn({ fault: fault.message }, 'the index has no room on the disk; it will be tried again')
     this.#checkpointAt = this.next + this.#checkpointBytes / 4
     this.#reclaimAtMs = this.clock.now() + retryMs

@@ -80,15 +80,15 @@ function state(head: SessionHead, queue?: SessionState['queue']): SessionState {
  */
 export function describeStore(name: string, home: () => StoreHome, keeps = true): void {
   const withStore = (run: (store: Store, broker: Broker, home: StoreHome) => Promise<void> | void) => async () => {
-    const modelEntry = home()
+    const storeHome = home()
     try {
-      const { store } = modelEntry.open()
+      const { store } = storeHome.open()
       const broker = new Broker()
       store.setStateSource(broker)
-      await run(store, broker, modelEntry)
-      await modelEntry.wait(store.close())
+      await run(store, broker, storeHome)
+      await storeHome.wait(store.close())
     } finally {
-      modelEntry.remove()
+      storeHome.remove()
     }
   }
   const publish = (store: Store, number: number, seqs: readonly number[], durability: Durability = 'fsync') =>
@@ -205,9 +205,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
     )
 
     test('after a restart all changes are there, and settled messages are not', async () => {
-      const modelEntry = home()
+      const storeHome = home()
       try {
-        const { store, recovered } = modelEntry.open()
+        const { store, recovered } = storeHome.open()
         expect([...recovered.sessions, ...recovered.retained]).toEqual([])
         const broker = new Broker()
         store.setStateSource(broker)
@@ -239,9 +239,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
             lsnOf: (seq) => lsns[seq]!,
           },
         })
-        await modelEntry.wait(store.close())
+        await storeHome.wait(store.close())
 
-        const again = modelEntry.open()
+        const again = storeHome.open()
         const [back, ...others] = again.recovered.sessions
         expect(others).toEqual([])
         expect(back).toMatchObject({ number, clientId: 'c', epoch: 3, username: 'u', expirySeconds: 77, incoming: [9] })
@@ -255,9 +255,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
         expect(retained[0]!.publisher).toMatchObject({ clientId: 'p' })
         expect(again.store.newSessionNumber()).toBeGreaterThan(gone)
         again.store.setStateSource(broker)
-        await modelEntry.wait(again.store.close())
+        await storeHome.wait(again.store.close())
       } finally {
-        modelEntry.remove()
+        storeHome.remove()
       }
     })
   })

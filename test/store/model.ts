@@ -563,7 +563,7 @@ function recordsOf(disk: SimDisk, options: Options): Left {
   let { atMs: lastMs, aheadMs } = indexed
   const time = new SimulatedClock(new SimulationRandom(0))
   const copy = clone(disk, new SimulationRandom(0), () => {})
-  WriteAheadLog.open({ ...options, disk: copy, clock: time, time, log: silent, storeId }, 0, 0, {
+  new WriteAheadLog({ ...options, disk: copy, clock: time, time, log: silent, storeId }, 0, 0, {
     synced: () => undefined,
     segment: () => {},
     record: (lsn, type, bytes, start, end, atMs) => {

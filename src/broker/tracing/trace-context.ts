@@ -1,4 +1,4 @@
-import { userPropertyIn } from '../../mqtt/properties.ts'
+import { userPropertyOf } from '../../mqtt/user-properties.ts'
 
 /** The span that a message comes from, as W3C Trace Context describes it. */
 export interface TraceContext {
@@ -10,6 +10,8 @@ export interface TraceContext {
   readonly state: string | undefined
 }
 
+const parentName = Buffer.from('traceparent')
+const stateName = Buffer.from('tracestate')
 const format = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/
 const mostStateCharacters = 512
 
@@ -18,13 +20,13 @@ const mostStateCharacters = 512
  * @param properties of a message, in encoded form
  */
 export function traceContextOf(properties: Uint8Array | undefined): TraceContext | undefined {
-  const parent = properties && userPropertyIn(properties, 'traceparent')
+  const parent = userPropertyOf(properties, parentName)
   if (parent === undefined) return undefined
   const [, version, traceId, spanId, flags, more] = format.exec(parent) ?? []
   // Later versions may add fields; version ff is invalid, and so are ids of zeros.
   if (version === undefined || version === 'ff' || (version === '00' && more !== undefined)) return undefined
   if (/^0+$/.test(traceId!) || /^0+$/.test(spanId!)) return undefined
-  const state = userPropertyIn(properties!, 'tracestate')
+  const state = userPropertyOf(properties, stateName)
   return {
     traceId: traceId!,
     spanId: spanId!,

@@ -71,7 +71,7 @@ export class ClusterTransactions {
   decide(request: TransactionRequest, then: Then): void {
     this.#survey(request, ({ holders, isComplete }) => {
       if (holders.some(({ status }) => status === TransactionOutcome.committed))
-        return this.#local.whenDurable(() => then(TransactionOutcome.committed))
+        return this.#local.whenRecorded(() => then(TransactionOutcome.committed))
       // A node that does not answer may have committed it, or have a part of it.
       const isUncertain = !isComplete && (request.action === Action.commit || holders.length === 0)
       const answer: Then = (outcome) =>

@@ -1,5 +1,5 @@
 import { Message } from '../../mqtt/message.ts'
-import { encodeMessageProperties } from '../../mqtt/message-properties.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { Deduplication } from '../deduplication.ts'
@@ -19,10 +19,10 @@ interface TransactionContext extends RecentKeysContext {
     readonly transactionChecks: number
   }
   readonly deduplication: Deduplication
-  /** The subscriptions of the other nodes are known. */
-  isReady(): boolean
+  /** `ready`: the subscriptions of the other nodes are known. */
+  readonly cluster: { readonly ready: boolean }
   /** Calls `then` when a change of a session is on disk, in the order of the calls. */
-  whenDurable(lsn: Lsn, then: () => void): void
+  readonly gate: { whenDurable(lsn: Lsn, then: () => void): void }
   hasRoomFor(message: Message): boolean
   /** Publishes a message of a producer. @param client its session key */
   publish(message: Message, client: string, addReceipt: AddReceipt): Lsn
@@ -32,7 +32,6 @@ interface TransactionContext extends RecentKeysContext {
 
 const outcomeSeconds = 24 * 3600
 const mostOutcomes = 100_000
-const noLimits = { userProperties: Infinity, userPropertyBytes: Infinity }
 
 /**
  * The transactions that began on this node.
@@ -71,11 +70,12 @@ export class LocalTransactions {
       (outcome === TransactionOutcome.unknown || outcome === TransactionOutcome.open)
     )
       then(outcome)
-    else this.whenDurable(() => then(outcome))
+    else this.whenRecorded(() => then(outcome))
   }
 
-  whenDurable(then: () => void): void {
-    this.#context.whenDurable(this.#lsn, then)
+  /** Calls `then` when all changes so far are durable. */
+  whenRecorded(then: () => void): void {
+    this.#context.gate.whenDurable(this.#lsn, then)
   }
 
   /**
@@ -163,12 +163,12 @@ export class LocalTransactions {
     context.wheel.cancel(transaction)
     this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
     // Subscribers get messages before their records are on disk, so the decision must be there first.
-    this.whenDurable(() => this.#publishAll(transaction))
+    this.whenRecorded(() => this.#publishAll(transaction))
     return TransactionOutcome.committed
   }
 
   #publishAll(transaction: Transaction): void {
-    if (!this.#context.isReady()) return this.#wait(transaction, 0)
+    if (!this.#context.cluster.ready) return this.#wait(transaction, 0)
     const { messages } = transaction.current
     for (let seq = Math.max(0, transaction.next - messages); seq < messages; seq++) {
       const message = transaction.message(seq)
@@ -243,7 +243,7 @@ export class LocalTransactions {
     const { topics, clock, limits } = this.#context
     const topic = topics.named(checkTopic)
     const payload = Buffer.from(id)
-    const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noLimits)
+    const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noPropertyLimits)
     const expiresAtMs = clock.now() + limits.transactionSeconds * 1000
     return new Message(topic, 1, false, payload, 0, payload.length, properties, expiresAtMs)
   }

@@ -9,7 +9,7 @@ export function isTransactional({ wire, shown }: Topic): boolean {
 }
 
 /** Splits `$tx/ID/REST`. Missing parts are empty. `prefix` is that of the tenant. */
-export function parseTransactional({ name, shown }: Topic): { prefix: string; id: string; rest: string } {
+export function parseTransactional({ tenantPrefix, shown }: Topic): { prefix: string; id: string; rest: string } {
   const [, id = '', rest = ''] = /^\$tx\/([^/]*)\/?(.*)$/s.exec(shown) ?? []
-  return { prefix: name.slice(0, name.length - shown.length), id, rest }
+  return { prefix: tenantPrefix, id, rest }
 }

@@ -1,4 +1,5 @@
 import type { Disk, DiskFault, DiskFile, Log } from '../../host.ts'
+import { isDiskFull } from '../faults.ts'
 import type { FrameKey } from '../wal/frame-format.ts'
 import type { RecordWriter } from '../records/codec.ts'
 import { copies, fileName, generationsIn, indexFolder, removeGenerations } from './files.ts'
@@ -139,7 +140,7 @@ export class IndexWriter {
   #write(bytes: Uint8Array, next: IndexWriteDone): void {
     const { position } = this.#end
     const answered = (fault: DiskFault | undefined) => {
-      if (fault && !isFull(fault)) return this.#fail(fault)
+      if (fault && !isDiskFull(fault)) return this.#fail(fault)
       // The incomplete new files may have taken the last free space.
       if (fault && !this.#isAppendable) this.#abandon()
       next(fault)
@@ -153,7 +154,7 @@ export class IndexWriter {
     let worst: DiskFault | undefined
     for (const file of this.#files)
       call(file, (fault) => {
-        if (worst === undefined || isFull(worst)) worst = fault ?? worst
+        if (worst === undefined || isDiskFull(worst)) worst = fault ?? worst
         if (--left === 0) answered(worst)
       })
   }
@@ -228,8 +229,4 @@ export class IndexWriter {
       this.#options.log.warn({ fault: String(fault) }, 'old files of the index could not be removed')
     }
   }
-}
-
-export function isFull({ code }: DiskFault): boolean {
-  return code === 'ENOSPC' || code === 'EDQUOT'
 }

@@ -1,8 +1,8 @@
 import { DamagedIndexError, type Disk, type Log } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
-import { type Checksum, crc32 } from '../wal/crc.ts'
+import type { Checksum } from '../wal/crc.ts'
 import { checkFilter, faultOf } from '../faults.ts'
-import { type FrameKey, segmentHead } from '../wal/frame-format.ts'
+import { type FrameKey, keyOf, segmentHead } from '../wal/frame-format.ts'
 import { type LmdbEntry, loadEntry } from '../index/lmdb-entries.ts'
 import { findIndex } from '../index/load.ts'
 import { IndexReader } from '../index/reader.ts'
@@ -80,7 +80,7 @@ export interface OfflineStore {
  */
 export function readStore(options: OfflineOptions): OfflineStore {
   const disk = readOnlyDisk(options.disk)
-  const key = { storeId: options.storeId, checksum: options.checksum ?? crc32 }
+  const key = keyOf(options)
   const damage: Damage[] = []
   const replay = new RecordReplay(silentLog)
   const indexEntries = readIndex({ ...options, disk }, key, replay, damage)
@@ -88,7 +88,7 @@ export function readStore(options: OfflineOptions): OfflineStore {
   const files = segments.all().map(({ first, end }) => ({ first, end }))
   const quarantine = new Quarantine(disk, silentLog)
   const { replayFrom, floor, losses } = replay
-  const { end } = new WalReplay(segments, key, replayFrom, quarantine, replay).run(silentLog)
+  const { end } = new WalReplay({ segments, key, from: replayFrom, quarantine, visitor: replay }).run(silentLog)
   replay.finish()
   segments.close()
   const all = new Segments(disk)

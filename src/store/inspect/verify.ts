@@ -213,43 +213,30 @@ const names = new Map<number, string>([
 
 /** Reads the fields of each type of record, except messages. */
 const fields = new Map<number, (reader: RecordReader) => void>([
-  [RecordType.qos2Held, numberAndId],
-  [RecordType.pubrel, numberAndId],
-  [
-    RecordType.pubrec,
-    (reader) => {
-      reader.varint()
-      reader.varint()
-    },
-  ],
-  [RecordType.settled, settled],
+  [RecordType.qos2Held, readNumberAndId],
+  [RecordType.pubrel, readNumberAndId],
+  [RecordType.pubrec, (reader) => [reader.varint(), reader.varint()]],
+  [RecordType.settled, readSettled],
   [RecordType.session, readHead],
   [RecordType.ended, (reader) => reader.varint()],
-  [
-    RecordType.subscribed,
-    (reader) => {
-      reader.varint()
-      checkFilter(reader.text())
-      readGrant(reader)
-    },
-  ],
-  [
-    RecordType.unsubscribed,
-    (reader) => {
-      reader.varint()
-      reader.text()
-    },
-  ],
+  [RecordType.subscribed, readSubscribed],
+  [RecordType.unsubscribed, (reader) => [reader.varint(), reader.text()]],
   [RecordType.alive, () => undefined],
   [RecordType.clock, (reader) => reader.f64()],
 ])
 
-function numberAndId(reader: RecordReader): void {
+function readNumberAndId(reader: RecordReader): void {
   reader.varint()
   reader.u16()
 }
 
-function settled(reader: RecordReader): void {
+function readSubscribed(reader: RecordReader): void {
+  reader.varint()
+  checkFilter(reader.text())
+  readGrant(reader)
+}
+
+function readSettled(reader: RecordReader): void {
   while (reader.left > 0) {
     reader.varint()
     reader.varint()

@@ -269,11 +269,7 @@ export class MessageReader {
    * copy.
    */
   message(topics: TopicTable, offsetMs: number): Message {
-    const { buffer } = this.#reader
-    const properties =
-      this.#propertiesStart < 0 ? undefined : copyBytes(buffer, this.#propertiesStart, this.#propertiesEnd)
-    const message = this.#message(topics, offsetMs, properties, undefined)
-    message.stamp = this.stamp()
+    const message = this.#message(topics, offsetMs, undefined)
     if (this.#originAt >= 0) this.#readOrigin(message)
     return message.payloadLength < directWriteBytes ? message : message.keep()
   }
@@ -292,15 +288,11 @@ export class MessageReader {
   /** The retained message: a copy, with the client id of its publisher. */
   retained(topics: TopicTable, offsetMs: number): Message {
     const { buffer } = this.#reader
-    const properties =
-      this.#propertiesStart < 0 ? undefined : copyBytes(buffer, this.#propertiesStart, this.#propertiesEnd)
     const publisher =
       this.#publisherStart < 0
         ? undefined
-        : { clientId: Buffer.from(buffer.subarray(this.#publisherStart, this.#publisherEnd)).toString('utf8') }
-    const message = this.#message(topics, offsetMs, properties, publisher).keep()
-    message.stamp = this.stamp()
-    return message
+        : { clientId: buffer.toString('utf8', this.#publisherStart, this.#publisherEnd) }
+    return this.#message(topics, offsetMs, publisher).keep()
   }
 
   /**
@@ -325,17 +317,26 @@ export class MessageReader {
     to.bytes(this.#reader.buffer, start, this.payloadEnd)
   }
 
-  #message(
-    topics: TopicTable,
-    offsetMs: number,
-    properties: Uint8Array | undefined,
-    publisher: object | undefined,
-  ): Message {
+  #message(topics: TopicTable, offsetMs: number, publisher: object | undefined): Message {
     const { qos, retain, payloadStart, payloadEnd } = this
     const source = this.#reader.buffer
     const expiresAtMs = this.expiryStoreMs - offsetMs
     const topic = this.topic(topics)
-    return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+    const properties =
+      this.#propertiesStart < 0 ? undefined : copyBytes(source, this.#propertiesStart, this.#propertiesEnd)
+    const message = new Message(
+      topic,
+      qos,
+      retain,
+      source,
+      payloadStart,
+      payloadEnd,
+      properties,
+      expiresAtMs,
+      publisher,
+    )
+    message.stamp = this.stamp()
+    return message
   }
 
   #findIn(block: number, session: number, seq: number): boolean {
@@ -347,9 +348,7 @@ export class MessageReader {
   }
 
   #blockStart(block: number): number {
-    const at = this.#blocksAt + (block - 1) * 4
-    const { buffer } = this.#reader
-    return buffer[at]! + buffer[at + 1]! * 0x100 + buffer[at + 2]! * 0x1_0000 + buffer[at + 3]! * 0x100_0000
+    return this.#reader.buffer.readUInt32LE(this.#blocksAt + (block - 1) * 4)
   }
 
   #readTrailer(bytes: Uint8Array, start: number, end: number): void {

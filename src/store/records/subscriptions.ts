@@ -94,14 +94,6 @@ class SubscriptionCursor {
     this.#text = text
   }
 
-  get filterStart(): number {
-    return this.#filter
-  }
-
-  get filterEnd(): number {
-    return this.#end
-  }
-
   get filter(): string {
     return this.#text.slice(this.#filter, this.#end)
   }

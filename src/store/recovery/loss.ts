@@ -20,11 +20,10 @@ export function report(loss: LogLoss, log: Log): void {
   log.error(fieldsOf(loss), 'the log is damaged: the damaged bytes were saved, and these messages are lost')
 }
 
-function fieldsOf({ from, to, file, records, copies }: LogLoss): object {
-  let lost = 0
-  for (const count of copies.values()) lost += count
+function fieldsOf(loss: LogLoss): object {
+  const { from, to, file, records, copies } = loss
   const clients = [...copies.keys()].slice(0, maxClients)
-  return { from, to, file, records, copies: lost, sessions: copies.size, clients }
+  return { from, to, file, records, copies: copiesOf(loss), sessions: copies.size, clients }
 }
 
 interface OpenLogLoss extends LogLoss {

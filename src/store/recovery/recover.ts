@@ -1,6 +1,5 @@
-import { crc32 } from '../wal/crc.ts'
 import type { DiskStoreOptions } from '../disk-options.ts'
-import type { FrameKey } from '../wal/frame-format.ts'
+import { keyOf } from '../wal/frame-format.ts'
 import { loadIndex } from '../index/load.ts'
 import type { IndexEnd } from '../index/reader.ts'
 import { WriteAheadLog } from '../wal/wal.ts'
@@ -30,7 +29,7 @@ export function recover(options: DiskStoreOptions): RecoveredStore {
   const time = new StoreTime(options.clock)
   const replay = new RecordReplay(options.log, options.entryPages)
   const indexEnd = loadIndex(options, keyOf(options), replay)
-  const log = WriteAheadLog.open({ ...options, time }, replay.replayFrom, replay.floor, replay)
+  const log = new WriteAheadLog({ ...options, time }, replay.replayFrom, replay.floor, replay)
   replay.finish()
   time.resume(replay.lastMs, replay.aheadMs)
   holdQueuedMessages(replay, log)
@@ -64,11 +63,6 @@ function holdQueuedMessages({ sessions, losses }: RecordReplay, log: WriteAheadL
       else losses.addMissing(lsn, head.clientId)
       return exists
     })
-}
-
-/** Identifies the frames of this store. */
-export function keyOf({ storeId, checksum = crc32 }: Pick<DiskStoreOptions, 'storeId' | 'checksum'>): FrameKey {
-  return { storeId, checksum }
 }
 
 /** The retained messages, with expiries of this process's clock. */

@@ -1,4 +1,4 @@
-import type { Checksum } from './crc.ts'
+import { type Checksum, crc32 } from './crc.ts'
 import type { Lsn } from '../port.ts'
 
 // The format of the log. Numbers are little-endian.
@@ -36,6 +36,10 @@ const frameMagicNumber = frameMagic.readUInt32LE(0)
 export interface FrameKey {
   readonly storeId: number
   readonly checksum: Checksum
+}
+
+export function keyOf({ storeId, checksum = crc32 }: Pick<FrameKey, 'storeId'> & Partial<FrameKey>): FrameKey {
+  return { storeId, checksum }
 }
 
 /** The files are intact, but of another store or a newer version. */

@@ -1,5 +1,6 @@
 import type { Clock, Disk, DiskFault } from '../../host.ts'
 import { DurationHistogram } from '../duration-histogram.ts'
+import { isDiskFull } from '../faults.ts'
 import type { WalBatch } from './append-buffer.ts'
 import type { Lsn } from '../port.ts'
 import { logFolder, type Segment, type Segments } from './segments.ts'
@@ -14,6 +15,15 @@ export interface GroupCommitSource {
   failed(fault: DiskFault): void
   /** There is nothing left to write or sync. */
   idle(): void
+}
+
+interface GroupCommitOptions {
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly segments: Segments
+  readonly source: GroupCommitSource
+  /** End of the part of the log that is on disk. */
+  readonly written: Lsn
 }
 
 const retryMs = 1000
@@ -61,8 +71,7 @@ export class GroupCommit {
   #folderDirty = true
   #stopRetry: (() => void) | undefined
 
-  /** @param written end of the part of the log that is on disk */
-  constructor(disk: Disk, clock: Clock, segments: Segments, source: GroupCommitSource, written: Lsn) {
+  constructor({ disk, clock, segments, source, written }: GroupCommitOptions) {
     this.#disk = disk
     this.#clock = clock
     this.#segments = segments
@@ -175,7 +184,7 @@ export class GroupCommit {
 
   /** On a full disk, the same batch is written again to the same position. */
   #onFault(fault: DiskFault): void {
-    if (fault.code !== 'ENOSPC' && fault.code !== 'EDQUOT') return this.#fail(fault)
+    if (!isDiskFull(fault)) return this.#fail(fault)
     this.#stopRetry = this.#clock.every(retryMs, () => {
       this.stopRetrying()
       this.#write(this.#batch!)

@@ -37,6 +37,15 @@ export interface WalVisitor {
   synced(lsn: Lsn): void
 }
 
+interface WalReplayOptions {
+  readonly segments: Segments
+  readonly key: FrameKey
+  /** Records before it are skipped. */
+  readonly from: Lsn
+  readonly quarantine: Quarantine
+  readonly visitor: WalVisitor
+}
+
 /** Where the log ends. */
 export interface WalReplayResult {
   /** End of the last intact frame. */
@@ -75,7 +84,7 @@ export class WalReplay implements ScanVisitor {
   /** Unreadable bytes behind `#handledTo`: damage if an intact frame follows, otherwise torn. */
   #unclassified: Buffer[] = []
 
-  constructor(segments: Segments, key: FrameKey, from: Lsn, quarantine: Quarantine, visitor: WalVisitor) {
+  constructor({ segments, key, from, quarantine, visitor }: WalReplayOptions) {
     this.#segments = segments
     this.#key = key
     this.#from = this.#synced = from

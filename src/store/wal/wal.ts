@@ -1,7 +1,8 @@
 import type { Clock, Disk, DiskFault, Log } from '../../host.ts'
 import type { DurationHistogram } from '../duration-histogram.ts'
+import { keyOf } from './frame-format.ts'
 import { GroupCommit, type GroupCommitSource } from './group-commit.ts'
-import { type Checksum, crc32 } from './crc.ts'
+import type { Checksum } from './crc.ts'
 import { WalReadCache, type FoundRecord } from './read-cache.ts'
 import { type WalBatch, WalAppendBuffer } from './append-buffer.ts'
 import type { Lsn } from '../port.ts'
@@ -75,20 +76,16 @@ export class WriteAheadLog implements GroupCommitSource {
    * this turn, and count as durable only after that. Blocks.
    * @throws LogFormatError when the files are of another store or a newer version, DiskFault
    */
-  static open(options: WalOptions, from: Lsn, floor: Lsn, visitor: WalVisitor): WriteAheadLog {
-    return new WriteAheadLog(options, from, floor, visitor)
-  }
-
-  private constructor(options: WalOptions, from: Lsn, floor: Lsn, visitor: WalVisitor) {
+  constructor(options: WalOptions, from: Lsn, floor: Lsn, visitor: WalVisitor) {
     const { disk, clock, time, log, cacheBytes = 16 * MiB } = options
-    const key = { storeId: options.storeId, checksum: options.checksum ?? crc32 }
+    const key = keyOf(options)
     this.#clock = clock
     this.#batchBytes = options.batchBytes ?? 8 * MiB
     const segments = (this.#segments = new Segments(disk))
-    this.#quarantine = new Quarantine(disk, log)
+    const quarantine = (this.#quarantine = new Quarantine(disk, log))
     let replayed
     try {
-      replayed = new WalReplay(segments, key, from, this.#quarantine, visitor).run(log)
+      replayed = new WalReplay({ segments, key, from, quarantine, visitor }).run(log)
     } catch (fault) {
       segments.close()
       throw fault
@@ -107,16 +104,8 @@ export class WriteAheadLog implements GroupCommitSource {
       replayed,
       floor,
     )
-    this.#groupCommit = new GroupCommit(disk, clock, segments, this, written)
-    this.#reader = new WalReader({
-      segments,
-      cache,
-      clock,
-      key,
-      quarantine: this.#quarantine,
-      log,
-      written: () => this.#groupCommit.written,
-    })
+    this.#groupCommit = new GroupCommit({ disk, clock, segments, source: this, written })
+    this.#reader = new WalReader({ segments, cache, clock, key, quarantine, log, written: () => this.written })
     if (unsynced) this.commitSoon()
   }
 

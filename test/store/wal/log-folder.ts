@@ -101,7 +101,7 @@ export class TestLog {
       segmentBytes,
       cacheBytes: 32 * 1024,
     }
-    this.log = WriteAheadLog.open({ ...given, ...rest }, from, floor, visitor)
+    this.log = new WriteAheadLog({ ...given, ...rest }, from, floor, visitor)
     this.log.onFailure((fault) => this.faults.push(fault))
   }
 
