@@ -10,7 +10,15 @@ import { commandsOf } from './support/examples.ts'
 import { pages } from './support/markdown.ts'
 import { root, run } from './support/program.ts'
 
+const textOf = (name: string): string => readFileSync(join(root, name), 'utf8')
+/** The first group of each match. */
+const matches = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map(([, group]) => group!)
+
 const all = pages()
+const allText = all.map(({ name }) => textOf(name)).join('\n')
+const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
+  .filter((name) => name.endsWith('.ts'))
+  .map((name) => textOf(join('src', name)))
 
 test('the generated reference pages are up to date', async () => {
   const check = await run(process.execPath, ['scripts/docs.mjs', '--check'], { cwd: root })
@@ -19,7 +27,11 @@ test('the generated reference pages are up to date', async () => {
 
 test('each link leads to an existing file and heading', () => {
   const anchors = new Map(all.map((page) => [page.name, page.anchors]))
-  const broken = all.flatMap(({ name, links }) =>
+  const rootPages = ['SECURITY.md', 'CHANGELOG.md'].map((name) => ({
+    name,
+    links: matches(textOf(name), /\]\((?![a-z]+:)([^)]+)\)/g),
+  }))
+  const broken = [...all, ...rootPages].flatMap(({ name, links }) =>
     links
       .filter((link) => {
         const [file = '', anchor] = link.split('#')
@@ -31,27 +43,57 @@ test('each link leads to an existing file and heading', () => {
   expect(all.flatMap(({ links }) => links).length).toBeGreaterThan(20)
 })
 
-test('each repository path in the developer pages exists', () => {
-  for (const page of ['docs/architecture.md', 'docs/contributing.md']) {
-    const text = readFileSync(join(root, page), 'utf8')
-    const paths = [...text.matchAll(/(?<![\w./-])(?:src|test|bench|scripts|\.ci)\/[\w./-]*\w/g)].map(([path]) => path)
-    expect(paths.length).toBeGreaterThan(5)
-    expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([])
-  }
+test('each repository path in a page exists', () => {
+  const paths = matches(allText, /(?<![\w./$-])((?:src|test|bench|scripts|deploy|\.ci)\/[\w./-]*\w)/g)
+  expect(paths.length).toBeGreaterThan(50)
+  // `npm run test:ui` creates it.
+  const generated = 'test/ui/screenshots'
+  expect(paths.filter((path) => path !== generated && !existsSync(join(root, path)))).toEqual([])
+})
+
+test('each npm script in a page exists', () => {
+  const { scripts } = JSON.parse(textOf('package.json')) as { scripts: object }
+  const names = matches(allText, /\bnpm (?:run (?:-s )?|(?=start\b|test\b))([\w:-]*\w)/g)
+  expect(names.length).toBeGreaterThan(20)
+  expect(names.filter((name) => !Object.hasOwn(scripts, name))).toEqual([])
 })
 
 test('each class in docs/architecture.md exists, with the named member', () => {
-  const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.ts'))
-    .map((name) => readFileSync(join(root, 'src', name), 'utf8'))
-  const text = readFileSync(join(root, 'docs/architecture.md'), 'utf8')
-  const names = [...text.matchAll(/`([A-Z]\w+)(?:\.(\w+))?`/g)]
+  const names = [...textOf('docs/architecture.md').matchAll(/`([A-Z]\w+)(?:\.(\w+))?`/g)]
   expect(names.length).toBeGreaterThan(20)
-  const missing = names.filter(([, owner, member = '']) => {
-    const pattern = new RegExp(`(class|interface|const) ${owner}\\b[^]*\\b${member}`)
+  const missing = names.filter(([, owner, member]) => {
+    // A member is declared at the first level of indentation, before the closing brace in the first column.
+    const declared = member === undefined ? '' : `(?:(?!\\n})[^])*\\n  (?:\\w+ )*${member}\\b`
+    const pattern = new RegExp(`(class|interface|const) ${owner}\\b${declared}`)
     return !sources.some((source) => pattern.test(source))
   })
   expect(missing.map(([name]) => name)).toEqual([])
+})
+
+test('each function and variable in docs/architecture.md exists', () => {
+  const names = matches(textOf('docs/architecture.md'), /`([a-z]+[A-Z]\w*)[`.]/g)
+  expect(names.length).toBeGreaterThan(5)
+  expect(names.filter((name) => !sources.some((source) => new RegExp(`\\b${name}\\b`).test(source)))).toEqual([])
+})
+
+test('each message in docs/troubleshooting.md is in the source', () => {
+  const isCommandOrSetting = /^(godwit (?!needs)|node |chmod |--|[\w.]+: \w+$)/
+  const parts = matches(textOf('docs/troubleshooting.md').replace(/```[^]*?```/g, ''), /`([^`]+)`/g)
+    .filter((text) => text.includes(' ') && !isCommandOrSetting.test(text))
+    // An ellipsis stands for a variable part.
+    .flatMap((text) => text.split('…').map((part) => part.trim()))
+  expect(parts.length).toBeGreaterThan(50)
+  expect(parts.filter((part) => !sources.some((source) => source.includes(part)))).toEqual([])
+})
+
+// docs-examples.long.test.ts runs only the lines that `commandsOf` recognises, and would skip a misspelt one.
+test('each shell line of the README is `npm test` or a godwit command', () => {
+  const readme = all.find(({ name }) => name === 'README.md')!
+  const lines = readme.examples.flatMap(({ language, text }) => (language === 'sh' ? text.split('\n') : []))
+  const isKnown = (text: string): boolean =>
+    /^npm ci && npm test\b/.test(text) || commandsOf({ ...readme, examples: [{ language: 'sh', text }] }).length > 0
+  expect(lines.length).toBeGreaterThan(2)
+  expect(lines.filter((line) => !isKnown(line))).toEqual([])
 })
 
 test('each configuration example is valid', () => {
