@@ -22,13 +22,12 @@ import type { DurabilityPolicy } from './broker/publishing.ts'
 import { type ReloadEffects, reloadEffects } from './broker/reload-effects.ts'
 import { alone } from './cluster/alone.ts'
 import type { AdminConfig } from './config/admin.ts'
-import type { ClusterConfig } from './config/cluster.ts'
 import type { Config } from './config/config.ts'
 import { hostPortText } from './config/host-port.ts'
 import type { DiskFault, Host, Log } from './host.ts'
 import { TopicTable } from './mqtt/topic.ts'
 import { accessInUse, NodeAccess, type OpenHasher } from './node/access.ts'
-import type { ClusterHost, OpenCluster, StandIn } from './node/cluster.ts'
+import type { OpenCluster, StandIn } from './node/cluster.ts'
 import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
@@ -145,15 +144,11 @@ async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, sta
     }
     // The cluster reads the sessions before the broker does. Without one the broker reads them one by one, to save memory.
     const sessions = config.cluster ? [...recovered.sessions] : []
-    if (config.cluster)
-      cluster = await openCluster(config.cluster, {
-        host: hostOf('cluster'),
-        data,
-        store,
-        topics,
-        recovered: { sessions },
-        standIn,
-      })
+    if (config.cluster) {
+      const { openCluster } = await import('./node/cluster.ts')
+      const host = hostOf('cluster')
+      cluster = await openCluster(config.cluster, { host, data, store, topics, recovered: { sessions }, standIn })
+    }
     const access = new NodeAccess(config, hostOf('access'), hasher, data)
     const parts = { ...opened, topics, entryPages, data, cluster, access, tracing }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
@@ -432,11 +427,6 @@ class BrokerNode implements RunningNode {
     this.#meter.close()
     await closeStore()
   }
-}
-
-/** Loads the cluster modules only when they are needed. @throws ClusterIdentityError, JoinError, ListenError */
-async function openCluster(config: ClusterConfig, context: ClusterHost): Promise<OpenCluster> {
-  return (await import('./node/cluster.ts')).openCluster(config, context)
 }
 
 /** @throws ListenError, AdminTokenError */

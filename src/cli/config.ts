@@ -81,7 +81,7 @@ function schemaCommand(io: Io): Command {
   return new Command('schema')
     .description('print the JSON Schema of the configuration file, with which editors complete and check it')
     .action(async () => {
-      const { configSchema } = await import('../config/keys.ts')
+      const { configSchema } = await import('../config/schema.ts')
       io.stdout.write(`${JSON.stringify(configSchema(), undefined, 2)}\n`)
     })
 }

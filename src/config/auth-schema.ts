@@ -1,8 +1,9 @@
 import { z } from 'zod'
 import { certificateNames } from '../access/certificate.ts'
 import { isName } from '../access/identity.ts'
+import { wholeNumber } from '../admin/fields.ts'
 import { isLoopback } from './listener.ts'
-import { object } from './object.ts'
+import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
 /** Log-in methods in their default order. */
 export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'http'] as const
@@ -12,13 +13,6 @@ export type AuthStep = (typeof authOrder)[number]
 const sameClientIds = ['refuse', 'separate'] as const
 export type SameClientId = (typeof sameClientIds)[number]
 
-const fileName = z.string('must be a file name').min(1, 'must be a file name')
-const text = z.string('must be a text').min(1, 'must not be empty')
-const flag = z.boolean('must be true or false')
-const whole = (least: number, most: number): z.ZodType<number> => {
-  const message = `must be a whole number from ${least} to ${most}`
-  return z.int(message).min(least, message).max(most, message)
-}
 const claim = z.string('must be the name of a claim').refine(isName, 'must be the name of a claim')
 
 const mosquitto = object(
@@ -52,10 +46,12 @@ const jwt = object(
       ),
     jwks: fileName.optional().describe('JSON Web Key Set that verifies tokens.'),
     secretFile: fileName.optional().describe('File with a shared secret of at least 32 bytes in one line.'),
-    issuer: text.describe('Issuer (`iss`) that every token must name.'),
-    audience: text.describe('Audience (`aud`) that every token must name.'),
+    issuer: nonEmptyText.describe('Issuer (`iss`) that every token must name.'),
+    audience: nonEmptyText.describe('Audience (`aud`) that every token must name.'),
     claims: claims.prefault({}).describe('Names of the claims that the broker reads.'),
-    leewaySeconds: whole(0, 300).default(5).describe('Tolerated difference between the clocks of issuer and broker.'),
+    leewaySeconds: wholeNumber(0, 300)
+      .default(5)
+      .describe('Tolerated difference between the clocks of issuer and broker.'),
   },
   'a map with a key, an issuer and an audience',
 )
@@ -80,13 +76,13 @@ const http = object(
       .describe('Allows an `http://` URL of another machine. Passwords are not encrypted then.'),
     tokenFile: fileName.optional().describe('File with a bearer token that is sent with each request.'),
     ca: fileName.optional().describe('Authorities that the certificate of the service is checked against (PEM).'),
-    timeoutMs: whole(100, 60_000)
+    timeoutMs: wholeNumber(100, 60_000)
       .default(5000)
       .describe('Time for an answer. Without one in time, the log-in is denied.'),
-    concurrency: whole(1, 1000).default(32).describe('Requests at the same time.'),
-    waiting: whole(0, 100_000).default(1000).describe('Log-ins that may wait for a free request.'),
-    cacheSeconds: whole(0, 86_400).default(30).describe('Time for which an `allow` is remembered.'),
-    cacheEntries: whole(0, 1_000_000).default(10_000).describe('Number of answers that are remembered.'),
+    concurrency: wholeNumber(1, 1000).default(32).describe('Requests at the same time.'),
+    waiting: wholeNumber(0, 100_000).default(1000).describe('Log-ins that may wait for a free request.'),
+    cacheSeconds: wholeNumber(0, 86_400).default(30).describe('Time for which an `allow` is remembered.'),
+    cacheEntries: wholeNumber(0, 1_000_000).default(10_000).describe('Number of answers that are remembered.'),
   },
   'a map with a url',
 )
@@ -120,15 +116,6 @@ export const authSchema = object(
   'a map with users, mosquitto, jwt, certificate, scram or http',
 )
 export type FileAuth = z.output<typeof authSchema>
-
-const maps: ReadonlyMap<PropertyKey, { readonly shape: object }> = new Map(
-  Object.entries({ mosquitto, jwt, certificate, http, claims }),
-)
-
-/** Known keys at `path` within `auth`. */
-export function authKeysAt(path: readonly PropertyKey[]): readonly string[] {
-  return Object.keys((maps.get(path.at(-1)!) ?? authSchema).shape)
-}
 
 /** Why passwords must not be sent to `url`; undefined if they may. The message does not contain the URL. */
 export function urlFault(url: string, allowPlaintext: boolean): string | undefined {

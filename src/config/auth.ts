@@ -11,7 +11,7 @@ import { type FileUser, readUsersFile } from '../access/users-file.ts'
 import { publicJwk } from '../platform/identity/public-keys.ts'
 import { authOrder, type AuthStep, type FileAuth, type SameClientId, urlFault } from './auth-schema.ts'
 import type { ParsedFile } from './file.ts'
-import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces } from './files.ts'
+import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import type { Problem } from './problem.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */
@@ -243,13 +243,7 @@ class SecretReader {
   }
 
   #text(path: KeyPath, name: string, secret: boolean): string | undefined {
-    const file = besideFile(this.#file.source, name)
-    try {
-      return this.#readFile(file, secret)
-    } catch (fault) {
-      this.wrong(path, `cannot read ${file}: ${faultText(fault)}`)
-      return undefined
-    }
+    return tryRead(this.#readFile, besideFile(this.#file.source, name), secret, (message) => this.wrong(path, message))
   }
 }
 

@@ -12,7 +12,7 @@ import { authOf, type AuthConfig } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { durabilitiesOf } from './durability.ts'
 import { parseFile, type ParsedFile } from './file.ts'
-import { besideFile, faultText, type ReadFile, type ReadPieces } from './files.ts'
+import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import type { Listener } from './listener.ts'
 import { defaultMemoryLimit, limitsWithin, type AvailableMemory } from './memory.ts'
 import { checkTogether, openListener, requestedListeners } from './listeners.ts'
@@ -209,11 +209,7 @@ function auditOf(source: string, named: string): AuditConfig {
 function openFile({ flags, nameOf = flagOf, env, readFile }: ConfigSources, problems: Problem[]): TextFile | undefined {
   const name = flags.config ?? (env['GODWIT_CONFIG'] || undefined)
   if (name === undefined) return undefined
-  try {
-    return { name, text: readFile(name) }
-  } catch (fault) {
-    const source = flags.config === undefined ? 'GODWIT_CONFIG' : nameOf('config')
-    problems.push({ source, message: `cannot read ${name}: ${faultText(fault)}` })
-    return undefined
-  }
+  const source = flags.config === undefined ? 'GODWIT_CONFIG' : nameOf('config')
+  const text = tryRead(readFile, name, false, (message) => problems.push({ source, message }))
+  return text === undefined ? undefined : { name, text }
 }

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { plainFilter, wholeNumber } from '../admin/fields.ts'
 import { type DeadLetterPolicy, defaultDeadLetterPolicy as defaults } from '../queues/dead-letters.ts'
-import { object } from './object.ts'
+import { object } from './schema-parts.ts'
 
 const shape = {
   filters: z
@@ -20,4 +20,3 @@ const shape = {
 export const deadLettersSchema = object(shape, 'a map with filters, messages or days').transform(
   ({ filters, messages, days }): DeadLetterPolicy => ({ filters, messages, seconds: days * 86_400 }),
 )
-export const deadLetterKeys = Object.keys(shape)

@@ -19,6 +19,21 @@ export function besideFile(file: string, path: string): string {
   return absolute ? path : directory + path.replace(/^(\.\/)+(?=.)/, '')
 }
 
+/** Reads a file that the configuration names. Undefined: that has failed, and `report` was called with the reason. */
+export function tryRead(
+  readFile: ReadFile,
+  path: string,
+  secret: boolean,
+  report: (message: string) => void,
+): string | undefined {
+  try {
+    return readFile(path, secret)
+  } catch (fault) {
+    report(`cannot read ${path}: ${faultText(fault)}`)
+    return undefined
+  }
+}
+
 /** Why a file could not be opened, in words. */
 export function faultText(fault: unknown): string {
   const { code, message } = fault as { code?: string; message?: string }

@@ -1,16 +1,5 @@
-import { z } from 'zod'
 import { flagOf, type Flags, variables } from './overrides.ts'
-import { fileSchema } from './schema.ts'
-
-export interface JsonSchema {
-  readonly type?: string | readonly string[]
-  readonly description?: string
-  readonly default?: unknown
-  readonly properties?: Readonly<Record<string, JsonSchema>>
-  readonly additionalProperties?: JsonSchema | boolean
-  readonly required?: readonly string[]
-  readonly items?: JsonSchema
-}
+import { configSchema, type JsonSchema } from './schema.ts'
 
 /** A key of the configuration file. */
 export interface ConfigKey {
@@ -22,11 +11,6 @@ export interface ConfigKey {
   readonly flag: string | undefined
   /** The variable that sets it: `GODWIT_LOG_LEVEL`. */
   readonly variable: string | undefined
-}
-
-/** JSON Schema of the configuration file. Editors know draft 7 best. */
-export function configSchema(): JsonSchema {
-  return z.toJSONSchema(fileSchema, { io: 'input', unrepresentable: 'any', target: 'draft-7' }) as JsonSchema
 }
 
 /** Each key of a schema, and all keys inside it. */

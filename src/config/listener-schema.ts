@@ -2,15 +2,14 @@ import { z } from 'zod'
 import type { DurabilityClass } from '../broker/durability.ts'
 import { parseV4, parseV6 } from '../access/address.ts'
 import { parseAddress } from './listener.ts'
-import { object } from './object.ts'
+import { fileName, flag, object } from './schema-parts.ts'
 import { isOrigin, originShape } from './origins.ts'
 
 // From the strictest on.
 const durabilities: readonly DurabilityClass[] = ['replicated', 'fsync', 'os', 'memory']
 
 export const durability = z.enum(durabilities, `must be ${durabilities.join(', ')}`)
-export const fileName = z.string('must be a file name').min(1, 'must be a file name')
-const flag = z.boolean('must be true or false').default(false)
+const offByDefault = flag.default(false)
 
 export const address = z.string('must be an address like tcp://127.0.0.1:1883').transform((text, context) => {
   const parsed = parseAddress(text)
@@ -46,7 +45,7 @@ const tls = object(
   {
     ...keyPair,
     ca: fileName.optional().describe('Authorities whose client certificates are accepted (PEM).'),
-    requestCert: flag.describe('Requires a certificate from every client. Needs `ca`.'),
+    requestCert: offByDefault.describe('Requires a certificate from every client. Needs `ca`.'),
     crl: z
       .array(fileName, 'must be a list')
       .min(1, 'must list a file, or be left out')
@@ -70,7 +69,7 @@ export const listenerSchema = object(
       '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one.',
     ),
     tls: tls.optional().describe('Certificates. Required for `tls://` and `wss://`.'),
-    allowAnonymous: flag.describe(
+    allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),
     durability: durability
@@ -93,11 +92,6 @@ export const listenerSchema = object(
   'a map with a url',
 )
 export type FileListener = z.output<typeof listenerSchema>
-
-/** Known keys at `path` within `listeners`. */
-export function listenerKeysAt(path: readonly PropertyKey[]): readonly string[] {
-  return Object.keys((path.includes('sni') ? sni : path.includes('tls') ? tls : listenerSchema).shape)
-}
 
 function isNetwork(text: string): boolean {
   const [address = '', bits, ...rest] = text.split('/')

@@ -1,7 +1,7 @@
 import type { DurabilityClass } from '../broker/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
-import { besideFile, faultText, type ReadFile } from './files.ts'
+import { besideFile, type ReadFile, tryRead } from './files.ts'
 import {
   addressUrl,
   isLoopback,
@@ -109,15 +109,10 @@ function openTls(
   const pem = (block: string, path: string, ...key: PropertyKey[]): PemFile => {
     const place = where('tls', ...key)
     const file = besideFile(place.source, path)
-    try {
-      const text = readFile(file)
-      // Often `cert` and `key` are swapped.
-      if (!text.includes(block)) problems.push({ ...place, message: `${file} contains no "${block}"` })
-      return { file, pem: text }
-    } catch (fault) {
-      problems.push({ ...place, message: `cannot read ${file}: ${faultText(fault)}` })
-      return { file, pem: '' }
-    }
+    const text = tryRead(readFile, file, false, (message) => problems.push({ ...place, message }))
+    // Often `cert` and `key` are swapped.
+    if (text?.includes(block) === false) problems.push({ ...place, message: `${file} contains no "${block}"` })
+    return { file, pem: text ?? '' }
   }
   const certificate = '-----BEGIN CERTIFICATE-----'
   const pair = (named: NamedPair, ...at: PropertyKey[]): KeyPair => {
@@ -133,15 +128,12 @@ function openTls(
     }
     const place = where('tls', ...at, 'passphraseFile')
     const file = besideFile(place.source, named.passphraseFile)
-    try {
-      // Removes a byte order mark and the line end.
-      const passphrase = readFile(file, true).replace(/^\uFEFF|[\r\n]+$/g, '')
-      if (passphrase === '') problems.push({ ...place, message: `${file} contains no passphrase` })
-      return { cert, key, passphrase }
-    } catch (fault) {
-      problems.push({ ...place, message: `cannot read ${file}: ${faultText(fault)}` })
-      return { cert, key }
-    }
+    const text = tryRead(readFile, file, true, (message) => problems.push({ ...place, message }))
+    if (text === undefined) return { cert, key }
+    // Removes a byte order mark and the line end.
+    const passphrase = text.replace(/^\uFEFF|[\r\n]+$/g, '')
+    if (passphrase === '') problems.push({ ...place, message: `${file} contains no passphrase` })
+    return { cert, key, passphrase }
   }
   checkHosts(sni, where, problems)
   return {

@@ -1,16 +1,12 @@
+import { wholeNumber } from '../admin/fields.ts'
 import type { Limits } from '../broker/limits.ts'
-import { object } from './object.ts'
-import { z } from 'zod'
+import { object } from './schema-parts.ts'
 
 /** The program itself needs most of this. */
 const leastBytes = 128 * 2 ** 20
-const bounds = `must be a whole number from ${leastBytes} to ${2 ** 40}`
 
 const memoryShape = {
-  limitBytes: z
-    .int(bounds)
-    .min(leastBytes, bounds)
-    .max(2 ** 40, bounds)
+  limitBytes: wholeNumber(leastBytes, 2 ** 40)
     .optional()
     .describe(
       'Memory that the process may use. Default: 85% of the lowest limit of its control group and the groups above it, or half of the memory of the machine if there is no such limit.',
@@ -18,7 +14,6 @@ const memoryShape = {
 }
 
 export const memorySchema = object(memoryShape, 'a map with limitBytes')
-export const memoryKeys = Object.keys(memoryShape)
 
 /** Memory of the machine, or the lower limit of the control group. */
 export interface AvailableMemory {

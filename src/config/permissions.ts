@@ -2,16 +2,13 @@ import { z } from 'zod'
 import { type Action, actions, checkTopic, compileRules, type Policy, type Rule, type Who } from '../access/rules.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
-import { object } from './object.ts'
+import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
 
 const whoIs = 'everybody, anonymous, or a map with users, groups, clientIds or anonymous'
 
 /** A list of names, compared exactly. */
-const names = z
-  .array(z.string('must be a text').min(1, 'must not be empty'), 'must be a list')
-  .min(1, 'must name one, or be left out')
-  .optional()
+const names = z.array(nonEmptyText, 'must be a list').min(1, 'must name one, or be left out').optional()
 
 const yes = z.literal(true, 'must be true, or be left out').optional()
 
@@ -69,11 +66,6 @@ const rule = object(
  * Permission rules. An empty list is refused, because it is ambiguous: everything or nothing could be allowed.
  */
 export const permissionsSchema = z.array(rule, 'must be a list of rules').min(1, 'must list a rule, or be left out')
-
-/** Known keys at `path` within `permissions`. */
-export function permissionKeysAt(path: readonly PropertyKey[]): readonly string[] {
-  return path.includes('who') ? Object.keys(who.shape) : Object.keys(rule.shape)
-}
 
 /** The rules of a file with their places; undefined without rules. */
 export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | undefined {

@@ -2,14 +2,11 @@ import { z } from 'zod'
 import { type ConnectionRateLimits, defaultConnectionRates } from '../access/connection-rates.ts'
 import type { SendingRates } from '../access/message-rates.ts'
 import type { Rate } from '../access/token-bucket.ts'
-import { object } from './object.ts'
+import { wholeNumber } from '../admin/fields.ts'
+import { object } from './schema-parts.ts'
 
-const wholeNumber = (most: number): z.ZodType<number> => {
-  const message = `must be a whole number from 1 to ${most}`
-  return z.int(message).min(1, message).max(most, message)
-}
-const messages = wholeNumber(1_000_000_000)
-const bytes = wholeNumber(2 ** 40)
+const messages = wholeNumber(1, 1_000_000_000)
+const bytes = wholeNumber(1, 2 ** 40)
 
 const sendingShape = {
   messagesPerSecond: messages.optional().describe('Messages per second.'),
@@ -17,8 +14,6 @@ const sendingShape = {
   bytesPerSecond: bytes.optional().describe('Bytes of topics, payloads and properties per second.'),
   bytesBurst: bytes.optional().describe('Bytes that may come at once. Default: `bytesPerSecond`.'),
 }
-
-export const sendingKeys = Object.keys(sendingShape)
 
 /** Send rates in messages, bytes or both. The default burst is the amount of one second. */
 export const sendingSchema = object(sendingShape, 'a map with messagesPerSecond or bytesPerSecond').transform(
@@ -39,10 +34,10 @@ export const sendingSchema = object(sendingShape, 'a map with messagesPerSecond 
 )
 
 const connectionsShape = {
-  atOnce: wholeNumber(1_000_000).optional().describe('Open connections. Default: no limit.'),
-  beforeConnect: wholeNumber(1_000_000).optional().describe('Open connections that have not sent CONNECT.'),
-  perSecond: wholeNumber(1_000_000).optional().describe('New connections per second.'),
-  burst: wholeNumber(1_000_000)
+  atOnce: wholeNumber(1, 1_000_000).optional().describe('Open connections. Default: no limit.'),
+  beforeConnect: wholeNumber(1, 1_000_000).optional().describe('Open connections that have not sent CONNECT.'),
+  perSecond: wholeNumber(1, 1_000_000).optional().describe('New connections per second.'),
+  burst: wholeNumber(1, 1_000_000)
     .optional()
     .describe('New connections that may come at once. Where only `perSecond` is set, the default is the same number.'),
 }
@@ -63,12 +58,6 @@ const ratesShape = {
 }
 
 export const ratesSchema = object(ratesShape, 'a map with client, user, over or connections')
-
-/** Known keys at `path` within `rates`. */
-export function rateKeysAt(path: readonly PropertyKey[]): readonly string[] {
-  if (path.length === 1) return Object.keys(ratesShape)
-  return path[1] === 'connections' ? Object.keys(connectionsShape) : sendingKeys
-}
 
 /** @param given the `connections` of a file's `rates` */
 export function connectionRatesOf(given: z.output<typeof connectionsSchema> = {}): ConnectionRateLimits {

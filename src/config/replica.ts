@@ -2,8 +2,7 @@ import { z } from 'zod'
 import type { ReplicaSettings } from '../replica/replicator.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, type ReadFile } from './files.ts'
-import { fileName } from './listener-schema.ts'
-import { object } from './object.ts'
+import { fileName, object } from './schema-parts.ts'
 import type { Problem } from './problem.ts'
 import { replicaUrlText, splitPassword } from './replica-url.ts'
 
@@ -53,7 +52,6 @@ export const replicaSchema = z.preprocess(
   (value) => (typeof value === 'string' ? { url: value } : value),
   object(replicaShape, 'a URL, or a map with a url'),
 )
-export const replicaKeys = Object.keys(replicaShape)
 
 interface RequestedReplica {
   /** Of an option or variable. */

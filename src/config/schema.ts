@@ -1,25 +1,24 @@
 import { z } from 'zod'
-import { nodeName, plainFilter } from '../admin/fields.ts'
+import { nodeName, plainFilter, wholeNumber } from '../admin/fields.ts'
 import { tokenScopes } from '../admin/route.ts'
-import { settingShapes } from '../admin/sources/settings.ts'
 import type { Limits } from '../broker/limits.ts'
 import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
-import { authKeysAt, authSchema } from './auth-schema.ts'
-import { deadLetterKeys, deadLettersSchema } from './dead-letters.ts'
+import { authSchema } from './auth-schema.ts'
+import { deadLettersSchema } from './dead-letters.ts'
 import { clusterTexts, limitTexts, storeTexts } from './descriptions.ts'
 import { parseHostPort } from './host-port.ts'
-import { address, durability, fileName, listenerKeysAt, listenerSchema } from './listener-schema.ts'
+import { address, durability, listenerSchema } from './listener-schema.ts'
 import { logLevels } from '../admin/log-level.ts'
-import { object } from './object.ts'
-import { permissionKeysAt, permissionsSchema } from './permissions.ts'
-import { memoryKeys, memorySchema } from './memory.ts'
-import { rateKeysAt, ratesSchema } from './rates.ts'
-import { replicaKeys, replicaSchema } from './replica.ts'
+import { fileName, flag, object } from './schema-parts.ts'
+import { permissionsSchema } from './permissions.ts'
+import { memorySchema } from './memory.ts'
+import { ratesSchema } from './rates.ts'
+import { replicaSchema } from './replica.ts'
 import { sourcesSchema } from './sources.ts'
 import type { StoreConfig } from './store.ts'
-import { tenantKeysAt, tenantsSchema } from './tenants.ts'
-import { tracingKeys, tracingSchema } from './tracing.ts'
+import { tenantsSchema } from './tenants.ts'
+import { tracingSchema } from './tracing.ts'
 
 const kibibyte = 2 ** 10
 const mebibyte = 2 ** 20
@@ -27,10 +26,12 @@ const gibibyte = 2 ** 30
 const tebibyte = 2 ** 40
 const million = 1_000_000
 
+type Bounds = readonly [least: number, most: number]
+
 // Bounds of the limits. Some come from the protocol: 268,435,460 is the size of the largest packet (MQTT 5.0, 2.1.4), a 3.1.1
 // server must accept client ids of 23 bytes (3.1.3.1), and many fields have two or four bytes. The others detect mistakes such as
 // wrong units.
-const limitBounds: Record<keyof Limits, readonly [least: number, most: number]> = {
+const limitBounds: Record<keyof Limits, Bounds> = {
   packetBytes: [128, 268_435_460],
   packetBytesBeforeConnect: [128, 268_435_460],
   bytesBeforeConnectTotal: [mebibyte, tebibyte],
@@ -67,7 +68,7 @@ const limitBounds: Record<keyof Limits, readonly [least: number, most: number]> 
 }
 
 // A start replays the log since the last checkpoint. Checkpoints, compaction and a full disk need some free space.
-const storeBounds: Record<keyof StoreConfig, readonly [least: number, most: number]> = {
+const storeBounds: Record<keyof StoreConfig, Bounds> = {
   segmentBytes: [mebibyte, gibibyte],
   checkpointBytes: [mebibyte, 4 * gibibyte],
   cacheBytes: [mebibyte, 64 * gibibyte],
@@ -76,7 +77,7 @@ const storeBounds: Record<keyof StoreConfig, readonly [least: number, most: numb
 }
 
 // A barrier of 0 does not wait. Tombstones must be kept longer than any node is unavailable.
-const clusterBounds: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, readonly [least: number, most: number]> = {
+const clusterBounds: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, Bounds> = {
   handoffMessages: [0, 1000 * million],
   handoffBytes: [0, tebibyte],
   handoffAfterMs: [100, 3_600_000],
@@ -91,15 +92,10 @@ export const storeNames = Object.keys(storeBounds) as (keyof StoreConfig)[]
 const overflows: readonly Overflow[] = ['drop-oldest', 'drop-newest', 'reject']
 const absentOwners: readonly ClusterSettings['absentOwner'][] = ['wait', 'fresh']
 
-// Messages are shown after the name of the key and before the value.
-const wholeNumber = ([least, most]: readonly [number, number]): z.ZodType<number> => {
-  const message = `must be a whole number from ${least} to ${most}`
-  return z.int(message).min(least, message).max(most, message)
-}
-const numbers = <Name extends string>(bounds: Record<Name, readonly [number, number]>, texts: Record<Name, string>) =>
+const numbers = <Name extends string>(bounds: Record<Name, Bounds>, texts: Record<Name, string>) =>
   Object.fromEntries(
-    (Object.keys(bounds) as Name[]).map((name) => [name, wholeNumber(bounds[name]).describe(texts[name])]),
-  ) as Record<Name, z.ZodType<number>>
+    Object.entries<Bounds>(bounds).map(([name, range]) => [name, wholeNumber(...range).describe(texts[name as Name])]),
+  ) as Record<Name, z.ZodInt>
 
 const hostPort = (least: number) =>
   z.string('must be an address like 127.0.0.1:7001').transform((text, context) => {
@@ -128,9 +124,7 @@ export const fields = {
   url: address,
   data: directory.describe('Directory for everything that must survive a restart.'),
   logLevel: z.enum(logLevels, `must be ${logLevels.join(', ')}`).describe('Least severe messages that are logged.'),
-  allowPublic: z
-    .boolean('must be true or false')
-    .describe('Lets a listener accept other machines although clients need no log-in there.'),
+  allowPublic: flag.describe('Lets a listener accept other machines although clients need no log-in there.'),
   durability: durability.describe(
     'What an acknowledgement waits for: `fsync` until the message is synced to disk, `os` until it is written, `memory` for nothing. With a `replica` the default is `replicated`, which also waits for the database.',
   ),
@@ -272,24 +266,32 @@ export type FileConfig = z.output<typeof fileSchema>
 export type FileCluster = z.output<typeof cluster>
 export type FileAdmin = z.output<typeof admin>
 
-/** Known keys at `path`, for suggestions. */
+export interface JsonSchema {
+  readonly type?: string | readonly string[]
+  readonly description?: string
+  readonly default?: unknown
+  readonly properties?: Readonly<Record<string, JsonSchema>>
+  readonly additionalProperties?: JsonSchema | boolean
+  readonly required?: readonly string[]
+  readonly items?: JsonSchema
+}
+
+let jsonSchema: JsonSchema | undefined
+
+/** JSON Schema of the configuration file. Editors know draft 7 best. */
+export function configSchema(): JsonSchema {
+  return (jsonSchema ??= z.toJSONSchema(fileSchema, {
+    io: 'input',
+    unrepresentable: 'any',
+    target: 'draft-7',
+  }) as JsonSchema)
+}
+
+/** The keys of the map at `path`, for suggestions. */
 export function keysAt(path: readonly PropertyKey[]): readonly string[] {
-  if (path.length === 0) return Object.keys(fileSchema.shape)
-  if (path[0] === 'limits') return limitNames
-  if (path[0] === 'store') return storeNames
-  if (path[0] === 'cluster') return Object.keys(fields.cluster)
-  if (path[0] === 'admin') return Object.keys(path.length > 1 ? adminToken.shape : admin.shape)
-  if (path[0] === 'audit') return Object.keys(audit.shape)
-  if (path[0] === 'auth') return authKeysAt(path)
-  if (path[0] === 'permissions') return permissionKeysAt(path)
-  if (path[0] === 'tenants') return tenantKeysAt(path)
-  if (path[0] === 'queues') return Object.keys(settingShapes.queue)
-  if (path[0] === 'streams') return Object.keys(settingShapes.stream)
-  if (path[0] === 'memory') return memoryKeys
-  if (path[0] === 'replica') return replicaKeys
-  if (path[0] === 'tracing') return tracingKeys
-  if (path[0] === 'deadLetters') return deadLetterKeys
-  if (path[0] === 'rates') return rateKeysAt(path)
-  if (path[0] === 'durabilityByTopic') return Object.keys(durabilityRule.shape)
-  return listenerKeysAt(path)
+  return Object.keys(path.reduce(schemaAt, configSchema()).properties ?? {})
+}
+
+function schemaAt({ properties, items, additionalProperties }: JsonSchema, key: PropertyKey): JsonSchema {
+  return typeof additionalProperties === 'object' ? additionalProperties : (items ?? properties?.[String(key)] ?? {})
 }

@@ -2,8 +2,8 @@ import { z } from 'zod'
 import { wholeNumber } from '../admin/fields.ts'
 import type { ConfiguredTenants, TenantSettings } from '../broker/tenants.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
-import { object } from './object.ts'
-import { sendingKeys, sendingSchema } from './rates.ts'
+import { object } from './schema-parts.ts'
+import { sendingSchema } from './rates.ts'
 
 const count = (least: number) => wholeNumber(least, 1_000_000_000).optional()
 
@@ -49,8 +49,3 @@ export const tenantsSchema = z
     named.delete(others)
     return { named, others: terms }
   })
-
-/** Known keys at `path` within `tenants`. */
-export function tenantKeysAt(path: readonly PropertyKey[]): readonly string[] {
-  return path.length === 2 ? Object.keys(tenantLimitsShape) : sendingKeys
-}

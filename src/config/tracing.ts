@@ -1,8 +1,7 @@
 import { z } from 'zod'
 import type { ParsedFile } from './file.ts'
-import { besideFile, faultText, type ReadFile } from './files.ts'
-import { fileName } from './listener-schema.ts'
-import { object } from './object.ts'
+import { besideFile, type ReadFile, tryRead } from './files.ts'
+import { fileName, object } from './schema-parts.ts'
 import type { Problem } from './problem.ts'
 
 /** Where spans are sent, and which messages are traced. */
@@ -36,7 +35,6 @@ const tracingShape = {
 }
 
 export const tracingSchema = object(tracingShape, 'a map with an endpoint')
-export const tracingKeys = Object.keys(tracingShape)
 
 /** Reads the file with headers. Adds mistakes to `problems`. */
 export function tracingOf(
@@ -55,12 +53,7 @@ export function tracingOf(
   if (url === undefined) wrong('must be a URL like http://127.0.0.1:4318, without user and password', 'endpoint')
   if (headersFile !== undefined) {
     const source = besideFile(file.source, headersFile)
-    let text = ''
-    try {
-      text = readFile(source, true)
-    } catch (fault) {
-      wrong(`cannot read ${source}: ${faultText(fault)}`)
-    }
+    const text = tryRead(readFile, source, true, wrong) ?? ''
     for (const [index, line] of text.split(/\r\n|\r|\n/).entries()) {
       if (line.trim() === '') continue
       // The line is not shown, because it may contain a secret.

@@ -1,12 +1,13 @@
 import { accessSync, constants, existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
+import { isMissing } from './files/file-system.ts'
 
 /**
  * The cause why `path` cannot be created: Node reports ENOENT for a missing folder on a read-only file system.
  * @returns the system's EROFS in that case, `fault` otherwise
  */
 export function readOnlyCause(path: string, fault: unknown): unknown {
-  if ((fault as NodeJS.ErrnoException).code !== 'ENOENT') return fault
+  if (!isMissing(fault)) return fault
   let folder = dirname(resolve(path))
   while (!existsSync(folder)) folder = dirname(folder)
   try {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { configSchema } from '../../src/config/keys.ts'
+import { configSchema } from '../../src/config/schema.ts'
 import { needsRestart } from '../../src/config/settings.ts'
 
 test('each section that the reference says needs a restart is reported so by a reload', () => {

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { isMissing, writeAtomically } from './file-system.ts'
 import { readText } from './read-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { isReadableByOthers } from './file-access.ts'
@@ -25,11 +26,11 @@ export function openToken(file: string): string {
   try {
     return readToken(file)
   } catch (fault) {
-    if ((fault as { cause?: NodeJS.ErrnoException }).cause?.code !== 'ENOENT') throw fault
+    if (!isMissing((fault as Error).cause)) throw fault
   }
   const token = randomBytes(32).toString('base64url')
   try {
-    write(file, `${token}\n`, true)
+    writeAtomically(file, `${token}\n`, true)
   } catch (fault) {
     throw new AdminTokenError(`cannot write the admin token to ${file}: ${(fault as Error).message}`, { cause: fault })
   }
@@ -39,14 +40,14 @@ export function openToken(file: string): string {
 /** @throws AdminTokenError; its cause is the system's error when the file cannot be read */
 export function readToken(file: string): string {
   let text: string
-  let open: boolean
+  let isExposed: boolean
   try {
     text = readText(file)
-    open = isReadableByOthers(statSync(file))
+    isExposed = isReadableByOthers(statSync(file))
   } catch (fault) {
     throw new AdminTokenError(`cannot read the admin token ${file}: ${(fault as Error).message}`, { cause: fault })
   }
-  if (open)
+  if (isExposed)
     throw new AdminTokenError(
       `other users of this machine can read the admin token in ${file}: delete it, and the next start creates another`,
     )
@@ -64,7 +65,7 @@ export function readToken(file: string): string {
 export function writeAdminUrl(data: string, url: string): void {
   removeAdminUrl(data)
   // Not synced: the file is useful only while the process runs.
-  write(join(resolve(data), 'admin'), `${url}\n`, false)
+  writeAtomically(join(resolve(data), 'admin'), `${url}\n`, false)
 }
 
 export function removeAdminUrl(data: string): void {
@@ -85,20 +86,7 @@ export async function readAdminUrl(data: string): Promise<string | undefined> {
   try {
     return readFileSync(join(resolve(data), 'admin'), 'utf8').trim()
   } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw fault
-  }
-}
-
-// Atomic, and readable only by the owner from the start.
-function write(file: string, text: string, flush: boolean): void {
-  const draft = `${file}.new`
-  rmSync(draft, { force: true })
-  try {
-    writeFileSync(draft, text, { mode: 0o600, flag: 'wx', flush })
-    renameSync(draft, file)
-  } catch (fault) {
-    rmSync(draft, { force: true })
+    if (isMissing(fault)) return undefined
     throw fault
   }
 }

@@ -1,17 +1,8 @@
 import { randomBytes } from 'node:crypto'
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  writeFileSync,
-} from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
+import { existsSync, readFileSync, renameSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { DamagedIndexError, type Disk } from '../../host.ts'
+import { createFolder, namesIn, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 import { checkIndexFile, lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
@@ -131,15 +122,6 @@ export function identityOf(root: string): FolderIdentity | undefined {
   )
 }
 
-export function namesIn(root: string): string[] {
-  try {
-    return readdirSync(root)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
-}
-
 function parseIdentity(root: string, text: string): FolderIdentity {
   const { store, format, id } = fieldsOf(text)
   // Checked first, because a newer version may have changed the other fields.
@@ -167,9 +149,7 @@ function fieldsOf(text: string): { readonly [name in 'store' | 'format' | 'id']?
 
 /** Atomic and durable. */
 export function writeIdentity(root: string, id: number): void {
-  const draft = join(root, `${identityName}.new`)
-  writeFileSync(draft, `${JSON.stringify({ store: 'godwit', format: dataFormat, id })}\n`, { mode: 0o600, flush: true })
-  renameSync(draft, join(root, identityName))
+  writeAtomically(join(root, identityName), `${JSON.stringify({ store: 'godwit', format: dataFormat, id })}\n`, true)
   sync(root)
 }
 
@@ -200,21 +180,4 @@ function damaged(root: string, cause: DamagedIndexError): DataFolderError {
     `${root} is damaged: ${cause.message}; restore the whole folder from a backup`,
     cause,
   )
-}
-
-/** Creates a folder and its missing parents, durably. */
-export function createFolder(root: string): void {
-  const first = mkdirSync(root, { recursive: true, mode: 0o700 })
-  if (first === undefined) return
-  for (let at = root; at.length >= first.length; at = dirname(at)) sync(dirname(at))
-}
-
-/** Syncs a file, or the entries of a folder. */
-export function sync(path: string): void {
-  const descriptor = openSync(path, 'r')
-  try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
 }

@@ -1,5 +1,6 @@
 import { closeSync, fstatSync, openSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { isMissing } from './file-system.ts'
 
 /** The state of a node in its data folder. A snapshot needs the index before the log, a restore `store.json` last. */
 export const stateEntries = ['index', 'log', 'quarantine', 'cluster', 'admin-token', 'decoy-key', 'store.json'] as const
@@ -42,7 +43,7 @@ export class DataSnapshot {
         const files = names.map((name) => this.#measure(name))
         if (this.#names().join('\0') === names.join('\0')) return files
       } catch (fault) {
-        if ((fault as NodeJS.ErrnoException).code !== 'ENOENT') throw fault
+        if (!isMissing(fault)) throw fault
       }
     return undefined
   }

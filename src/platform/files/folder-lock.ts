@@ -1,6 +1,8 @@
-import { closeSync, mkdirSync, openSync, readdirSync, renameSync, unlinkSync } from 'node:fs'
+import { closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
 import { join } from 'node:path'
+import { listening } from '../net/sockets.ts'
+import { isMissing, namesIn } from './file-system.ts'
 
 /**
  * Locks a folder for one process with a listening Unix socket in it. The kernel closes the socket when the process ends in any
@@ -37,12 +39,12 @@ export class FolderLock {
       const others = readdirSync(folder).filter((other) => other !== `${name}.lock`)
       for (const other of others)
         if (other.endsWith('.lock') && (await isListening(folder, other))) throw new LockedError(parseInt(other))
-      for (const other of others) unlinkIfThere(join(folder, other))
+      for (const other of others) rmSync(join(folder, other), { force: true })
       return lock
     } catch (error) {
       lock.release()
       // The process that holds the lock has removed our socket.
-      throw (error as NodeJS.ErrnoException).code === 'ENOENT' ? new LockedError(undefined) : error
+      throw isMissing(error) ? new LockedError(undefined) : error
     }
   }
 
@@ -54,7 +56,7 @@ export class FolderLock {
 
   /** Safe to call twice. */
   release(): void {
-    unlinkIfThere(this.#path)
+    rmSync(this.#path, { force: true })
     this.#server.close()
   }
 }
@@ -70,16 +72,11 @@ export class LockedError extends Error {
 function listen(folder: string, name: string): Promise<Server> {
   // Node unlinks the path of a listening socket at close; ours is renamed by then, so `release` unlinks it.
   const server = createServer((socket) => socket.destroy()).unref()
-  return withAddress(
-    folder,
-    name,
-    (address) =>
-      new Promise((resolve, reject) => {
-        server.once('error', reject)
-        // Later errors, such as EMFILE, are harmless: a connection in the backlog already shows that the lock is held.
-        server.listen(address, () => resolve(server.off('error', reject).on('error', () => undefined)))
-      }),
-  )
+  return withAddress(folder, name, async (address) => {
+    await listening(server, { path: address })
+    // Later errors, such as EMFILE, are harmless: a connection in the backlog already shows that the lock is held.
+    return server.on('error', () => undefined)
+  })
 }
 
 /** In doubt true, for example with a full backlog or a socket of another user. */
@@ -110,22 +107,5 @@ async function withAddress<T>(folder: string, name: string, use: (address: strin
     return await use(`/proc/self/fd/${descriptor}/${name}`)
   } finally {
     closeSync(descriptor)
-  }
-}
-
-function namesIn(folder: string): string[] {
-  try {
-    return readdirSync(folder)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
-}
-
-function unlinkIfThere(path: string): void {
-  try {
-    unlinkSync(path)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
   }
 }

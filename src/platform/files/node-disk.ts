@@ -19,6 +19,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk, DiskFault, DiskFile } from '../../host.ts'
+import { isMissing } from './file-system.ts'
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
 export class NodeDisk implements Disk {
@@ -39,7 +40,7 @@ export class NodeDisk implements Disk {
       const entries = readdirSync(join(this.#root, folder), { withFileTypes: true })
       return entries.flatMap((entry) => (entry.isFile() ? [entry.name] : [])).sort()
     } catch (error) {
-      if ((error as DiskFault).code === 'ENOENT') return []
+      if (isMissing(error)) return []
       throw error
     }
   }

@@ -1,6 +1,7 @@
 import { closeSync, constants, fstatSync, openSync } from 'node:fs'
 import { access, type FileHandle, open, readFile, realpath, rename, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { isMissing, isSystemError } from './file-system.ts'
 import { chunksOf, decodeText, textPieces } from './read-file.ts'
 import { chmodHint, isReadableByOthers } from './file-access.ts'
 
@@ -74,7 +75,7 @@ export async function changeOwned(
     }
   } catch (fault) {
     await removeDraft(handle, draft)
-    throw isSystem(fault) ? new OwnedFileError(`cannot change ${file}: ${fault.message}`, { cause: fault }) : fault
+    throw isSystemError(fault) ? new OwnedFileError(`cannot change ${file}: ${fault.message}`, { cause: fault }) : fault
   }
   await syncFolder(dirname(real))
 }
@@ -115,7 +116,7 @@ async function versionOf(file: string): Promise<string | undefined> {
     const { ino, size, mtimeNs, ctimeNs } = await stat(file, { bigint: true })
     return [ino, size, mtimeNs, ctimeNs].join(' ')
   } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    if (isMissing(fault)) return undefined
     throw fault
   }
 }
@@ -168,8 +169,4 @@ async function removeDraft(handle: FileHandle | undefined, draft: string): Promi
 async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, 'r')
   await folder.sync().finally(() => folder.close())
-}
-
-function isSystem(fault: unknown): fault is NodeJS.ErrnoException {
-  return (fault as NodeJS.ErrnoException).syscall !== undefined
 }

@@ -1,7 +1,8 @@
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk } from '../../host.ts'
-import { createFolder, type DataFolder, sync, writeIdentity } from './data-folder.ts'
+import { type DataFolder, writeIdentity } from './data-folder.ts'
+import { createFolder, sync } from './file-system.ts'
 
 const markName = 'replica-id'
 const storeEntries = ['log', 'index']

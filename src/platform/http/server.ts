@@ -2,6 +2,7 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { Bytes, Log } from '../../host.ts'
+import { listening } from '../net/sockets.ts'
 import { eventStream, type EventStream } from './event-stream.ts'
 
 /** A request without its body. */
@@ -76,13 +77,7 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
     socket.once('finish', () => socket.destroy())
     socket.end(`HTTP/1.1 ${status} Refused\r\n${head}\r\n${body}`)
   })
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ host, port }, () => {
-      server.off('error', reject)
-      resolve()
-    })
-  })
+  await listening(server, { host, port })
   server.on('error', (err) => log.error({ err }, 'the admin listener could not accept a connection'))
   return {
     port: (server.address() as AddressInfo).port,

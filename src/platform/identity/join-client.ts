@@ -1,5 +1,6 @@
 import { createHash, createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, type ConnectionOptions, type DetailedPeerCertificate, type TLSSocket } from 'node:tls'
+import { splitAddress } from '../net/sockets.ts'
 import { isIssuedBy, verifyAuthorities } from './authorities.ts'
 import { certificateOwner } from './cluster-names.ts'
 import { parseToken } from './join-token.ts'
@@ -105,13 +106,8 @@ async function fetchAuthority(address: string, fingerprint: Buffer): Promise<str
 }
 
 function connectTls(address: string, options: ConnectionOptions): Promise<TLSSocket> {
-  const colon = address.lastIndexOf(':')
-  const host = address.slice(0, colon).replace(/^\[|\]$/g, '')
   return new Promise((resolve, reject) => {
-    const socket = connect({
-      ...{ host, port: Number(address.slice(colon + 1)), ALPNProtocols: [alpn.join], minVersion: 'TLSv1.3' },
-      ...options,
-    })
+    const socket = connect({ ...splitAddress(address), ALPNProtocols: [alpn.join], minVersion: 'TLSv1.3', ...options })
     const timer = setTimeout(() => socket.destroy(new Error('it does not answer in time')), timeoutMs)
     socket.on('error', (fault: Error) => reject(new Error(reasonOf(fault))))
     socket.once('close', () => {

@@ -1,16 +1,7 @@
-import {
-  closeSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
+import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { isReadableByOthers } from '../files/file-access.ts'
+import { isMissing, isSystemError, sync, writeAtomically } from '../files/file-system.ts'
 import { readOnlyCause } from '../read-only.ts'
 
 /** An unusable file or folder with secrets. The message names it, and says what to do. */
@@ -28,21 +19,18 @@ export function readSecret(file: string): string | undefined {
       )
     return text
   } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw isSystem(fault) ? cannot('read', file, fault) : fault
+    if (isMissing(fault)) return undefined
+    throw isSystemError(fault) ? cannot('read', file, fault) : fault
   }
 }
 
 /** Writes a file atomically and durably, readable only by its owner. @throws ClusterIdentityError */
 export function writeSecret(file: string, text: string): void {
-  const draft = `${file}.new`
   try {
-    rmSync(draft, { force: true })
-    writeFileSync(draft, text, { mode: 0o600, flag: 'wx', flush: true })
-    renameSync(draft, file)
-    syncFolder(dirname(file))
+    writeAtomically(file, text, true)
+    sync(dirname(file))
   } catch (fault) {
-    throw isSystem(fault) ? cannot('write', file, fault) : fault
+    throw isSystemError(fault) ? cannot('write', file, fault) : fault
   }
 }
 
@@ -50,11 +38,11 @@ export function writeSecret(file: string, text: string): void {
 export function claimFile(file: string, text: string): boolean {
   try {
     writeFileSync(file, text, { mode: 0o600, flag: 'wx', flush: true })
-    syncFolder(dirname(file))
+    sync(dirname(file))
     return true
   } catch (fault) {
     if ((fault as NodeJS.ErrnoException).code === 'EEXIST') return false
-    throw isSystem(fault) ? cannot('write', file, fault) : fault
+    throw isSystemError(fault) ? cannot('write', file, fault) : fault
   }
 }
 
@@ -62,32 +50,19 @@ export function claimFile(file: string, text: string): boolean {
 export function removeSecret(file: string): void {
   try {
     rmSync(file, { force: true })
-    syncFolder(dirname(file))
+    sync(dirname(file))
   } catch (fault) {
-    throw isSystem(fault) ? cannot('remove', file, fault) : fault
+    throw isSystemError(fault) ? cannot('remove', file, fault) : fault
   }
 }
 
 /** @throws ClusterIdentityError */
 export function makeSecretFolder(path: string): void {
   try {
-    if (mkdirSync(path, { recursive: true, mode: 0o700 }) !== undefined) syncFolder(dirname(path))
+    if (mkdirSync(path, { recursive: true, mode: 0o700 }) !== undefined) sync(dirname(path))
   } catch (fault) {
-    throw isSystem(fault) ? cannot('make', path, readOnlyCause(path, fault) as Error) : fault
+    throw isSystemError(fault) ? cannot('make', path, readOnlyCause(path, fault) as Error) : fault
   }
-}
-
-function syncFolder(path: string): void {
-  const descriptor = openSync(path, 'r')
-  try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
-}
-
-function isSystem(fault: unknown): fault is NodeJS.ErrnoException {
-  return (fault as NodeJS.ErrnoException).syscall !== undefined
 }
 
 function cannot(verb: string, path: string, fault: Error): ClusterIdentityError {

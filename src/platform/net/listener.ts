@@ -5,6 +5,7 @@ import { createServer as createTlsServer, type Server as TlsServer, type TlsOpti
 import type { Log, Stream, StreamEvents } from '../../host.ts'
 import type { EndedSockets } from './ended-sockets.ts'
 import { type PendingConnection, type PendingConnections, plainBytes, tlsBytes } from './pending-connections.ts'
+import { listening } from './sockets.ts'
 import { type TrustedProxies, readProxyHeader } from './trusted-proxies.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import { SocketStream } from './socket-stream.ts'
@@ -62,13 +63,7 @@ export async function openListener(options: ListenOptions): Promise<OpenListener
   const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }, (socket) =>
     acceptor.accept(socket),
   )
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ host, port, backlog: 4096 }, () => {
-      server.off('error', reject)
-      resolve()
-    })
-  })
+  await listening(server, { host, port, backlog: 4096 })
   // For example EMFILE: one connection is refused, and the listener continues.
   const throttle = new LogThrottle(pending.clock)
   server.on('error', (err: Error & { code?: string }) => {

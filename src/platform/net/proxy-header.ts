@@ -1,5 +1,6 @@
 import { isIPv4, isIPv6, SocketAddress } from 'node:net'
 import type { Bytes } from '../../host.ts'
+import type { PeerAddress } from './pending-connections.ts'
 
 /**
  * State of a PROXY header.
@@ -9,13 +10,8 @@ import type { Bytes } from '../../host.ts'
  */
 export type ProxyReading =
   | { readonly kind: 'more' }
-  | { readonly kind: 'read'; readonly source: ProxySource | undefined; readonly rest: Bytes }
+  | { readonly kind: 'read'; readonly source: PeerAddress | undefined; readonly rest: Bytes }
   | { readonly kind: 'fault'; readonly why: string }
-
-export interface ProxySource {
-  readonly address: string
-  readonly port: number
-}
 
 /** The longest line of version 1, with its end (haproxy's proxy-protocol.txt, 2.1). */
 const longestLine = 107

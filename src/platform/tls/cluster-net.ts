@@ -8,6 +8,7 @@ import { alpn } from '../identity/join-wire.ts'
 import type { NodeIdentity } from '../identity/node-identity.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import { SocketStream } from '../net/socket-stream.ts'
+import { listening, splitAddress } from '../net/sockets.ts'
 import { underlyingSocket } from './contexts.ts'
 
 export interface TlsNetOptions {
@@ -51,10 +52,8 @@ export class TlsNet implements Net {
     opened: (stream: Stream, node: string) => StreamEvents,
     failed: (fault: Error & { readonly code?: string }) => void,
   ): void {
-    const colon = address.lastIndexOf(':')
     const socket = connect({
-      host: address.slice(0, colon).replace(/^\[|\]$/g, ''),
-      port: Number(address.slice(colon + 1)),
+      ...splitAddress(address),
       ...this.#credentials(),
       ALPNProtocols: [alpn.link],
       // The node name comes from the certificate; the address does not matter.
@@ -120,13 +119,7 @@ export class TlsNet implements Net {
       // Node does not close the socket after a handshake timeout.
       socket.destroy()
     })
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject)
-      server.listen({ host, port, backlog: 1024 }, () => {
-        server.off('error', reject)
-        resolve()
-      })
-    })
+    await listening(server, { host, port, backlog: 1024 })
     server.on('error', (err: Error) =>
       this.#throttle.log(err.message, (more) =>
         this.#log.error({ err, ...more }, 'the cluster port could not accept a connection'),

@@ -14,8 +14,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath, pathToFileURL } from 'node:url'
-import ts from 'typescript'
+import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { DataFolderError, openDataFolder } from '../../../src/platform/files/data-folder.ts'
 import { FolderLock, LockedError } from '../../../src/platform/files/folder-lock.ts'
@@ -42,16 +41,14 @@ async function kill(child: ChildProcess): Promise<void> {
 
 /** Starts another process that locks `data` and stays alive. @returns its first output */
 async function holder(): Promise<{ child: ChildProcess; word: string }> {
-  const lock = join(folder, 'lock.mjs')
-  const source = readFileSync(new URL('../../../src/platform/files/folder-lock.ts', import.meta.url), 'utf8')
-  const compilerOptions = { module: ts.ModuleKind.ESNext, target: ts.ScriptTarget.ES2022 }
-  writeFileSync(lock, ts.transpileModule(source, { compilerOptions }).outputText)
+  const lock = new URL('../../../src/platform/files/folder-lock.ts', import.meta.url)
+  const hooks = `--import=${new URL('../../support/typescript.mjs', import.meta.url).href}`
   const script = `
-    import { FolderLock } from ${JSON.stringify(pathToFileURL(lock).href)}
+    import { FolderLock } from ${JSON.stringify(lock.href)}
     const [folder, unique] = process.argv.slice(-2)
     FolderLock.take(folder, unique).then(() => console.log('held'), (error) => console.log(error.message))
     process.stdin.resume()`
-  const args = ['--input-type=module', '-e', script, '--', join(data, 'lock'), `other${children.length}`]
+  const args = [hooks, '--input-type=module', '-e', script, '--', join(data, 'lock'), `other${children.length}`]
   const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] })
   children.push(child)
   const [word] = (await once(child.stdout, 'data')) as [Buffer]

@@ -1,6 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import { ProxyHeader, type ProxyReading, type ProxySource } from '../../../src/platform/net/proxy-header.ts'
+import type { PeerAddress } from '../../../src/platform/net/pending-connections.ts'
+import { ProxyHeader, type ProxyReading } from '../../../src/platform/net/proxy-header.ts'
 import { SeededRandom } from '../../support/random.ts'
 
 const signature = '0d0a0d0a000d0a515549540a'
@@ -18,11 +19,11 @@ const unix = `${Buffer.from('/tmp/a').toString('hex')}`.padEnd(432, '0')
 const field = (type: number, value: string): string =>
   Buffer.from([type, value.length >> 8, value.length & 255, ...Buffer.from(value)]).toString('hex')
 
-const one: ProxySource = { address: '192.0.2.1', port: 50_000 }
-const six: ProxySource = { address: '2001:db8::1', port: 50_000 }
+const one: PeerAddress = { address: '192.0.2.1', port: 50_000 }
+const six: PeerAddress = { address: '2001:db8::1', port: 50_000 }
 const longest = `PROXY TCP6 ${'ffff:'.repeat(7)}ffff ${'ffff:'.repeat(7)}ffff 65535 65535\r\n`
 
-const good: readonly (readonly [name: string, header: Buffer | string, source: ProxySource | undefined])[] = [
+const good: readonly (readonly [name: string, header: Buffer | string, source: PeerAddress | undefined])[] = [
   ['TCP4', 'PROXY TCP4 192.0.2.1 198.51.100.2 50000 1883\r\n', one],
   ['TCP4, ports at their ends', 'PROXY TCP4 0.0.0.0 255.255.255.255 0 65535\r\n', { address: '0.0.0.0', port: 0 }],
   ['TCP6', 'PROXY TCP6 2001:db8::1 2001:db8::2 50000 1883\r\n', six],
@@ -121,7 +122,7 @@ describe('headers', () => {
       for (let cut = 0; cut <= whole.length; cut += header.length > 1000 ? 7 : 1) {
         const { reading, rest } = feed([whole.subarray(0, cut), whole.subarray(cut)])
         expect(reading).toMatchObject({ kind: 'read' })
-        expect((reading as { source?: ProxySource }).source).toEqual(source)
+        expect((reading as { source?: PeerAddress }).source).toEqual(source)
         expect(rest).toEqual(client)
       }
       const { used, rest } = feed(each(whole))

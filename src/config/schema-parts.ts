@@ -6,3 +6,7 @@ export const object = <Shape extends z.core.$ZodLooseShape>(
   what: string,
 ): z.ZodObject<Shape, z.core.$strict> =>
   z.strictObject(shape, { error: (issue) => (issue.code === 'invalid_type' ? `must be ${what}` : undefined) })
+
+export const fileName = z.string('must be a file name').min(1, 'must be a file name')
+export const flag = z.boolean('must be true or false')
+export const nonEmptyText = z.string('must be a text').min(1, 'must not be empty')

@@ -1,0 +1,53 @@
+import { closeSync, fsyncSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
+
+// Blocking operations on files and folders. They throw as `node:fs` does.
+
+/** The entries of a folder; none if it does not exist. */
+export function namesIn(folder: string): string[] {
+  try {
+    return readdirSync(folder)
+  } catch (error) {
+    if (isMissing(error)) return []
+    throw error
+  }
+}
+
+/** Creates a folder and its missing parents, durably, for the owner only. */
+export function createFolder(root: string): void {
+  const first = mkdirSync(root, { recursive: true, mode: 0o700 })
+  if (first === undefined) return
+  for (let at = root; at.length >= first.length; at = dirname(at)) sync(dirname(at))
+}
+
+/** Syncs a file, or the entries of a folder. */
+export function sync(path: string): void {
+  const descriptor = openSync(path, 'r')
+  try {
+    fsyncSync(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+/** Replaces a file atomically. Only its owner can read it at any time. @param flush syncs the content, but not the folder */
+export function writeAtomically(file: string, text: string, flush: boolean): void {
+  const draft = `${file}.new`
+  rmSync(draft, { force: true })
+  try {
+    writeFileSync(draft, text, { mode: 0o600, flag: 'wx', flush })
+    renameSync(draft, file)
+  } catch (fault) {
+    rmSync(draft, { force: true })
+    throw fault
+  }
+}
+
+export function isMissing(fault: unknown): boolean {
+  return (fault as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
+}
+
+/** Whether a system call has failed, as opposed to a bug or one of our own errors. */
+export function isSystemError(fault: unknown): fault is NodeJS.ErrnoException {
+  return (fault as NodeJS.ErrnoException).syscall !== undefined
+}

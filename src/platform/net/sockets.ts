@@ -1,0 +1,18 @@
+import type { ListenOptions, Server } from 'node:net'
+
+/** Resolves when the server listens. Rejects with the system's error. */
+export function listening(server: Server, options: ListenOptions): Promise<void> {
+  return new Promise((resolve, reject) => {
+    server.once('error', reject)
+    server.listen(options, () => {
+      server.off('error', reject)
+      resolve()
+    })
+  })
+}
+
+/** Splits `127.0.0.1:7001` or `[::1]:7001` into options for `connect`. */
+export function splitAddress(address: string): { host: string; port: number } {
+  const colon = address.lastIndexOf(':')
+  return { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) }
+}
