@@ -10,7 +10,7 @@ export interface Clock {
   wall(): number
   /** Calls `tick` about every `periodMs` until the returned function is called. */
   every(periodMs: number, tick: () => void): () => void
-  /** Calls `run` once, after all reads of this turn of the event loop: the time to flush. */
+  /** Calls `run` once, after all reads of this turn of the event loop. Used to flush output. */
   endOfTurn(run: () => void): void
 }
 
@@ -34,7 +34,7 @@ export interface PeerCertificate {
 
 /** One peer's byte stream, as the core uses it. */
 export interface Stream {
-  /** Address and port of the peer, for logs and permission. */
+  /** Address and port of the peer, for logs and permissions. */
   readonly remote: string
   /** tcp, tls, ws or wss. */
   readonly protocol?: string
@@ -113,23 +113,23 @@ export interface DiskFault extends Error {
 }
 
 /**
- * One folder on a disk. Names are relative to it, with `/` between folders. What has no callback blocks, and is for
- * opening, rolling over and closing only; the rest never blocks the loop. All of it throws a DiskFault.
+ * One folder on a disk. Names are relative to it, with `/` between folders. Methods without a callback block, and are
+ * meant for opening, rolling over and closing. The others never block the event loop. Errors are of type DiskFault.
  */
 export interface Disk {
   /** Names of the files in `folder`, in order; none when it does not exist. */
   list(folder: string): string[]
-  /** Makes `folder` if it is not there. */
+  /** Creates `folder` if it does not exist. */
   makeFolder(folder: string): void
-  /** Opens a file for reading and writing. `create`: makes it, and it must not be there yet. */
+  /** Opens a file for reading and writing. `create`: creates it; it must not exist yet. */
   open(name: string, create: boolean): DiskFile
   remove(name: string): void
   rename(from: string, to: string): void
-  /** Makes the names in `folder` durable: files that were made, renamed or removed. '' is the folder itself. */
+  /** Makes the names in `folder` durable: files that were created, renamed or removed. '' is the folder itself. */
   syncFolder(folder: string, done: (fault: DiskFault | undefined) => void): void
   /** Bytes that can still be written. */
   freeBytes(): number
-  /** Size of the volume in bytes, with what is used. Without it the volume counts as large. */
+  /** Size of the volume in bytes, including used space. Without it the volume counts as large. */
   volumeBytes?(): number
 }
 
@@ -137,17 +137,17 @@ export interface DiskFile {
   /** Bytes in the file, when it was opened or as far as was written since. */
   readonly size: number
   /**
-   * Writes `pieces`, one behind the other, at `position`: all of it or a fault; nothing is durable before `sync`. The pieces
-   * must not change until it is done.
+   * Writes `pieces`, one after the other, at `position`. Reports a fault unless all bytes were written. Nothing is durable
+   * before `sync`. The pieces must not change until `done` is called.
    */
   write(pieces: readonly Uint8Array[], position: number, done: (fault: DiskFault | undefined) => void): void
   /** Makes everything written before this call durable (fdatasync). */
   sync(done: (fault: DiskFault | undefined) => void): void
   /** Reads up to `into.length` bytes from `position`; fewer only at the end of the file. */
   read(into: Uint8Array, position: number, done: (fault: DiskFault | undefined, count: number) => void): void
-  /** The same, and blocks. */
+  /** As `read`, but blocks. */
   readNow(into: Uint8Array, position: number): number
-  /** Cuts the file, and makes that durable. Blocks. */
+  /** Truncates the file, and makes that durable. Blocks. */
   truncate(size: number): void
   close(): void
 }

@@ -144,7 +144,7 @@ function clientIdOf(name: string): string {
 
 /** The `Entry` of a new message. */
 export function entryOf(message: Message): number {
-  return Entry.waiting | flagsOf(message) | (Math.min(message.bytes, Entry.mostBytes) << Entry.bytesShift)
+  return Entry.waiting | flagsOf(message) | (Math.min(message.bytes, Entry.maxBytes) << Entry.bytesShift)
 }
 
 /** The bits of an `Entry` that are stored with the recipient. */

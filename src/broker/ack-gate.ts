@@ -25,7 +25,7 @@ export interface AckSender {
  */
 export class AckGate {
   readonly #store: Store
-  /** Of acknowledgements for anything but a message. */
+  /** The durability that all acknowledgements wait for, except those of messages. */
   readonly #changeDurability: Durability
   readonly #written = new AckRingBuffer()
   readonly #synced = new AckRingBuffer()
@@ -98,7 +98,7 @@ export class AckGate {
       if (queue !== undefined) return queue.add({ lsn, send, packetId, reason, durability, wait, next: undefined })
     }
     if (durability === 'fsync' || client.heldSyncs > 0) {
-      // Not before the client's acknowledgements in the other queue. A message without subscribers has no record to sync.
+      // It must not overtake the client's acknowledgements in `#written`. A message without subscribers has no record to sync.
       const requiredLsn = client.heldAcks - 1 > client.heldSyncs ? Math.max(lsn, this.#written.last) : lsn
       const syncs = durability === 'fsync' && waits !== 0 ? needsSync : 0
       client.heldSyncs++

@@ -16,7 +16,7 @@ export class ClientAudit {
     this.#identities = identities
   }
 
-  /** @param by which source has accepted the log-in */
+  /** @param by the source that has accepted the log-in */
   loggedIn(client: Client, by: DenyingSource, user: string | undefined, tenant?: string): void {
     this.#access.audit?.write({ event: 'log-in', party: partyOf(client, user, tenant), by })
   }

@@ -25,10 +25,10 @@ export interface LogInSources {
 }
 
 /** Who denied a log-in. `nobody`: no source knew the user; `busy`: no source could check the log-in. */
-const deniers = [...sources, 'host-program', 'nobody', 'busy'] as const
+const denyingSources = [...sources, 'host-program', 'nobody', 'busy'] as const
 
 export interface LogInCounts {
-  readonly denied: Record<(typeof deniers)[number], number>
+  readonly denied: Record<(typeof denyingSources)[number], number>
   /** Attempts that had to wait since the start because of earlier failures, and those that wait now. */
   readonly waited: number
   readonly waiting: number
@@ -71,7 +71,7 @@ export class ClientAuthentication {
   readonly #parts: BrokerParts
   readonly #exchanges = new Map<Client, AuthExchange>()
   readonly #backoff = new Backoff()
-  readonly #denied = Object.fromEntries(deniers.map((by) => [by, 0])) as LogInCounts['denied']
+  readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
   #waited = 0
   #waiting = 0
   #wasRequired: boolean
@@ -129,18 +129,18 @@ export class ClientAuthentication {
       (logIn) => {
         // A reload has replaced the sources that gave this answer.
         if (access.logIns !== logIns) this.#askChain(client, credentials, then)
-        else this.#conclude(client, credentials.username, logIn, then)
+        else this.#handleLogIn(client, credentials.username, logIn, then)
       },
     )
   }
 
   /** Handles the answer of the chain or of SCRAM, also when the client has disconnected: failed guesses count. */
-  #conclude(client: Client, username: string | undefined, logIn: LogIn, then: () => void): void {
+  #handleLogIn(client: Client, username: string | undefined, logIn: LogIn, then: () => void): void {
     if ('denied' in logIn) return this.#deny(client, username, logIn)
     const { identity } = logIn
     const refusal = this.#tenantRefusal(identity)
     if (refusal !== undefined) return this.#deny(client, username, { denied: refusal, by: identity.source })
-    // If the host program decides next, only its answer ends the back-off: else guesses that it denies would never wait.
+    // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
     if (!this.#hostAuthenticates() || client.state === 'connected')
       this.#backoff.succeeded(addressOf(client), username ?? '')
     this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
@@ -221,7 +221,7 @@ export class ClientAuthentication {
     const known = identities.get(client)?.identity
     const isSameUser = known?.user === answer.identity.user && known.tenant === answer.identity.tenant
     if (client.state === 'connected' && !isSameUser) return deny({ denied: `SCRAM: ${anotherUser.message}` })
-    this.#conclude(client, user, answer, () => {
+    this.#handleLogIn(client, user, answer, () => {
       this.#exchanges.delete(client)
       if (exchange.packet) this.#askHost(client, exchange.packet, answer.data, exchange.then)
       else exchange.then(answer.data)

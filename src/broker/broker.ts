@@ -86,7 +86,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /** Queues and streams, and their consumers. */
   readonly sources: Sources
   readonly consuming: Consuming
-  /** Messages of other nodes by node; undefined while nobody needs the counts. */
+  /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
   readonly #authentication: ClientAuthentication
@@ -164,12 +164,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       publishWill: (session, will) => this.#wills.publish(session, will),
       canRouteWills: () => cluster.ready,
       sessionEnded: (session) => this.#ended(session),
-      redeliver: (message, terms, filter, from) => this.#publishing.redeliver(message, terms, filter, from),
+      redeliver: (message, options, filter, from) => this.#publishing.redeliver(message, options, filter, from),
       deliverRetained: (session, message, delivery) => this.#tracing.deliverRetained(session, message, delivery),
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
       computeRights: (session, before) =>
-        isInternal(session) ? undefined : this.parts.permissions.renewed(session, before),
+        isClusterSession(session) ? undefined : this.parts.permissions.renewed(session, before),
       joinTenant: (key) => this.tenants.join(key),
       leaveTenant: (tenant) => this.tenants.leave(tenant),
     }
@@ -177,10 +177,10 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   #stateSource(): StateSource {
     const { sessions, stored, retained, cluster } = this.parts
-    const own = (number: number) => stored.byNumber.get(number)
+    const internal = (number: number) => stored.byNumber.get(number)
     return {
       session: (number) =>
-        sessions.session(number) ?? cluster.state(number) ?? own(number) ?? this.#orphanedQueues.state(number),
+        sessions.session(number) ?? cluster.state(number) ?? internal(number) ?? this.#orphanedQueues.state(number),
       retained: (topic) => {
         const tombstone = retained.tombstone(topic)
         return tombstone ? clearingMessage(this.#context.topics.named(topic), tombstone.stamp) : retained.get(topic)
@@ -189,7 +189,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       moved: (number, seq, lsn) => {
         sessions.moved(number, seq, lsn)
         cluster.moved(number, seq, lsn)
-        own(number)?.moved(seq, lsn)
+        internal(number)?.moved(seq, lsn)
         this.#orphanedQueues.moved(number, seq, lsn)
       },
     }
@@ -198,16 +198,16 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
     const { cluster, host } = this.parts
-    const own: RecoveredSession[] = []
+    const internal: RecoveredSession[] = []
     // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
     const all = cluster.alone ? recovered.sessions : [...recovered.sessions]
-    if (!cluster.alone) cluster.restore([...all].filter(isInternal))
+    if (!cluster.alone) cluster.restore([...all].filter(isClusterSession))
     for (const stored of all) {
       if (storedSessionText(stored.clientId) !== undefined) {
-        own.push(stored)
+        internal.push(stored)
         continue
       }
-      if (isInternal(stored)) {
+      if (isClusterSession(stored)) {
         if (cluster.alone) this.#orphanedQueues.add(stored)
         continue
       }
@@ -216,7 +216,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       cluster.sessionBegan(session)
     }
     for (const message of recovered.retained) this.retained.restore(message)
-    this.parts.stored.restore(own)
+    this.parts.stored.restore(internal)
     const { messages } = this.#orphanedQueues
     if (messages > 0)
       host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
@@ -364,9 +364,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
    * @throws MqttError 0x90 for an invalid topic, and for a topic of a tenant that its clients cannot have
    */
   inject(own: OwnMessage): void {
-    const { name, hiddenBytes: hidden, shown } = this.#context.topics.named(own.topic)
+    const { name, hiddenBytes, shown } = this.#context.topics.named(own.topic)
     // A filter "#" of the tenant would match such topics.
-    if (isTenantTopic(name) && (hidden === 0 || shown === '' || shown.startsWith('$')))
+    if (isTenantTopic(name) && (hiddenBytes === 0 || shown === '' || shown.startsWith('$')))
       throw new MqttError(
         Reason.topicNameInvalid,
         'MQTT-4.7.2-1',
@@ -387,13 +387,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#publishing.inject(message.keep(), durability)
   }
 
-  deliverForwarded(arrival: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    const { topic, origin } = arrival.message
+  deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
+    const { topic, origin } = forwardedMessage.message
     const { activity } = this.parts
     // The node of the publisher counts the message. This one lists the topic for its subscribers.
     if (activity.active) activity.count(topic.name, 0)
     if (origin !== undefined) this.forwardedFrom?.set(origin, (this.forwardedFrom.get(origin) ?? 0) + 1)
-    return this.#publishing.deliverForwarded(arrival, unserved)
+    return this.#publishing.deliverForwarded(forwardedMessage, unserved)
   }
 
   deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined {
@@ -469,12 +469,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /**
    * Applies new log-in sources.
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again
-   * @returns disconnects those clients. Call it after `permit`: their wills need the new permissions
+   * @returns disconnects those clients. Call it after `replacePermissions`: their wills need the new permissions
    */
   reviewLogIns(judge: (identity: Identity) => Identity | undefined): () => void {
-    const leaving = this.#authentication.review(judge, this.parts.watchdogs.keys())
+    const toDisconnect = this.#authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
-      for (const client of leaving) client.close(Reason.notAuthorized, 'log in again')
+      for (const client of toDisconnect) client.close(Reason.notAuthorized, 'log in again')
       this.#context.turn.flush()
     }
   }
@@ -540,7 +540,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 }
 
 /** Sessions in which the cluster keeps its queues: no client can have such a client id. */
-function isInternal({ clientId }: { readonly clientId: string }): boolean {
+function isClusterSession({ clientId }: { readonly clientId: string }): boolean {
   return clientId.startsWith('\0') && storedSessionText(clientId) === undefined
 }
 

@@ -67,15 +67,15 @@ export interface BrokerSide {
   readonly retained: RetainedStore
   /** Users are verified, so a session belongs to its user. */
   readonly requiresLogIn: boolean
-  /** Of messages that come through no listener. */
+  /** The durability of messages that come through no listener. */
   durabilityOf(topic: Topic): Durability
   /**
    * Delivers to sessions of this node.
    * @param unserved called for each shared subscription that has no member here
    * @returns the lsn of its record; 0: nothing had to be stored
    */
-  deliverForwarded(arrival: ForwardedMessage, unserved: (group: string) => void): Lsn
-  /** Delivers to a member of a shared subscription on this node. @returns as `arrive`; undefined: there is no member */
+  deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn
+  /** Delivers to a member of a shared subscription on this node. @returns as `deliverForwarded`; undefined: there is no member */
   deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined
 }
 

@@ -59,9 +59,9 @@ export class ConnectHandshake {
     this.#parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
   }
 
-  // ── whose session, and where is it ─────────────────────────────────────────────────────────────────────────────
+  // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────
 
-  /** Has the session brought here if another node has it. `then` gets the epoch of a new session; 0: its next own one. */
+  /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
   #locateSession(client: Client, clean: boolean, then: (epoch: number) => void): void {
     const { authentication, cluster } = this.#parts
     const clientId = this.#sessionIdOf(client)

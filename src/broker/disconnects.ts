@@ -9,7 +9,7 @@ export interface Disconnect {
 /** Disconnects that are kept for each client. */
 const maxEach = 5
 const maxClients = 10_000
-/** The client ids of all of them together. One may have 64 KiB. */
+/** Limit for all client ids together, because one may have 64 KiB. */
 const maxCharacters = 4_000_000
 
 /**
@@ -20,7 +20,7 @@ export class DisconnectHistory {
   /** By session key, the least recent client first. */
   readonly #clients = new Map<string, readonly Disconnect[]>()
   #characters = 0
-  /** A new iterator for each removal would pass the places of all removed clients again. */
+  /** Kept between removals, because a new iterator of a `Map` first has to skip all deleted entries. */
   #oldest: Iterator<string> | undefined = undefined
 
   add(key: string, disconnect: Disconnect): void {

@@ -52,7 +52,7 @@ export interface EventPage {
 
 type EventFields = Omit<BrokerEvent, 'number' | 'wallMs' | 'count'>
 
-/** Events of connections do not push out those of messages, and vice versa. */
+/** Size of each ring. Connections and messages have separate ones, so that neither kind overwrites the other. */
 const ringEvents = 4096
 /** Longer texts of clients are cut, so that the memory is bounded. */
 const maxText = 500
@@ -113,7 +113,7 @@ export class EventLog {
   constructor(clock: Pick<Clock, 'now' | 'wall' | 'endOfTurn'>, observer: Observer) {
     this.#clock = clock
     this.#observer = observer
-    // Later than all numbers before a restart: nobody counts a thousand events in each millisecond.
+    // Higher than all numbers before a restart, because there are fewer than a thousand events in a millisecond.
     this.#last = Math.floor(clock.wall()) * 1000
   }
 
@@ -147,22 +147,22 @@ export class EventLog {
 
   subscriptionRefused({ clientId: client, remote, topicPrefix }: Client, topic: string, reason: string): void {
     if (this.#isRepeated(client, reason, topic)) return
-    const about = { client, tenant: topicPrefix?.tenant, remote, topic, reason }
-    this.#addFirst(client, topic, { type: 'refused', packet: 'SUBSCRIBE', ...about })
+    const common = { client, tenant: topicPrefix?.tenant, remote, topic, reason }
+    this.#addFirst(client, topic, { type: 'refused', packet: 'SUBSCRIBE', ...common })
   }
 
   /** A message was refused, or did not reach a subscriber. @param key session key or client id */
   lost(problem: MessageProblem, key: string, message: Message | undefined): void {
-    if (this.#observer.lost) this.#tellLost(problem, key, message)
+    if (this.#observer.lost) this.#notifyLost(problem, key, message)
     const topic = message?.topic.name
     if (this.#isRepeated(key, problem, topic)) return
-    const about = { client: clientIdOf(key), tenant: tenantOf(key), topic: message?.topic.shown, reason: problem }
-    const refused = { type: 'refused', packet: 'PUBLISH', ...about } as const
-    this.#addFirst(key, topic, refusals.has(problem) ? refused : { type: 'dropped', ...about })
+    const common = { client: clientIdOf(key), tenant: tenantOf(key), topic: message?.topic.shown, reason: problem }
+    const refused = { type: 'refused', packet: 'PUBLISH', ...common } as const
+    this.#addFirst(key, topic, refusals.has(problem) ? refused : { type: 'dropped', ...common })
   }
 
   /** At the end of the turn: the observer may publish, which must not happen in the middle of a delivery. */
-  #tellLost(problem: MessageProblem, key: string, message: Message | undefined): void {
+  #notifyLost(problem: MessageProblem, key: string, message: Message | undefined): void {
     this.#clock.endOfTurn(() => this.#observer.lost?.(problem, clientIdOf(key), message?.topic.name ?? ''))
   }
 

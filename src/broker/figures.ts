@@ -4,7 +4,7 @@ import type { BrokerParts } from './parts.ts'
 import type { SysFigures } from './sys.ts'
 import { totalTraffic } from './traffic-rates.ts'
 
-// Estimates.
+// Estimated memory use.
 const bytesOfSession = 1000
 const bytesOfSubscription = 300
 

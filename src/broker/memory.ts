@@ -55,8 +55,8 @@ export const stepTexts = [
 /**
  * Keeps the resident memory of the process below its limit.
  *
- *   0 ──75%──▶ 1 lean ──80%──▶ 2 closed ──85%──▶ 3 slow ──90%──▶ 4 shedding
- *     ◀──70%──        ◀──75%──          ◀──80%──        ◀──85%──
+ *   0 ──75%──▶ 1 ──80%──▶ 2 ──85%──▶ 3 ──90%──▶ 4          `stepTexts` says what each step does
+ *     ◀──70%──   ◀──75%──   ◀──80%──   ◀──85%──
  *
  * Garbage is collected before clients are disconnected, so that memory which is no longer used does not cost a connection.
  */
@@ -117,10 +117,10 @@ export class MemoryGuard {
       const collected = this.#collect(gauge)
       if (collected) share = this.#share(gauge)
       this.#enter(stepOf(share, this.step))
-      if (this.step === 4 && collected) this.#shed((share - stepShares[3]) * this.#limitBytes)
+      if (this.step === 4 && collected) this.#disconnectLargest((share - stepShares[3]) * this.#limitBytes)
     } else if (this.step > 0) this.#enter(stepOf(share, this.step))
-    const many = this.slowsPublishers ? Math.ceil(this.#slowed.length / ticksPerPacket) : this.#slowed.length
-    if (many > 0) for (const client of this.#slowed.splice(0, many)) client.release()
+    const count = this.slowsPublishers ? Math.ceil(this.#slowed.length / ticksPerPacket) : this.#slowed.length
+    if (count > 0) for (const client of this.#slowed.splice(0, count)) client.release()
   }
 
   /** The used share of the limit, or of V8's heap limit if that is larger: both would end the process. */
@@ -159,11 +159,11 @@ export class MemoryGuard {
   }
 
   /** Disconnects the clients that need the most memory, until they have freed `bytes`. */
-  #shed(bytes: number): void {
+  #disconnectLargest(bytes: number): void {
     const { clients, ledger } = this.#parts
     const holders: { readonly client: Client; readonly heldBytes: number }[] = []
     for (const client of clients())
-      if (client.heldBytes >= minimumToDisconnectBytes) holders.push({ client, heldBytes: client.heldBytes })
+      if (client.heldBytes >= minDisconnectBytes) holders.push({ client, heldBytes: client.heldBytes })
     holders.sort((a, b) => b.heldBytes - a.heldBytes)
     let left = bytes
     for (const { client, heldBytes } of holders) {
@@ -178,10 +178,11 @@ export class MemoryGuard {
   }
 }
 
-const minimumToDisconnectBytes = 64 * 1024
+const minDisconnectBytes = 64 * 1024
 
-function stepOf(share: number, now: number): number {
+function stepOf(share: number, current: number): number {
   let step = 0
-  for (let at = 1; at < stepShares.length; at++) if (share >= stepShares[at]! - (at <= now ? hysteresis : 0)) step = at
+  for (let at = 1; at < stepShares.length; at++)
+    if (share >= stepShares[at]! - (at <= current ? hysteresis : 0)) step = at
   return step
 }

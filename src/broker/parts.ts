@@ -94,7 +94,7 @@ const defaultDurabilityPolicy: DurabilityPolicy = {
 }
 
 /**
- * Each part gets those that it needs.
+ * Creates the parts in the order of their dependencies.
  * @param effects what changes of a session cause in other parts
  */
 export function createParts(options: BrokerCoreOptions, effects: SessionEffects): BrokerParts {

@@ -20,7 +20,7 @@ export class PublishOnce {
     this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })
   }
 
-  /** Whose ids a client uses. A user name that is not verified counts as none. */
+  /** Each tenant and user has separate message ids. A user name that is not verified counts as none. */
   readonly scopeOf = (client: Client): string =>
     JSON.stringify([client.topicPrefix?.tenant, this.#parts.identities.holderOf(client)?.user])
 

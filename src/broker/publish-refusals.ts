@@ -5,7 +5,7 @@ import type { BrokerParts } from './parts.ts'
 
 export const diskFull = 'the disk is full'
 
-/** Counts and answers PUBLISH packets whose message is delivered to nobody. */
+/** Counts and answers PUBLISH packets that are refused. */
 export class PublishRefusals {
   readonly #parts: BrokerParts
 

@@ -8,7 +8,7 @@ import type { AddReceipt } from '../queues/receipts.ts'
 import { ClusterTransactions } from '../queues/transactions/cluster-transactions.ts'
 import { LocalTransactions } from '../queues/transactions/local-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from '../queues/transactions/requests.ts'
-import { isTransactional, mostIdBytes, parseTransactional } from '../queues/transactions/topic.ts'
+import { isTransactional, maxIdBytes, parseTransactional } from '../queues/transactions/topic.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
 import { type Client, holdWhileConnected } from './client.ts'
@@ -16,7 +16,7 @@ import type { BrokerParts } from './parts.ts'
 import type { PublishOnce } from './publish-once.ts'
 import type { PublishSteps } from './publish-steps.ts'
 
-/** A PUBLISH packet for a transaction. */
+/** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
   readonly from: Client
   readonly message: Message
@@ -27,7 +27,7 @@ interface Received {
 const error = (reason: Reason, text: string): MqttError => new MqttError(reason, 'godwit', text)
 const wrongTopic = error(
   Reason.topicNameInvalid,
-  `a transaction has the topics $tx/ID/TOPIC, $tx/ID/$commit and $tx/ID/$abort, with an ID of 1 to ${mostIdBytes} bytes`,
+  `a transaction has the topics $tx/ID/TOPIC, $tx/ID/$commit and $tx/ID/$abort, with an ID of 1 to ${maxIdBytes} bytes`,
 )
 const nested = error(Reason.topicNameInvalid, 'topics in a transaction cannot begin with $tx or $delayed')
 const wrongCount = error(Reason.payloadFormatInvalid, 'the payload of $commit must be empty or the number of messages')
@@ -101,7 +101,7 @@ export class PublishTransactional {
     const producer = { scope: this.#once.scopeOf(from), client: from.session!.clientId }
     const request = { action, id, ...producer, count: 0, checkTopic: '', message: undefined }
     const received = { from, message, packetId, request }
-    if (id === '' || Buffer.byteLength(id) > mostIdBytes) return this.#refuse(received, wrongTopic)
+    if (id === '' || Buffer.byteLength(id) > maxIdBytes) return this.#refuse(received, wrongTopic)
     if (action !== Action.add) return refused ? this.#refuse(received, refused) : this.#decide(received)
     if (refused || rest === '') return this.#fail(received, refused ?? wrongTopic)
     this.#authorize(received, prefix, rest)

@@ -111,9 +111,9 @@ export class Publishing {
   publish(from: Client, message: Message, packetId: number): void {
     // A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10].
     const before = message.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
-    const within = from.allowance === undefined || from.allowance.admits(message)
+    const isWithinRate = from.allowance === undefined || from.allowance.admits(message)
     if (before !== undefined) return this.#parts.gate.sendWhenDurable(from, before, pubrecAgain, packetId)
-    if (!within) return this.#overRate(from, message, packetId)
+    if (!isWithinRate) return this.#overRate(from, message, packetId)
     if (message.topic.bytes[0] === dollar) {
       if (isDelayed(message.topic)) return this.#delayed.publish(from, message, packetId)
       if (isTransactional(message.topic)) return this.#transactional.publish(from, message, packetId)
@@ -175,12 +175,12 @@ export class Publishing {
   }
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
-  deliverForwarded(arrival: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    const { message, durability, plain, groups, sender, packetId } = arrival
+  deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
+    const { message, durability, plain, groups, sender, packetId } = forwardedMessage
     const { tree, store, ledger, tracing } = this.#parts
-    if (tracing.active && !this.#isTracing) return this.#traceForwarded(arrival, unserved)
+    if (tracing.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
     const copiesBefore = ledger.copies
-    const kept = (message.persistent = this.#stores && durability !== 'memory')
+    const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, undefined)
     const match = tree.match(message.topic)
     let recorded = false
@@ -192,9 +192,9 @@ export class Publishing {
       else if (deliver(message, member)) recorded = true
     }
     ledger.topics.of(message.topic).copies += ledger.copies - copiesBefore
-    if (!recorded && !(kept && (retains || sender !== 0))) return 0
-    const lsn = store.message(message, kept && retains, sender, packetId, durability)
-    return kept ? lsn : 0
+    if (!recorded && !(isPersistent && (retains || sender !== 0))) return 0
+    const lsn = store.message(message, isPersistent && retains, sender, packetId, durability)
+    return isPersistent ? lsn : 0
   }
 
   /** Delivers a message to a member of a shared subscription that had none on the publisher's node. See `BrokerSide`. */
@@ -318,7 +318,7 @@ export class Publishing {
     account.published++
     if (activity.active) activity.count(message.topic.name, 1)
     if (this.#clustered) cluster.assignSerial(message)
-    const kept = (message.persistent = this.#stores && durability !== 'memory')
+    const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, publisher)
     const match = tree.match(message.topic)
     const { deliveries, groups } = match
@@ -350,7 +350,7 @@ export class Publishing {
       account.unmatched++
     }
     let lsn = 0
-    if (kept) lsn = this.#record(message, recorded, retains, publisher, packetId, durability, addReceipt)
+    if (isPersistent) lsn = this.#record(message, recorded, retains, publisher, packetId, durability, addReceipt)
     else if (recorded) lsn = this.#parts.store.message(message, false, 0, 0, durability)
     if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
     account.copies += ledger.copies - copiesBefore
@@ -369,8 +369,8 @@ export class Publishing {
     return this.#trace(message, message.publisher as Session | undefined, deliver)
   }
 
-  #traceForwarded(arrival: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    return this.#trace(arrival.message, undefined, () => this.deliverForwarded(arrival, unserved))
+  #traceForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
+    return this.#trace(forwardedMessage.message, undefined, () => this.deliverForwarded(forwardedMessage, unserved))
   }
 
   /** Runs `deliver`, and records it for operators. */
@@ -475,10 +475,10 @@ export class Publishing {
     if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return whyFull(store)
     const { deliveries, groups } = match
     const refusedBy = ({ subscriber, qos }: Match<Session>['deliveries'][number]): string | undefined => {
-      const both = Math.min(message.qos, qos)
+      const copyQos = Math.min(message.qos, qos)
       // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
-      if ((needsDisk ? both > 0 : store.full && both === 2) && subscriber.persistent) return whyFull(store)
-      if (!subscriber.rejectsOverflow(both)) return undefined
+      if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return whyFull(store)
+      if (!subscriber.rejectsOverflow(copyQos)) return undefined
       if (isPublished) warnings.queueFull(subscriber.clientId, message)
       return 'the queue of a subscriber is full'
     }

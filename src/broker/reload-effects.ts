@@ -27,18 +27,18 @@ export interface ReloadEffects {
   readonly subscriptions: number
 }
 
-const mostNamed = 20
+const maxListedClients = 20
 
 /** Computes the effects of a reload, and changes nothing. */
 export function* reloadEffects(parts: BrokerParts, next: NextAccess): Steps<ReloadEffects> {
   const identities = new Map<Client, Identity>()
-  const leaving = new Set<Client>()
+  const toDisconnect = new Set<Client>()
   let steps = 0
   for (const client of [...parts.watchdogs.keys()]) {
     if (++steps % itemsPerStep === 0) yield
-    const stays = reviewed(client, parts, next)
-    if (stays === false) leaving.add(client)
-    else if (stays) identities.set(client, stays)
+    const outcome = nextIdentity(client, parts, next)
+    if (outcome === false) toDisconnect.add(client)
+    else if (outcome) identities.set(client, outcome)
   }
   const permissions = new SessionPermissions(next.policySet, {
     holderOf: (client): Holder | undefined => identities.get(client) ?? parts.identities.holderOf(client),
@@ -47,15 +47,15 @@ export function* reloadEffects(parts: BrokerParts, next: NextAccess): Steps<Relo
   for (const session of parts.sessions.values()) {
     if (++steps % itemsPerStep === 0) yield
     // The cluster's own sessions begin with a zero character.
-    if (session.clientId.startsWith('\0') || leaving.has(session.connection as Client)) continue
+    if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Client)) continue
     subscriptions += refusedSubscriptions(session, permissions)
   }
-  const clients = [...leaving].slice(0, mostNamed).map(({ clientId }) => clientId)
-  return { disconnected: leaving.size, clients, subscriptions }
+  const clients = [...toDisconnect].slice(0, maxListedClients).map(({ clientId }) => clientId)
+  return { disconnected: toDisconnect.size, clients, subscriptions }
 }
 
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */
-function reviewed(client: Client, parts: BrokerParts, next: NextAccess): Identity | undefined | false {
+function nextIdentity(client: Client, parts: BrokerParts, next: NextAccess): Identity | undefined | false {
   const logIn = parts.identities.get(client)
   if (!logIn) {
     const isNewlyRequired = next.requiresLogIn && parts.access.logIns === undefined
@@ -69,14 +69,14 @@ function reviewed(client: Client, parts: BrokerParts, next: NextAccess): Identit
 }
 
 function refusedSubscriptions(session: Session, permissions: SessionPermissions): number {
-  const now = session.rights
-  const then = permissions.renewed(session, now)
-  if (then === undefined) return 0
+  const current = session.rights
+  const afterReload = permissions.renewed(session, current)
+  if (afterReload === undefined) return 0
   let refused = 0
   for (const text of session.subscriptions.keys()) {
     const { filter, group } = parseFilter(text)
     const isShared = group !== undefined
-    if ((now?.mayFilter(filter, isShared) ?? true) && !then.mayFilter(filter, isShared)) refused++
+    if ((current?.mayFilter(filter, isShared) ?? true) && !afterReload.mayFilter(filter, isShared)) refused++
   }
   return refused
 }

@@ -28,7 +28,7 @@ interface RequestedFilter {
   readonly filter: string
   readonly parsed: ParsedFilter | undefined
   denied: MqttError | undefined
-  /** The entry for its conditions on user properties. */
+  /** Its conditions on user properties, as `propertyEntry` encodes them. */
   readonly conditions?: string | undefined
   /** It reads a queue or stream. */
   readonly source?: {
@@ -44,7 +44,7 @@ interface SubscribeAnswer {
   readonly codes: number[]
   why: string | undefined
   lsn: Lsn
-  /** For the answers of queues and streams. */
+  /** Counts the queues and streams that have not answered yet. */
   wait: RemoteAckCounter | undefined
   /** Called after SUBACK. */
   readonly starts: (() => void)[]
@@ -79,7 +79,7 @@ export class Subscribing {
    */
   #authorize(from: Client, requests: readonly RequestedFilter[], then: () => void): void {
     const { hooks, hookRunner } = this.#parts
-    const who = clientInfo(from)
+    const info = clientInfo(from)
     let at = 0
     const proceed = (): void => {
       while (at < requests.length) {
@@ -89,7 +89,7 @@ export class Subscribing {
         let state: 'asking' | 'answered' | 'later' = 'asking'
         hookRunner.run(
           from,
-          () => hooks.authorizeSubscribe!(who, { filter, group, qos: request.entry.qos }),
+          () => hooks.authorizeSubscribe!(info, { filter, group, qos: request.entry.qos }),
           (result) => {
             if ('denied' in result) request.denied = result.denied
             if (state === 'later') proceed()
@@ -141,7 +141,8 @@ export class Subscribing {
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, source } = request
-    const denied = request.denied ?? source?.needs.find((need) => need.denied)?.denied ?? this.#noRoom(session, filter)
+    const denied =
+      request.denied ?? source?.needs.find((need) => need.denied)?.denied ?? this.#limitRefusal(session, filter)
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
@@ -155,7 +156,7 @@ export class Subscribing {
     answer.codes.push(entry.qos)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
     if (parsed.group === undefined && (entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)))
-      this.#feed(session, request, subscriptionId)
+      this.#sendRetained(session, request, subscriptionId)
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
@@ -218,13 +219,13 @@ export class Subscribing {
   }
 
   /** Sends the messages that are retained now. Later ones are delivered when they are published. */
-  #feed(session: Session, request: RequestedFilter, subscriptionId: number): void {
+  #sendRetained(session: Session, request: RequestedFilter, subscriptionId: number): void {
     const delivery = new MergedDelivery(session).add(packGrant(grantOf(request.entry, subscriptionId)))
     const { retained, now } = this.#parts
     session.sendRetained(request.filter, delivery, retained.matching(request.parsed!.filter, now(), searchStride))
   }
 
-  #noRoom(session: Session, filter: string): MqttError | undefined {
+  #limitRefusal(session: Session, filter: string): MqttError | undefined {
     if (session.persistent && this.#parts.store.full)
       return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(this.#parts.store))
     if (session.subscriptions.has(filter)) return undefined
@@ -265,9 +266,9 @@ function tooMany(why: string): MqttError {
 function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): RequestedFilter {
   const { filter } = entry
   try {
-    const written = parseFilter(filter)
-    if (isReserved(written.filter, topicPrefix)) return { entry, filter, parsed: written, denied: reserved }
-    if (!topicPrefix) return { entry, filter, parsed: written, denied: undefined }
+    const asSent = parseFilter(filter)
+    if (isReserved(asSent.filter, topicPrefix)) return { entry, filter, parsed: asSent, denied: reserved }
+    if (!topicPrefix) return { entry, filter, parsed: asSent, denied: undefined }
     const within = topicPrefix.filter(filter)
     return { entry, filter: within, parsed: parseFilter(within), denied: undefined }
   } catch (fault) {

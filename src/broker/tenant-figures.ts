@@ -37,11 +37,16 @@ export function tenantFigures(tenants: Tenants, retained: RetainedStore): Tenant
   return { forgotten: tenants.forgotten, tenants: rows }
 }
 
-/** Of up to `most` tenants: those with the most messages since the start. */
-export function busiestTenants(tenants: Tenants, retained: RetainedStore, most: number): readonly TenantFigures[] {
+/** Of up to `maxTenants` tenants: those with the most messages since the start. */
+export function busiestTenants(
+  tenants: Tenants,
+  retained: RetainedStore,
+  maxTenants: number,
+): readonly TenantFigures[] {
   const known = [...tenants.known()]
   const messages = ({ traffic }: Tenant): number => traffic.messagesIn + traffic.messagesOut
-  const busiest = known.length <= most ? known : known.sort((a, b) => messages(b) - messages(a)).slice(0, most)
+  const busiest =
+    known.length <= maxTenants ? known : known.sort((a, b) => messages(b) - messages(a)).slice(0, maxTenants)
   return busiest.map((tenant) => figuresOf(tenant.name, tenant, retained))
 }
 

@@ -32,17 +32,17 @@ const unlimited: TenantSettings = {
  *   active: has sessions ⇄ idle: has none ─▶ forgotten: if there are too many, the one that has been idle longest
  */
 export class Tenants {
-  readonly #most: number
+  readonly #maxTenants: number
   #configured: ConfiguredTenants
   readonly #active = new Map<string, Tenant>()
   readonly #idle = new Map<string, Tenant>()
   readonly #forgottenTraffic = new Traffic()
   forgotten = 0
 
-  /** @param most limit for active and idle tenants; tenants with restored sessions may exceed it */
-  constructor(configured: ConfiguredTenants, most = 10_000) {
+  /** @param maxTenants limit for active and idle tenants; tenants with restored sessions may exceed it */
+  constructor(configured: ConfiguredTenants, maxTenants = 10_000) {
     this.#configured = configured
-    this.#most = most
+    this.#maxTenants = maxTenants
   }
 
   get size(): number {
@@ -52,8 +52,8 @@ export class Tenants {
   /** Why clients of this tenant are refused; undefined: they are accepted. */
   refusal(name: string): string | undefined {
     if (this.#settingsOf(name) === undefined) return `tenant "${name}" is not in the configuration, nor is "*"`
-    if (this.#active.has(name) || this.#active.size < this.#most) return undefined
-    return `tenant "${name}" would be one more than ${this.#most}`
+    if (this.#active.has(name) || this.#active.size < this.#maxTenants) return undefined
+    return `tenant "${name}" would be one more than ${this.#maxTenants}`
   }
 
   get(name: string): Tenant {
@@ -126,7 +126,7 @@ export class Tenants {
 
   #setIdle(tenant: Tenant): void {
     this.#idle.set(tenant.name, tenant)
-    if (this.size <= this.#most) return
+    if (this.size <= this.#maxTenants) return
     const [first] = this.#idle.values()
     this.#idle.delete(first!.name)
     this.#forgottenTraffic.add(first!.traffic)

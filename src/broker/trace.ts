@@ -97,7 +97,7 @@ export class Tracing {
   #last: number
   /** Topics of messages that were sent during a trace, by client and packet id. */
   readonly #sent = new Map<string, string>()
-  /** It is being delivered: `route` records its losses. */
+  /** The message that is being delivered. `route` records its losses, so `lost` ignores them. */
   #routed: Message | undefined = undefined
 
   constructor(parts: TraceParts) {
@@ -188,7 +188,7 @@ export class Tracing {
     this.#record(clientIdOf(key), undefined, { step, topic: message?.topic.shown, detail: problem }, message)
   }
 
-  // ── the way of a message ───────────────────────────────────────────────────────────────────────────────────────
+  // ── the path of a message ───────────────────────────────────────────────────────────────────────────────────────
 
   /**
    * Runs `route`, and records what happens to each recipient.
@@ -206,13 +206,13 @@ export class Tracing {
       if (member && recipients.length < maxRecipients)
         recipients.push(recipientOf(member.subscriber, Math.min(qos, member.qos)))
     }
-    const about = { topic: topic.shown, qos }
+    const common = { topic: topic.shown, qos }
     const involved = recipients.map(({ session }) => session)
     const traces = [...this.#traces.values()].filter(
       (trace) => wants(trace, from, topic.shown) || involved.some((session) => wants(trace, session, topic.shown)),
     )
     const add = (session: Session | undefined, fields: Omit<StepFields, 'topic' | 'qos'>): void => {
-      for (const trace of traces) this.#append(trace, whoIs(session), { ...about, ...fields }, message)
+      for (const trace of traces) this.#append(trace, clientFieldsOf(session), { ...common, ...fields }, message)
     }
     add(from, {
       step: 'PUBLISH',
@@ -246,7 +246,7 @@ export class Tracing {
       if (!wants(trace, session, topic)) continue
       this.#append(
         trace,
-        whoIs(session),
+        clientFieldsOf(session),
         { step, topic, qos, detail: detail ? `retained, ${detail}` : 'retained' },
         message,
       )
@@ -279,14 +279,15 @@ export class Tracing {
   }
 
   #record(clientId: string, client: Client | undefined, fields: StepFields, message: Message | undefined): void {
-    const who = { client: clientId, remote: client?.remote }
+    const clientFields = { client: clientId, remote: client?.remote }
     for (const trace of this.#traces.values())
-      if (trace.wants(clientId, client && hostOf(client), fields.topic)) this.#append(trace, who, fields, message)
+      if (trace.wants(clientId, client && hostOf(client), fields.topic))
+        this.#append(trace, clientFields, fields, message)
   }
 
   #append(
     trace: Trace,
-    who: Pick<TraceStep, 'client' | 'remote'>,
+    clientFields: Pick<TraceStep, 'client' | 'remote'>,
     fields: StepFields,
     message: Message | undefined,
   ): void {
@@ -296,13 +297,18 @@ export class Tracing {
       trace.forgotten = steps[maxSteps / 2 - 1]!.number
       trace.steps = steps.slice(maxSteps / 2)
     }
-    const shows = trace.payloads && message !== undefined && fields.step === 'PUBLISH'
+    const hasPayload = trace.payloads && message !== undefined && fields.step === 'PUBLISH'
     trace.steps.push({
       number: ++this.#last,
       wallMs: Math.floor(this.#parts.clock.wall()),
       ...fields,
-      ...{ client: cut(who.client), remote: who.remote, topic: cut(fields.topic), detail: cut(fields.detail) },
-      ...(shows && { payload: payloadText(message) }),
+      ...{
+        client: cut(clientFields.client),
+        remote: clientFields.remote,
+        topic: cut(fields.topic),
+        detail: cut(fields.detail),
+      },
+      ...(hasPayload && { payload: payloadText(message) }),
     })
   }
 }
@@ -320,7 +326,7 @@ function wants(trace: Trace, session: Session | undefined, topic: string): boole
   return trace.wants(session ? clientIdOf(session.clientId) : '', connection && hostOf(connection), topic)
 }
 
-function whoIs(session: Session | undefined): Pick<TraceStep, 'client' | 'remote'> {
+function clientFieldsOf(session: Session | undefined): Pick<TraceStep, 'client' | 'remote'> {
   return { client: session ? clientIdOf(session.clientId) : '', remote: session?.connection?.remote }
 }
 

@@ -46,9 +46,9 @@ export class Wills {
     if (!isPermitted(session.rights, topic, will)) return this.#refuse(session, message, notAllowed.will)
     if (!hooks.authorizePublish) return this.#inject(session, message)
     const { username, tenant } = session
-    const who = { id: clientIdOf(session.clientId), username, tenant: tenant?.name, remote: '', version: 5 as const }
+    const info = { id: clientIdOf(session.clientId), username, tenant: tenant?.name, remote: '', version: 5 as const }
     hookRunner.runDetached(
-      () => hooks.authorizePublish!(who, requestOf(will)),
+      () => hooks.authorizePublish!(info, requestOf(will)),
       (result) => {
         if ('denied' in result) this.#refuse(session, message, result.denied)
         else this.#inject(session, message)

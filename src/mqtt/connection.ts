@@ -178,7 +178,7 @@ export class Connection<S> implements StreamEvents {
     try {
       this.#frames.receive(chunk)
       const { partialPackets, maxPartialBytes } = this.#context.turn
-      if (partialPackets.bytes > maxPartialBytes && this.unreadBytes >= minFaultyBytes)
+      if (partialPackets.bytes > maxPartialBytes && this.unreadBytes >= minPartialBytesToClose)
         throw new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', 'incomplete packets use too much memory')
     } catch (fault) {
       this.fail(asError(fault))
@@ -405,7 +405,7 @@ export class Connection<S> implements StreamEvents {
   }
 
   suback(packetId: number, granted: number[], why?: string): void {
-    const properties = this.#explained(why)
+    const properties = this.#reasonStringOf(why)
     this.#send({ cmd: 'suback', messageId: packetId, granted, ...(properties && { properties }) })
   }
 
@@ -426,17 +426,21 @@ export class Connection<S> implements StreamEvents {
   /** Closes the connection because of an error of the client (`MqttError`) or of the broker, and logs it. */
   fail(fault: Error): void {
     if (this.#state === 'closed') return
-    const about = { client: this.clientId, remote: this.remote }
+    const fields = { client: this.clientId, remote: this.remote }
     if (fault instanceof MqttError) {
       const { clause, reason, message } = fault
-      const say = (more: object): void =>
-        this.#context.log.warn({ ...about, clause, reason: reasonName(reason), ...more }, message)
+      const writeLine = (more: object): void =>
+        this.#context.log.warn({ ...fields, clause, reason: reasonName(reason), ...more }, message)
       // Clients that use another protocol often retry, so these lines are limited.
-      if (clause !== 'MQTT-3.1.0-1') say({})
-      else this.#context.wrongProtocolLog.log(`${this.remote.slice(0, this.remote.lastIndexOf(':'))} ${message}`, say)
+      if (clause !== 'MQTT-3.1.0-1') writeLine({})
+      else
+        this.#context.wrongProtocolLog.log(
+          `${this.remote.slice(0, this.remote.lastIndexOf(':'))} ${message}`,
+          writeLine,
+        )
       this.#sendRefusal(fault.reason, fault.peerMessage)
     } else {
-      this.#context.log.error({ ...about, err: fault }, 'the broker failed; the connection is closed')
+      this.#context.log.error({ ...fields, err: fault }, 'the broker failed; the connection is closed')
       this.#sendRefusal(Reason.unspecifiedError, undefined)
     }
     this.#finish(fault)
@@ -462,7 +466,7 @@ export class Connection<S> implements StreamEvents {
   }
 
   #sendRefusal(reason: Reason, why: string | undefined, serverReference?: string): void {
-    const properties = { ...this.#explained(why), ...(serverReference !== undefined && { serverReference }) }
+    const properties = { ...this.#reasonStringOf(why), ...(serverReference !== undefined && { serverReference }) }
     if (this.#state === 'connected') {
       const reasonCode = allowedReason(disconnectReasons, reason)
       if (this.version === 5) this.sender.packet({ cmd: 'disconnect', reasonCode, properties })
@@ -476,7 +480,7 @@ export class Connection<S> implements StreamEvents {
     }
   }
 
-  #explained(why: string | undefined): { reasonString: string } | undefined {
+  #reasonStringOf(why: string | undefined): { reasonString: string } | undefined {
     return why !== undefined && this.version === 5 ? { reasonString: why } : undefined
   }
 
@@ -516,7 +520,7 @@ export class Connection<S> implements StreamEvents {
 const maxUnackedPublishes = 65_535
 
 /** A client that has sent less of an incomplete packet is not closed when these packets use too much memory. */
-const minFaultyBytes = 64 * 1024
+const minPartialBytesToClose = 64 * 1024
 
 const noBytes = new Uint8Array(0)
 

@@ -18,11 +18,11 @@ export class LogThrottle {
     this.#clock = clock
   }
 
-  /** @param log writes the line; gets a field with the number of suppressed lines, if there are any */
-  log(key: string, say: (more: { readonly unsaid?: number }) => void): void {
+  /** @param write writes the line; gets a field with the number of suppressed lines, if there are any */
+  log(key: string, write: (more: { readonly unsaid?: number }) => void): void {
     const nowMs = this.#clock.now()
-    for (const [old, saidMs] of this.#loggedAtMs) {
-      if (nowMs - saidMs < windowMs) break
+    for (const [old, atMs] of this.#loggedAtMs) {
+      if (nowMs - atMs < windowMs) break
       this.#loggedAtMs.delete(old)
     }
     if (this.#loggedAtMs.size >= maxLines || this.#loggedAtMs.has(key)) {
@@ -30,8 +30,8 @@ export class LogThrottle {
       return
     }
     this.#loggedAtMs.set(key, nowMs)
-    const unsaid = this.#suppressed
+    const suppressed = this.#suppressed
     this.#suppressed = 0
-    say(unsaid > 0 ? { unsaid } : {})
+    write(suppressed > 0 ? { unsaid: suppressed } : {})
   }
 }

@@ -34,7 +34,7 @@ export class Message {
   #clusterData: MessageOrigin | undefined = undefined
   #isOwnCopy = false
 
-  // Without `declare`, each field would first be set to undefined. `expiresAtMs` needs that, or V8 allocates a number for it.
+  // Without `declare`, each field would first be set to undefined. Only `expiresAtMs` has none: V8 would allocate a number for it.
   declare readonly topic: Topic
   declare readonly qos: QoS
   declare readonly retain: boolean

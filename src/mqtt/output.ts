@@ -203,8 +203,8 @@ export class Output {
     const topicLength = alias > 0 ? 0 : topic.length
     const payloadLength = message.payloadEnd - message.payloadStart
     const whole = 2 + topicLength + (packetId ? 2 : 0) + (properties < 0 ? 0 : varintLength(properties) + properties)
-    const payloadApart = payloadLength >= directWriteBytes
-    let at = this.#reserve(1 + varintLength(whole + payloadLength) + whole + (payloadApart ? 0 : payloadLength))
+    const isPayloadDirect = payloadLength >= directWriteBytes
+    let at = this.#reserve(1 + varintLength(whole + payloadLength) + whole + (isPayloadDirect ? 0 : payloadLength))
     const page = this.#page!
     page[at++] = header
     at = writeVarint(page, at, whole + payloadLength)
@@ -232,7 +232,7 @@ export class Output {
         at += message.properties.length
       }
     }
-    if (payloadApart) this.#writeDirect(message.source, message.payloadStart, message.payloadEnd)
+    if (isPayloadDirect) this.#writeDirect(message.source, message.payloadStart, message.payloadEnd)
     else copyInto(page, at, message.source, message.payloadStart, message.payloadEnd)
   }
 

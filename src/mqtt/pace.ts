@@ -6,14 +6,12 @@ export interface PacedClient {
   release(): void
 }
 
-/**
- * The clock is read once for this many steps, which is less than 0.1 ms of usual work. `over`: once the time is used
- * up.
- */
+/** Steps between two reads of the clock, within the time of a turn and after it. 64 are less than 0.1 ms of usual work. */
 const stepsPerClockRead = { within: 64, over: 8 }
+/** A closed connection counts as this many steps. */
 const stepsPerEnd = 16
 /** Time per turn for packets as they arrive: when no client is waiting, and when some are. */
-const readMs = { alone: 8, besides: 4 }
+const readMs = { alone: 8, withWaiting: 4 }
 /** Time per turn for waiting clients. */
 const waitingMs = 8
 /** Time that each client gets in any case. Most chunks take less; dividing them would reduce the throughput. */
@@ -65,7 +63,7 @@ export class Pace {
     return this.steps < 0 && this.#isOverdue(client, client, this.#clock.now(), 0)
   }
 
-  #isOverdue(client: PacedClient, work: PacedClient, sinceMs: number, leastMs: number): boolean {
+  #isOverdue(client: PacedClient, work: PacedClient, sinceMs: number, minMs: number): boolean {
     if (!this.#active) {
       this.#active = true
       this.#untilMs = sinceMs + readMs.alone
@@ -74,7 +72,7 @@ export class Pace {
     const nowMs = this.#clock.now()
     const isOver = nowMs >= this.#untilMs
     this.steps = isOver ? stepsPerClockRead.over : stepsPerClockRead.within
-    if (!isOver || nowMs - sinceMs < leastMs) return false
+    if (!isOver || nowMs - sinceMs < minMs) return false
     this.#waiting.set(client, work)
     return true
   }
@@ -108,7 +106,7 @@ export class Pace {
     }
     this.#active = this.#waiting.size > 0
     if (!this.#active) return
-    this.#untilMs = this.#clock.now() + readMs.besides
+    this.#untilMs = this.#clock.now() + readMs.withWaiting
     this.#clock.endOfTurn(this.#serveWaiting)
   }
 }

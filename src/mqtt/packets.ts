@@ -143,13 +143,13 @@ export class PacketDecoder {
       else reader.skipPrefixed()
     }
     if (reader.left > 0) throw malformed('MQTT-3.1.4-1', 'bytes are left behind the last field of CONNECT')
-    const plain = copyBytes(frame, 0, frame.length)
-    plain[0] = 0x10
-    plain[flagsAt - 1] = version
-    plain[flagsAt] = announced
-    const packet = this.#reference.decode(plain, version) as IConnectPacket
-    const asked = packet.properties
-    if (asked?.authenticationData && method === undefined)
+    const normalized = copyBytes(frame, 0, frame.length)
+    normalized[0] = 0x10
+    normalized[flagsAt - 1] = version
+    normalized[flagsAt] = announced
+    const packet = this.#reference.decode(normalized, version) as IConnectPacket
+    const requested = packet.properties
+    if (requested?.authenticationData && method === undefined)
       throw protocolError('MQTT-3.1.2.11.10', 'authentication data without a method')
     return {
       version,
@@ -160,15 +160,15 @@ export class PacketDecoder {
       username: packet.username,
       password: packet.password && Buffer.from(packet.password),
       will: packet.will && this.#will(packet.will, frame),
-      sessionExpirySeconds: version === 5 ? (asked?.sessionExpiryInterval ?? 0) : packet.clean ? 0 : Infinity,
-      receiveMaximum: asked?.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
-      maximumPacketBytes: asked?.maximumPacketSize ?? Infinity,
-      topicAliasMaximum: asked?.topicAliasMaximum ?? 0,
-      wantsResponseInformation: asked?.requestResponseInformation === true,
-      wantsProblemInformation: asked?.requestProblemInformation !== false,
-      asksForProblemInformation: asked?.requestProblemInformation === true,
+      sessionExpirySeconds: version === 5 ? (requested?.sessionExpiryInterval ?? 0) : packet.clean ? 0 : Infinity,
+      receiveMaximum: requested?.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
+      maximumPacketBytes: requested?.maximumPacketSize ?? Infinity,
+      topicAliasMaximum: requested?.topicAliasMaximum ?? 0,
+      wantsResponseInformation: requested?.requestResponseInformation === true,
+      wantsProblemInformation: requested?.requestProblemInformation !== false,
+      asksForProblemInformation: requested?.requestProblemInformation === true,
       authenticationMethod: method,
-      authenticationData: asked?.authenticationData && Buffer.from(asked.authenticationData),
+      authenticationData: requested?.authenticationData && Buffer.from(requested.authenticationData),
     }
   }
 
@@ -280,9 +280,9 @@ export class PacketDecoder {
 
   // A packet within the size limit could have half a million filters.
   #checkFilters(count: number): void {
-    const most = Math.max(1000, this.#limits.subscriptionsPerSession)
-    if (count > most)
-      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${most} topic filters at most`)
+    const maxFilters = Math.max(1000, this.#limits.subscriptionsPerSession)
+    if (count > maxFilters)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${maxFilters} topic filters at most`)
   }
 
   #check(place: PropertyPlace): CheckedProperties {

@@ -27,8 +27,9 @@ type PropertyType = 'flag' | 'u16' | 'u32' | 'varint' | 'text' | 'binary' | 'pai
 
 const p = PropertyPlace
 const message = p.publish | p.will
-const reasoned = p.connack | p.puback | p.pubrec | p.pubrel | p.pubcomp | p.suback | p.unsuback | p.disconnect | p.auth
-const everywhere = reasoned | p.connect | p.publish | p.subscribe | p.unsubscribe | p.will
+const withReasonCode =
+  p.connack | p.puback | p.pubrec | p.pubrel | p.pubcomp | p.suback | p.unsuback | p.disconnect | p.auth
+const everywhere = withReasonCode | p.connect | p.publish | p.subscribe | p.unsubscribe | p.will
 
 const table: readonly (readonly [id: number, name: string, kind: PropertyType, places: number])[] = [
   [0x01, 'payloadFormatIndicator', 'flag', message],
@@ -47,7 +48,7 @@ const table: readonly (readonly [id: number, name: string, kind: PropertyType, p
   [0x19, 'requestResponseInformation', 'flag', p.connect],
   [0x1a, 'responseInformation', 'text', p.connack],
   [0x1c, 'serverReference', 'text', p.connack | p.disconnect],
-  [0x1f, 'reasonString', 'text', reasoned],
+  [0x1f, 'reasonString', 'text', withReasonCode],
   [0x21, 'receiveMaximum', 'u16', p.connect | p.connack],
   [0x22, 'topicAliasMaximum', 'u16', p.connect | p.connack],
   [0x23, 'topicAlias', 'u16', p.publish],

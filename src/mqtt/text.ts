@@ -55,7 +55,7 @@ function controlFault(code: number): MqttError {
 /** As `text.startsWith(part, at)`, which is several times slower for short texts, as V8 does not compile it inline. */
 export function hasTextAt(text: string, part: string, at: number): boolean {
   if (at + part.length > text.length) return false
-  // Names often have the same begin, so a difference is found sooner from the end.
+  // Names often have the same prefix, so a difference is found sooner from the end.
   for (let i = part.length - 1; i >= 0; i--) if (text.charCodeAt(at + i) !== part.charCodeAt(i)) return false
   return true
 }

@@ -13,7 +13,7 @@ const billion = 1e9
 /** Adds user properties with numbers to messages. It reuses its buffer, so a result is valid until the next one. */
 export class AddedProperties {
   readonly #buffer = new Uint8Array(512)
-  /** Of `#buffer`, by length. Creating a view takes longer than the rest. */
+  /** Views of `#buffer` by length, because creating a view takes longer than all other work here. */
   readonly #views = new Array<Uint8Array | undefined>(this.#buffer.length + 1).fill(undefined)
   #length = 0
 

@@ -42,7 +42,7 @@ export interface DeadLetterContext extends StoredContext {
   readonly clock: Clock
 }
 
-/** Also holds for the dead letters of queues when none is configured. */
+/** Also applies to the dead letters of queues when no policy is configured. */
 export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
 
 const deadLetterLevel = '$dlq'
@@ -56,7 +56,7 @@ const names = {
 } as const
 const ownNames: ReadonlySet<string> = new Set(Object.values(names))
 
-/** Other losses concern QoS 0, are wanted, or leave no message. */
+/** Other losses concern QoS 0, are intended (a purge), or have no readable message. */
 const keptLosses: ReadonlySet<string> = new Set<MessageLoss>([
   'queue-full',
   'expired',

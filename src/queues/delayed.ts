@@ -12,7 +12,7 @@ import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100
-/** Fewer slots are not worth moving messages for. */
+/** `#moveOldest` does nothing in a shorter queue. */
 const minimumSlots = 4096
 
 export interface DelayedContext extends StoredContext {
@@ -23,7 +23,7 @@ export interface DelayedContext extends StoredContext {
   readonly limits: { readonly delayedMessages: number }
 }
 
-/** A delayed message, for people. */
+/** A delayed message as the admin API lists it. */
 export interface DelayedMessage {
   /** Its number on this node. */
   readonly id: number
@@ -43,7 +43,7 @@ export interface DelayedMessage {
  *   due       PUBLISH a/b                                   message expiry 30 s
  *
  * The store has the expiry of each queue entry in memory after a start, so no message must be read to know when it is
- * due. A message whose number was published and whose end was not yet recorded before a crash is published twice.
+ * due. A message is published twice if the broker crashes before its removal is recorded.
  */
 export class DelayedMessages extends StoredMessages {
   /** Publishes a message that is due. Set before the first message. */

@@ -52,12 +52,12 @@ export class NodeCalls {
   }
 
   /** `then` is called exactly once, perhaps at once. */
-  call(node: string, mostMs: number, write: (writer: RecordWriter) => void, then: Answered): void {
+  call(node: string, timeoutMs: number, write: (writer: RecordWriter) => void, then: Answered): void {
     const { wheel, clock } = this.#context
     const open = this.#links.get(node)
     if (open === undefined) return then(undefined)
     const number = ++this.#number
-    const timer = wheel.at(clock.now() + mostMs, () => open.get(number)?.(undefined))
+    const timer = wheel.at(clock.now() + timeoutMs, () => open.get(number)?.(undefined))
     open.set(number, (code) => {
       open.delete(number)
       timer.discard()
@@ -69,7 +69,7 @@ export class NodeCalls {
   /** Calls several nodes. The answers have their order. */
   callAll(
     nodes: readonly string[],
-    mostMs: number,
+    timeoutMs: number,
     write: (writer: RecordWriter) => void,
     then: (codes: readonly (number | undefined)[]) => void,
   ): void {
@@ -77,7 +77,7 @@ export class NodeCalls {
     let left = nodes.length
     if (left === 0) return then(codes)
     for (const [at, node] of nodes.entries())
-      this.call(node, mostMs, write, (code) => {
+      this.call(node, timeoutMs, write, (code) => {
         codes[at] = code
         if (--left === 0) then(codes)
       })

@@ -38,7 +38,7 @@ class Block {
  */
 export class RecentKeys extends StoredMessages {
   readonly #context: RecentKeysContext
-  readonly #most: () => number
+  readonly #maxKeys: () => number
   readonly #flushed: () => void
   readonly #expiries = new Map<string, number>()
   readonly #owners = new OwnerCounts()
@@ -48,10 +48,10 @@ export class RecentKeys extends StoredMessages {
   readonly #timer = new Timer(() => this.#flush())
 
   /** @param flushed all keys are in the log, so they are durable before any later change */
-  constructor(clientId: string, context: RecentKeysContext, most: () => number, flushed: () => void) {
+  constructor(clientId: string, context: RecentKeysContext, maxKeys: () => number, flushed: () => void) {
     super(clientId, context)
     this.#context = context
-    this.#most = most
+    this.#maxKeys = maxKeys
     this.#flushed = flushed
   }
 
@@ -60,7 +60,7 @@ export class RecentKeys extends StoredMessages {
     return (this.#context.clock.now() + this.context.store.offsetMs) / 1000
   }
 
-  /** Of `all`. */
+  /** The number of keys that `all` yields. */
   get keyCount(): number {
     return this.#expiries.size
   }
@@ -79,8 +79,8 @@ export class RecentKeys extends StoredMessages {
   /** Not while the record of a message is being written. */
   add(key: string, expirySeconds: number, owner: string): void {
     this.#insert(this.#newest, key, Math.ceil(expirySeconds), owner)
-    if (this.#newest.keys.length >= Math.min(blockKeys, this.#most() / 10)) return this.#flush()
-    if (this.#expiries.size > this.#most()) this.#trim()
+    if (this.#newest.keys.length >= Math.min(blockKeys, this.#maxKeys() / 10)) return this.#flush()
+    if (this.#expiries.size > this.#maxKeys()) this.#trim()
     if (this.#timer.dueMs === Infinity) this.#schedule(flushMs)
   }
 
@@ -150,7 +150,7 @@ export class RecentKeys extends StoredMessages {
   #trim(): boolean {
     for (let count = 0; this.size > 0; count++) {
       const { expiries } = this.#blocks.get(this.head)!
-      if (this.#expiries.size <= this.#most() && Math.max(...expiries) > this.nowSeconds) break
+      if (this.#expiries.size <= this.#maxKeys() && Math.max(...expiries) > this.nowSeconds) break
       // Storing keys again takes longer than removing them, so that ends the call.
       if (count === blocksPerTrim || this.#removeOldest() > 0) return false
     }
@@ -161,18 +161,18 @@ export class RecentKeys extends StoredMessages {
   #removeOldest(): number {
     const { head, nowSeconds } = this
     const block = this.#blocks.get(head)!
-    const share = this.#most() / 2 / this.#owners.size
-    const staying: RecentKey[] = []
+    const share = this.#maxKeys() / 2 / this.#owners.size
+    const remaining: RecentKey[] = []
     for (const [key, expirySeconds, owner] of this.#entriesOf(block)) {
       this.#expiries.delete(key)
-      if (expirySeconds > nowSeconds && this.#owners.of(owner) <= share) staying.push([key, expirySeconds, owner])
+      if (expirySeconds > nowSeconds && this.#owners.of(owner) <= share) remaining.push([key, expirySeconds, owner])
     }
     for (const owner of block.owners) this.#owners.remove(owner)
     const kept = new Block()
-    for (const entry of staying) this.#insert(kept, ...entry)
-    if (staying.length > 0) this.#store(kept)
+    for (const entry of remaining) this.#insert(kept, ...entry)
+    if (remaining.length > 0) this.#store(kept)
     this.#blocks.delete(head)
     this.remove(head)
-    return staying.length
+    return remaining.length
   }
 }

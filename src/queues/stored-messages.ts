@@ -19,7 +19,7 @@ const noOptions: DeliveryOptions = { subscriptionIds: undefined }
 export class StoredMessages extends Ring implements SessionState {
   readonly epoch = 0
   readonly expirySeconds = Infinity
-  /** Has the text of `save`. */
+  /** The text that was passed to `save`. Internal sessions use this field of the record for their own state. */
   username: string | undefined = undefined
   readonly will: WillPacket | undefined = undefined
   readonly endDueMs = Infinity

@@ -1,6 +1,6 @@
 import type { Lsn, RecoveredSession, SessionState } from '../store/port.ts'
 
-/** How the client ids of the broker's internal sessions begin, with a description for people. They are on disk. */
+/** How the client ids of the broker's internal sessions begin, with a description for users. The prefixes are stored on disk. */
 const descriptions = {
   '\0delayed': 'delayed messages',
   '\0dead-letters': 'dead letters',

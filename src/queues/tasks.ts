@@ -5,7 +5,7 @@ export const stepsPerRun = 1024
 
 /** Time per turn for all tasks. */
 const turnMs = 8
-/** Also ends the turn under a clock that stands still. */
+/** Ends the turn even if the clock does not advance, as in simulations. */
 const runsPerTurn = 64
 
 /** Runs the work of queues and streams at the end of turns, in rotation, so that clients do not wait for it. */

@@ -71,33 +71,33 @@ export class OrderedItems<T extends { readonly name: string }> {
   }
 
   /** Moves to the first item whose name is `name` or later. */
-  seek(place: ItemPosition, name: string): T | undefined {
-    const leaf = this.#leaves[place.leaf]
-    const here = leaf?.[place.index]
+  seek(position: ItemPosition, name: string): T | undefined {
+    const leaf = this.#leaves[position.leaf]
+    const here = leaf?.[position.index]
     // Most moves are short and forward, so the current leaf is tried first.
     if (here === undefined || here.name > name || leaf![leaf!.length - 1]!.name < name) {
-      place.leaf = this.#leafOf(name)
-      place.index = 0
+      position.leaf = this.#leafOf(name)
+      position.index = 0
     }
-    place.version = this.#version
-    place.index = lowerBound(this.#leaves[place.leaf]!, name, place.index)
-    return this.#itemAt(place)
+    position.version = this.#version
+    position.index = lowerBound(this.#leaves[position.leaf]!, name, position.index)
+    return this.#itemAt(position)
   }
 
   /** Moves to the item after `name`, the name of the current item. That item may have been removed since. */
-  after(place: ItemPosition, name: string): T | undefined {
-    if (place.version !== this.#version && this.seek(place, name)?.name !== name) return this.#itemAt(place)
-    place.index++
-    return this.#itemAt(place)
+  after(position: ItemPosition, name: string): T | undefined {
+    if (position.version !== this.#version && this.seek(position, name)?.name !== name) return this.#itemAt(position)
+    position.index++
+    return this.#itemAt(position)
   }
 
-  #itemAt(place: ItemPosition): T | undefined {
-    let leaf = this.#leaves[place.leaf]!
-    while (place.index === leaf.length && place.leaf < this.#leaves.length - 1) {
-      leaf = this.#leaves[++place.leaf]!
-      place.index = 0
+  #itemAt(position: ItemPosition): T | undefined {
+    let leaf = this.#leaves[position.leaf]!
+    while (position.index === leaf.length && position.leaf < this.#leaves.length - 1) {
+      leaf = this.#leaves[++position.leaf]!
+      position.index = 0
     }
-    return leaf[place.index]
+    return leaf[position.index]
   }
 
   /** The index of the leaf whose range contains `name`. */

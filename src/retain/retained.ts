@@ -103,12 +103,12 @@ export class RetainedStore {
    * missing.
    */
   *persistentTopics(): Generator<string, void, void> {
-    const place: ItemPosition = { version: -1, leaf: 0, index: 0 }
-    let kept = this.#messages.seek(place, '')
-    for (; kept !== undefined; kept = this.#messages.after(place, kept.name)) if (kept.isLasting) yield kept.name
-    for (let some = this.#tombstones.after('', 100); some.length > 0;) {
-      for (const { name } of some) yield name
-      some = this.#tombstones.after(some.at(-1)!.name, 100)
+    const position: ItemPosition = { version: -1, leaf: 0, index: 0 }
+    let kept = this.#messages.seek(position, '')
+    for (; kept !== undefined; kept = this.#messages.after(position, kept.name)) if (kept.isPersistent) yield kept.name
+    for (let batch = this.#tombstones.after('', 100); batch.length > 0;) {
+      for (const { name } of batch) yield name
+      batch = this.#tombstones.after(batch.at(-1)!.name, 100)
     }
   }
 
@@ -127,8 +127,8 @@ export class RetainedStore {
   }
 
   /** Volume of the tenant with this topic prefix. */
-  volume(root: string): Readonly<RetainedVolume> {
-    return this.#volumes.get(root) ?? empty
+  volume(tenantPrefix: string): Readonly<RetainedVolume> {
+    return this.#volumes.get(tenantPrefix) ?? empty
   }
 
   /** Topic prefixes of all tenants that have retained messages. */
@@ -223,9 +223,9 @@ export class RetainedStore {
     return this.#tombstones.find(name)
   }
 
-  /** Up to `most` tombstones after `name`, ordered by name. */
-  tombstonesAfter(name: string, most: number): Tombstone[] {
-    return this.#tombstones.after(name, most)
+  /** Up to `maxCount` tombstones after `name`, ordered by name. */
+  tombstonesAfter(name: string, maxCount: number): Tombstone[] {
+    return this.#tombstones.after(name, maxCount)
   }
 
   /** Removes the topic's tombstone. */
@@ -292,15 +292,15 @@ export class RetainedStore {
   }
 
   /**
-   * Removes up to `most` messages that have expired at `nowMs`. Returns how many; fewer than `most` when none is left.
+   * Removes up to `maxCount` messages that have expired at `nowMs`. Returns how many; fewer than `maxCount` when none is left.
    */
-  removeExpired(nowMs: number, most = 2_000): number {
-    for (let removed = 0; removed < most; removed++) {
+  removeExpired(nowMs: number, maxCount = 2_000): number {
+    for (let removed = 0; removed < maxCount; removed++) {
       const kept = this.#expiry.firstExpired(nowMs)
       if (kept === undefined) return removed
       this.#expireMessage(kept)
     }
-    return most
+    return maxCount
   }
 
   *#walk<T>(
@@ -308,30 +308,30 @@ export class RetainedStore {
     start: string,
     nowMs: number,
     stride: number,
-    lastSet: number,
-    show: (kept: PackedRetained) => T,
+    lastSerialAtStart: number,
+    convert: (kept: PackedRetained) => T,
   ): Generator<T | undefined, void, void> {
     const messages = this.#messages
-    const place: ItemPosition = { version: -1, leaf: 0, index: 0 }
-    let kept = messages.seek(place, start)
-    for (let misses = 0, passed = 1; kept !== undefined; passed++) {
+    const position: ItemPosition = { version: -1, leaf: 0, index: 0 }
+    let kept = messages.seek(position, start)
+    for (let misses = 0, sinceYield = 1; kept !== undefined; sinceYield++) {
       const { name } = kept
-      let leap: string | undefined = name
+      let nextName: string | undefined = name
       if (!scan.matches(name)) {
-        if (++misses % maxConsecutiveMisses === 0) leap = scan.nextCandidate(name)
-        if (leap === undefined) return
+        if (++misses % maxConsecutiveMisses === 0) nextName = scan.nextCandidate(name)
+        if (nextName === undefined) return
       } else if (kept.expiresAtMs !== undefined && kept.expiresAtMs <= nowMs) this.#expireMessage(kept)
-      else if (kept.serial <= lastSet) {
+      else if (kept.serial <= lastSerialAtStart) {
         misses = 0
-        passed = 0
-        yield show(kept)
+        sinceYield = 0
+        yield convert(kept)
       }
-      if (passed >= stride) {
-        passed = 0
+      if (sinceYield >= stride) {
+        sinceYield = 0
         yield undefined
       }
       // After `yield`, the items may have changed, so only the name is used from here on.
-      kept = leap === name ? messages.after(place, name) : messages.seek(place, leap)
+      kept = nextName === name ? messages.after(position, name) : messages.seek(position, nextName)
     }
   }
 
@@ -355,7 +355,7 @@ export class RetainedStore {
     this.#watcher?.added(tombstone.name, tombstone.stamp, tombstone)
     if (this.#tombstones.size <= this.#maxTombstones) return
     this.droppedTombstones++
-    this.removeTombstone(this.#tombstones.mostExpendable()!.name)
+    this.removeTombstone(this.#tombstones.firstToDrop()!.name)
   }
 
   #remove(kept: PackedRetained): void {
@@ -371,13 +371,13 @@ export class RetainedStore {
       this.#sysVolume.messages += messages
       this.#sysVolume.bytes += bytes
     }
-    const root = tenantPrefixOf(name)
-    if (root === '') return
-    const volume = this.#volumes.get(root) ?? { ...empty }
+    const tenantPrefix = tenantPrefixOf(name)
+    if (tenantPrefix === '') return
+    const volume = this.#volumes.get(tenantPrefix) ?? { ...empty }
     volume.messages += messages
     volume.bytes += bytes
-    if (volume.messages === 0) this.#volumes.delete(root)
-    else this.#volumes.set(root, volume)
+    if (volume.messages === 0) this.#volumes.delete(tenantPrefix)
+    else this.#volumes.set(tenantPrefix, volume)
   }
 }
 

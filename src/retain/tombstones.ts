@@ -47,7 +47,7 @@ export class Tombstones {
   }
 
   /** The one to drop when there are too many: the oldest for an expired message, or else the oldest. */
-  mostExpendable(): Tombstone | undefined {
+  firstToDrop(): Tombstone | undefined {
     return this.#expired.firstExpired(Infinity) ?? this.#cleared.firstExpired(Infinity)
   }
 
@@ -65,13 +65,13 @@ export class Tombstones {
     return expired ? this.#expired : this.#cleared
   }
 
-  /** Up to `most` tombstones after `name`. */
-  after(name: string, most: number): Tombstone[] {
-    const some: Tombstone[] = []
-    const place: ItemPosition = { version: -1, leaf: 0, index: 0 }
-    let next = this.#all.seek(place, name)
-    if (next?.name === name) next = this.#all.after(place, name)
-    for (; next !== undefined && some.length < most; next = this.#all.after(place, next.name)) some.push(next)
-    return some
+  /** Up to `maxCount` tombstones after `name`. */
+  after(name: string, maxCount: number): Tombstone[] {
+    const batch: Tombstone[] = []
+    const position: ItemPosition = { version: -1, leaf: 0, index: 0 }
+    let next = this.#all.seek(position, name)
+    if (next?.name === name) next = this.#all.after(position, name)
+    for (; next !== undefined && batch.length < maxCount; next = this.#all.after(position, next.name)) batch.push(next)
+    return batch
   }
 }

@@ -14,7 +14,7 @@ export class CachedMatch<S extends Subscriber> implements Match<S> {
   version = outdated
   deliveries: readonly Delivery<S>[] = noRecipients
   groups: readonly SharedGroup<S>[] = noRecipients
-  /** Whether it is in the queue of `WideRoutes`. */
+  /** Whether it is in the queue of `LargeMatches`. */
   queued = false
   /** The match of the same topic in another tree. */
   next: CachedRoute | undefined = undefined
@@ -46,14 +46,14 @@ export class SubscriptionChanges {
 
   /** Records that a subscription to the filter in `path` was added, removed or changed. Uses `path.levels`. */
   add(path: TopicPath, levels: LevelTable): void {
-    let wild = path.endsInHash
+    let hasWildcard = path.endsInHash
     let whole = 0
     let bucket = anyTopicBucket
     let fewest = Infinity
-    const literals = wild ? path.length - 1 : path.length
+    const literals = hasWildcard ? path.length - 1 : path.length
     for (let at = 0; at < literals; at++) {
       if (path.isPlus(at)) {
-        wild = true
+        hasWildcard = true
         continue
       }
       const hash = path.hashes[at]!
@@ -63,7 +63,7 @@ export class SubscriptionChanges {
       fewest = uses
       bucket = levelBucket(hash, at)
     }
-    this.#stamps[wild ? bucket : wholeBucket(whole)] = ++this.version
+    this.#stamps[hasWildcard ? bucket : wholeBucket(whole)] = ++this.version
   }
 
   /** Whether a filter that matches the topic in `path` may have changed after `version`. */
@@ -88,10 +88,10 @@ function wholeBucket(hash: number): number {
 }
 
 /** Smaller matches are not limited, as the number of cached topics is. */
-const minWideEntries = 16
+const minLargeEntries = 16
 
 /** Limits the memory of matches with many recipients. The oldest are emptied first. */
-export class WideRoutes<S extends Subscriber> {
+export class LargeMatches<S extends Subscriber> {
   #queue: CachedMatch<S>[] = []
   #head = 0
   #entries = 0
@@ -107,16 +107,16 @@ export class WideRoutes<S extends Subscriber> {
     if (route.queued) this.#entries -= entries(route)
     route.deliveries = deliveries
     route.groups = groups
-    if (!route.queued && entries(route) < minWideEntries) return
+    if (!route.queued && entries(route) < minLargeEntries) return
     this.#entries += entries(route)
     if (!route.queued) this.#queue.push(route)
     route.queued = true
     while (this.#entries > this.#limit && this.#queue.length - this.#head > 1) this.#forgetOldest(route)
   }
 
-  #forgetOldest(butNot: CachedMatch<S>): void {
+  #forgetOldest(except: CachedMatch<S>): void {
     const oldest = this.#queue[this.#head++]!
-    if (oldest === butNot) this.#queue.push(oldest)
+    if (oldest === except) this.#queue.push(oldest)
     else {
       this.#entries -= entries(oldest)
       oldest.queued = false

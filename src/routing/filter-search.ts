@@ -15,15 +15,15 @@ export interface SearchSpace {
 }
 
 /**
- * A depth-first search of the filters that runs in steps. Between them it keeps only the way from the root, not nodes,
+ * A depth-first search of the filters that runs in steps. Between them it keeps only the path from the root, not nodes,
  * so filters may be added and removed meanwhile.
  */
 export class FilterSearch {
   /** List heads of the matching filters. */
   readonly found: number[] = []
-  /** For each level of the current way, whether it follows `+`, which comes first. */
+  /** For each level of the current path, whether it follows `+`, which comes first. */
   readonly #followsPlus: boolean[] = []
-  /** So many nodes of the way were reached in earlier steps. */
+  /** So many nodes of the path were reached in earlier steps. */
   #resumeDepth = 0
   #nodesLeft = 0
 
@@ -50,7 +50,7 @@ export class FilterSearch {
 
   #visitChild(space: SearchSpace, child: number, depth: number): boolean {
     if (child !== 0 && !this.#visit(space, child, depth)) return false
-    // The rest of the old way may be gone.
+    // The rest of the old path may be gone.
     this.#resumeDepth = 0
     return true
   }

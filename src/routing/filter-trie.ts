@@ -117,38 +117,38 @@ export class FilterTrie {
   /** Stores the list heads of all filters that match the topic in `found`. Returns their number. */
   collect(topic: TopicPath, found: number[]): number {
     const { nodes } = this.#trie
-    const reach = this.#matchableLevels(topic)
+    const searchedLevels = this.#matchableLevels(topic)
     const system = isSystemTopic(topic)
     let count = 0
     let width = 1
     this.visited = 0
     this.#current[0] = rootNode
-    for (let at = 0; at < reach && width > 0; at++) {
+    for (let at = 0; at < searchedLevels && width > 0; at++) {
       const level = this.#levels[at]!
       const from = this.#current
       const to = this.#next
-      let remember = 0
+      let nextWidth = 0
       for (let i = 0; i < width; i++) {
         const node = from[i]!
-        const wild = !system || at > 0
-        const open = nodes.get(node, firstList + wildcardList)
-        if (wild && open !== 0) found[count++] = open
+        const allowsWildcards = !system || at > 0
+        const wildcardHead = nodes.get(node, firstList + wildcardList)
+        if (allowsWildcards && wildcardHead !== 0) found[count++] = wildcardHead
         const plus = this.#trie.plus(node)
-        if (wild && plus !== 0) to[remember++] = plus
+        if (allowsWildcards && plus !== 0) to[nextWidth++] = plus
         const child = this.#trie.find(node, level)
-        if (child !== 0) to[remember++] = child
+        if (child !== 0) to[nextWidth++] = child
       }
       this.#current = to
       this.#next = from
       this.visited += width
-      width = remember
+      width = nextWidth
     }
     for (let i = 0; i < width; i++) {
       const node = this.#current[i]!
       const exact = nodes.get(node, firstList + exactList)
-      if (exact !== 0 && reach === topic.length) found[count++] = exact
-      const open = nodes.get(node, firstList + wildcardList)
-      if (open !== 0 && (reach > 0 || !system)) found[count++] = open
+      if (exact !== 0 && searchedLevels === topic.length) found[count++] = exact
+      const wildcardHead = nodes.get(node, firstList + wildcardList)
+      if (wildcardHead !== 0 && (searchedLevels > 0 || !system)) found[count++] = wildcardHead
     }
     return count
   }

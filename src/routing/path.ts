@@ -2,7 +2,7 @@ const slash = 0x2f
 const plus = 0x2b
 const hash = 0x23
 
-/** Two secret 32-bit numbers. With them, a client could choose levels whose hashes collide. */
+/** Two secret 32-bit numbers. A client that knew them could choose levels whose hashes collide. */
 export type HashKey = readonly [number, number]
 
 /**

@@ -41,20 +41,20 @@ export class SharedGroup<S extends Subscriber> {
   join(subscriber: S, grant: Grant): boolean {
     // No Local on a shared subscription was refused before [MQTT-3.8.3-4].
     const member = new MergedDelivery<S>(subscriber, this).add(packGrant({ ...grant, noLocal: false }))
-    const place = this.#indexes.get(subscriber)
-    this.#members[place ?? this.#members.length] = member
-    if (place === undefined) this.#indexes.set(subscriber, this.#members.length - 1)
-    return place !== undefined
+    const index = this.#indexes.get(subscriber)
+    this.#members[index ?? this.#members.length] = member
+    if (index === undefined) this.#indexes.set(subscriber, this.#members.length - 1)
+    return index !== undefined
   }
 
   /** True when it was a member. The last member takes its index. */
   leave(subscriber: S): boolean {
-    const place = this.#indexes.get(subscriber)
-    if (place === undefined) return false
+    const index = this.#indexes.get(subscriber)
+    if (index === undefined) return false
     const last = this.#members.pop()!
     if (last.subscriber !== subscriber) {
-      this.#members[place] = last
-      this.#indexes.set(last.subscriber, place)
+      this.#members[index] = last
+      this.#indexes.set(last.subscriber, index)
     }
     this.#indexes.delete(subscriber)
     return true

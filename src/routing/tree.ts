@@ -4,12 +4,12 @@ import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'
 import { SubscriptionLists } from './subscription-lists.ts'
 import { type HashKey, TopicPath } from './path.ts'
-import { SubscriptionChanges, CachedMatch, WideRoutes } from './cached-match.ts'
+import { SubscriptionChanges, CachedMatch, LargeMatches } from './cached-match.ts'
 import { type SubscriberSlot, SubscriberTable } from './subscriber-table.ts'
 import { SharedGroup } from './shared.ts'
 
 /** Up to about 8 MiB, as deliveries are shared; 100 MiB if each subscription has its own id. */
-const maxWideRouteEntries = 1_000_000
+const maxLargeMatchEntries = 1_000_000
 
 /** More copies than this count as work for `pace`. */
 const maxUncountedCopies = 16
@@ -40,7 +40,7 @@ export class SubscriptionTree<S extends Subscriber> {
   readonly #groups: (SharedGroup<S> | undefined)[] = []
   readonly #freeGroups: number[] = []
   readonly #changes = new SubscriptionChanges()
-  readonly #wideRoutes = new WideRoutes<S>(maxWideRouteEntries)
+  readonly #largeMatches = new LargeMatches<S>(maxLargeMatchEntries)
   readonly #onChange: TreeOptions<S>['onChange']
   readonly #path: TopicPath
   readonly #groupPath: TopicPath
@@ -190,7 +190,7 @@ export class SubscriptionTree<S extends Subscriber> {
         else groups.push(this.#groups[this.#lists.grant(entry)]!)
       }
     // `slice` allocates the exact length; an array that grew by `push` has room for 16 more.
-    this.#wideRoutes.update(route, deliveries.slice(), groups.slice())
+    this.#largeMatches.update(route, deliveries.slice(), groups.slice())
     route.version = this.#changes.version
   }
 
@@ -225,11 +225,11 @@ export class SubscriptionTree<S extends Subscriber> {
     if (entry !== 0) return !this.#groups[this.#lists.grant(entry)]!.join(subscriber, grant)
     const shared = new SharedGroup<S>(group, filter)
     shared.join(subscriber, grant)
-    const place = this.#freeGroups.pop() ?? this.#groups.length
-    this.#groups[place] = shared
+    const index = this.#freeGroups.pop() ?? this.#groups.length
+    this.#groups[index] = shared
     const newName = levels.intern(this.#groupPath, 0)
     levels.hold(newName)
-    this.#addEntry(number, -newName, place)
+    this.#addEntry(number, -newName, index)
     return true
   }
 
@@ -237,12 +237,12 @@ export class SubscriptionTree<S extends Subscriber> {
     const { levels } = this.#filters
     const entry = this.#findGroupEntry(number, group)
     if (entry === 0) return false
-    const place = this.#lists.grant(entry)
-    const shared = this.#groups[place]!
+    const index = this.#lists.grant(entry)
+    const shared = this.#groups[index]!
     if (!shared.leave(subscriber)) return false
     if (shared.members > 0) return true
-    this.#groups[place] = undefined
-    this.#freeGroups.push(place)
+    this.#groups[index] = undefined
+    this.#freeGroups.push(index)
     const name = -this.#lists.ownerOf(entry)
     this.#removeEntry(number, entry)
     levels.release(name)

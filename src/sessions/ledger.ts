@@ -11,9 +11,9 @@ export type MessageProblem = MessageLoss | 'not-authorized' | 'retained-full' | 
 /**
  * Called for each problem, for logs, metrics and events. `message` is undefined when it is no longer in memory.
  */
-export type LossListener = (mishap: MessageProblem, clientId: string, message: Message | undefined) => void
+export type LossListener = (problem: MessageProblem, clientId: string, message: Message | undefined) => void
 
-/** Who does not get a message: a session, a shared subscription without a member, or a node. */
+/** The recipient of a lost message: a session, a shared subscription without a member, or a node. */
 export interface LosingSubscriber {
   readonly clientId: string
   losses?: LossCounts | undefined

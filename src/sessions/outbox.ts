@@ -12,7 +12,7 @@ import {
 import { packetIdOf, packetIdCount, Ring } from './ring.ts'
 
 /**
- * Result of `push`, where it is not a sequence number (0 or above) that the store must be told. `kept`: sent or queued
+ * Result of `push`, unless it is the sequence number (0 or above) of a message to be stored. `kept`: sent or queued
  * without the store. `refused`: lost. `waits`: cannot be sent at once.
  */
 export const PushResult = { kept: -1, refused: -2, waits: -3 } as const
@@ -145,11 +145,11 @@ export class Outbox extends Ring {
     message: Message,
     options: DeliveryOptions,
     stored: boolean,
-    perhapsSent: number,
+    maybeSentTo: number,
   ): void {
-    this.#recoveredTo = perhapsSent
+    this.#recoveredTo = maybeSentTo
     // The record does not contain the entry's state.
-    this.#sentTo = Math.max(this.#sentTo, (entry & stateBits) === waiting ? perhapsSent : seq + 1)
+    this.#sentTo = Math.max(this.#sentTo, (entry & stateBits) === waiting ? maybeSentTo : seq + 1)
     if (this.length === 0) this.startAt(seq, 0)
     while (this.next < seq) this.append(gone)
     this.#uncountedTo = seq + 1
@@ -170,8 +170,8 @@ export class Outbox extends Ring {
     for (let offset = 0; offset < this.length; offset++) {
       const slot = this.slot(offset)
       const entry = this.entries[slot]!
-      const mine = this.head + offset >= from && (entry & sharedBit) !== 0
-      if ((entry & stateBits) === gone || mine) continue
+      const staysHere = this.head + offset >= from && (entry & sharedBit) !== 0
+      if ((entry & stateBits) === gone || staysHere) continue
       // The other node counts this copy from now on.
       ledger.copies--
       if ((entry & stateBits) === waiting) this.#waiting--
@@ -231,8 +231,8 @@ export class Outbox extends Ring {
     sender: OutboxSender | undefined,
     full = this.full,
   ): number {
-    const passed = this.sendNow(message, qos, retain, options, keep, sender)
-    return passed === PushResult.waits ? this.enqueue(message, qos, retain, options, keep, full) : passed
+    const result = this.sendNow(message, qos, retain, options, keep, sender)
+    return result === PushResult.waits ? this.enqueue(message, qos, retain, options, keep, full) : result
   }
 
   /** First part of `push`: sends the message if nothing is before it and the window is open. */

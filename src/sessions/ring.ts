@@ -3,7 +3,7 @@ import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-page
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
 
-const { stateBits, gone, bytesShift, mostBytes } = Entry
+const { stateBits, gone, bytesShift, maxBytes } = Entry
 const flagMask = (1 << bytesShift) - 1
 
 export const packetIdCount = 65_535
@@ -159,7 +159,7 @@ export abstract class Ring implements QueueView {
   }
 
   protected addBytes(slot: number, bytes: number): void {
-    const counted = bytes < mostBytes ? bytes : mostBytes
+    const counted = bytes < maxBytes ? bytes : maxBytes
     this.entries[slot] = (this.entries[slot]! & flagMask) | (counted << bytesShift)
     this.#bytes += counted
     this.context.queued.bytes += counted

@@ -54,7 +54,7 @@ export class Session implements Timed, SessionState {
   #outbox: Outbox | undefined = undefined
   /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
   copies = 0
-  /** When `#outbox` had nothing in flight, or an acknowledgement came, for the last time; see `SessionContext.seconds`. */
+  /** The last time that an acknowledgement came or nothing was in flight; see `SessionContext.seconds`. */
   lastAckSeconds = 0
   /** Those of `published` that were refused. */
   refused = 0
@@ -191,9 +191,9 @@ export class Session implements Timed, SessionState {
    */
   get room(): number {
     const { queueMessages, inflightMessages } = this.#context.limits
-    const box = this.#outbox
-    if (box === undefined) return queueMessages + inflightMessages
-    return queueMessages + (box.unacked < box.window ? inflightMessages : 0) - box.unacked - box.waiting
+    const outbox = this.#outbox
+    if (outbox === undefined) return queueMessages + inflightMessages
+    return queueMessages + (outbox.unacked < outbox.window ? inflightMessages : 0) - outbox.unacked - outbox.waiting
   }
 
   get persistent(): boolean {
@@ -397,7 +397,7 @@ export class Session implements Timed, SessionState {
       if (next.done === true) this.#retainedFeeds.shift()
       else if (next.value === undefined) return this.#schedulePump()
       // No Local compares client ids, not connections [MQTT-3.8.3-3].
-      else if (feed.delivery.own === undefined && isBy(this.clientId, next.value)) continue
+      else if (feed.delivery.own === undefined && isPublishedBy(this.clientId, next.value)) continue
       // It may have expired since the search began [MQTT-3.3.2-5].
       else if (next.value.expiresAtMs > nowMs) this.#deliverRetained(next.value, feed.delivery)
     }
@@ -474,13 +474,13 @@ export class Session implements Timed, SessionState {
   /**
    * Adds a message of a queue that another node hands over; see `Outbox.importMessage`. Gives the lsn of its record.
    */
-  importMessage(seq: number, entry: number, message: Message, options: DeliveryOptions, perhapsSent: number): Lsn {
+  importMessage(seq: number, entry: number, message: Message, options: DeliveryOptions, maybeSentTo: number): Lsn {
     const { store } = this.#context
     const stored = this.number !== 0
     message.persistent = stored
     this.#context.ledger.copies++
     this.copies++
-    this.openOutbox().importMessage(seq, entry, message, options, stored, perhapsSent)
+    this.openOutbox().importMessage(seq, entry, message, options, stored, maybeSentTo)
     if (!stored) return 0
     store.recipient(message, this.number, seq, entry & Entry.flagBits, options.subscriptionIds, options.shared)
     const lsn = store.message(message, false, 0, 0, 'fsync')
@@ -585,6 +585,6 @@ export class Session implements Timed, SessionState {
   }
 }
 
-function isBy(clientId: string, message: Message): boolean {
+function isPublishedBy(clientId: string, message: Message): boolean {
   return (message.publisher as Session | undefined)?.clientId === clientId
 }

@@ -43,7 +43,8 @@ export type StoreSizes = Required<Pick<DiskStoreOptions, 'segmentBytes' | 'reser
 /** The given sizes, or defaults that depend on the volume. @throws DiskFault */
 export function sizesOf({ disk, ...given }: Pick<DiskStoreOptions, 'disk'> & Partial<StoreSizes>): StoreSizes {
   const volumeBytes = disk.volumeBytes?.() ?? Infinity
-  const share = (divisor: number, most: number) => Math.min(most, Math.max(MiB, Math.floor(volumeBytes / divisor)))
+  const share = (divisor: number, maxBytes: number) =>
+    Math.min(maxBytes, Math.max(MiB, Math.floor(volumeBytes / divisor)))
   const { segmentBytes = share(16, 64 * MiB), reserveBytes = share(8, 32 * MiB) } = given
   // Waiting records must fit into the reserve.
   const { batchBytes = Math.min(8 * MiB, Math.max(MiB, reserveBytes) / 4) } = given

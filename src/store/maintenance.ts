@@ -16,8 +16,10 @@ import type { WriteAheadLog } from './wal/wal.ts'
 
 const MiB = 1024 * 1024
 
+/** Longest delay before settled messages are recorded. */
 const settledMs = 200
 const tickMs = 1000
+/** While clients are online and nothing is written, the time is recorded at this interval. */
 const aliveMs = 10_000
 /** Supervisors often kill a process 10 s after SIGTERM. */
 const lastCheckpointMs = 4000
@@ -301,7 +303,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     for (const first of this.#earlierRecipients.keys()) if (!left.has(first)) this.#earlierRecipients.delete(first)
   }
 
-  /** Spares the next start the replay. Gives up when the disk is full or fails, or after `lastCheckpointMs`. */
+  /** After it, the next start need not replay the log. Gives up when the disk is full or fails, or after `lastCheckpointMs`. */
   async #lastCheckpoint(): Promise<void> {
     let isLate = false
     const stopWaiting = this.clock.every(lastCheckpointMs, () => {

@@ -38,7 +38,7 @@ export const Entry = {
   shared: 16,
   flagBits: 28,
   bytesShift: 5,
-  mostBytes: 0x7ff_ffff,
+  maxBytes: 0x7ff_ffff,
 } as const
 
 /** Is the message with this `Entry` still in its queue? */

@@ -1,10 +1,10 @@
 import type { Clock } from '../host.ts'
 
 /**
- * A wall clock that is behind the store's time by more was wrong (no battery); by less, it may have been set back on
- * purpose.
+ * A wall clock that is further behind the store's time was wrong, for example for lack of a battery. One that is less
+ * behind may have been set back on purpose.
  */
-const forgottenMs = 3_600_000
+const wrongClockMs = 3_600_000
 /** Smaller differences between the wall clock and the monotonic clock are not recorded. */
 const driftMs = 1000
 
@@ -38,7 +38,7 @@ export class StoreTime {
    */
   resume(lastMs: number, aheadMs: number): void {
     const wallMs = this.#clock.wall()
-    const wasCorrected = aheadMs < -forgottenMs && wallMs >= lastMs
+    const wasCorrected = aheadMs < -wrongClockMs && wallMs >= lastMs
     this.#writtenMs = aheadMs
     this.offsetMs = Math.max(lastMs, wasCorrected ? wallMs : wallMs - aheadMs) - this.#clock.now()
   }

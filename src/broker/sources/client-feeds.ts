@@ -54,14 +54,14 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
 export class ClientFeeds {
   /** By the filter of the SUBSCRIBE packet. */
   readonly feeds = new Map<string, Feed>()
-  /** Of the permissions with which the subscriptions were checked. Nothing is sent while there are newer ones. */
+  /** The version of the rules with which the subscriptions were checked. Nothing is sent while there are newer ones. */
   rulesVersion: number
   readonly #client: Client
   readonly #session: Session
   readonly #outbox: Outbox
   readonly #parts: BrokerParts
   readonly #unsettled = new Deliveries()
-  /** A feed has found that nothing can be sent. */
+  /** A feed has found that nothing can be sent, and waits for `wake`. */
   #isAwaited = false
   #isClosing = false
 

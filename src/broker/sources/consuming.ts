@@ -34,7 +34,7 @@ export class Consuming {
   /**
    * Starts a subscription that the session has.
    * @param opened called once, perhaps at once
-   * @returns lets the messages flow
+   * @returns a function that starts the delivery; call it after SUBACK
    */
   subscribe(
     client: Client,

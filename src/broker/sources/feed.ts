@@ -23,7 +23,7 @@ export class Feed {
   readonly #sources: Sources
   readonly #target: FeedTarget
   readonly #request: AttachRequest
-  /** That of the directory when all nodes were last tried. */
+  /** `Directory.version` when all nodes were last tried. */
   #version = -1
   #opened: ((refusal: MqttError | undefined) => void) | undefined = undefined
 

@@ -45,7 +45,7 @@ export class RemoteSources {
   frame(type: number, id: number, reader: RecordReader): void {
     const attachment = this.#attachments.get(id)
     if (attachment === undefined) return
-    const { attached, consumer } = attachment.ends
+    const { attached, consumer } = attachment.options
     if (type === Frame.deliver)
       attachment.deliver({ tag: reader.varint(), offset: reader.varint() }, this.#read(reader))
     else if (type === Frame.confirmed) attachment.confirmed(reader.varint(), reader.u8() === 1)
@@ -55,7 +55,7 @@ export class RemoteSources {
   }
 
   unlinked(node: string): void {
-    for (const attachment of this.#attachments.values()) if (attachment.ends.node === node) attachment.unlinked()
+    for (const attachment of this.#attachments.values()) if (attachment.options.node === node) attachment.unlinked()
   }
 
   #read({ buffer, at, end }: RecordReader): Message {
@@ -65,7 +65,7 @@ export class RemoteSources {
   }
 }
 
-interface AttachmentEnds {
+interface RemoteAttachmentOptions {
   readonly node: string
   readonly consumer: Consumer
   readonly send: SendFrame
@@ -83,11 +83,11 @@ class RemoteAttachment implements Attachment {
   #isClosed = false
 
   constructor(
-    readonly ends: AttachmentEnds,
+    readonly options: RemoteAttachmentOptions,
     { tasks }: SourceContext,
   ) {
     this.wake = tasks.create(() => {
-      while (this.#waiting.length > 0 && this.#isReady()) this.#give(...this.#waiting.shift()!)
+      while (this.#waiting.length > 0 && this.#isReady()) this.#passToConsumer(...this.#waiting.shift()!)
     })
   }
 
@@ -95,7 +95,7 @@ class RemoteAttachment implements Attachment {
     if (this.#isClosed) return confirmed?.(false)
     const { tag } = ticket as RemoteTicket
     if (confirmed !== undefined) this.#confirmations.set(tag, confirmed)
-    this.ends.send(Frame.settle, (writer) => {
+    this.options.send(Frame.settle, (writer) => {
       writer.varint(tag)
       writer.u8(outcome)
       writer.u8(confirmed === undefined ? 0 : 1)
@@ -104,20 +104,20 @@ class RemoteAttachment implements Attachment {
 
   cancel(): void {
     this.#isCancelled = true
-    this.ends.send(Frame.cancel)
+    this.options.send(Frame.cancel)
     this.wake()
   }
 
   close(): void {
-    if (!this.#isClosed) this.ends.send(Frame.close, (writer) => writer.varint(this.#takenTag))
+    if (!this.#isClosed) this.options.send(Frame.close, (writer) => writer.varint(this.#takenTag))
     this.#isClosed = true
     this.#waiting.length = 0
-    if (this.#confirmations.size === 0) this.ends.forget()
+    if (this.#confirmations.size === 0) this.options.forget()
   }
 
   deliver(ticket: RemoteTicket, message: Message): void {
     if (this.#isClosed) return
-    if (this.#waiting.length === 0 && this.#isReady()) this.#give(ticket, message)
+    if (this.#waiting.length === 0 && this.#isReady()) this.#passToConsumer(ticket, message)
     else this.#waiting.push([ticket, message.keep()])
   }
 
@@ -132,17 +132,17 @@ class RemoteAttachment implements Attachment {
     const wasOpen = !this.#isClosed
     this.#isClosed = true
     this.close()
-    if (wasOpen) this.ends.consumer.detached(Detached.interrupted)
+    if (wasOpen) this.options.consumer.detached(Detached.interrupted)
     for (const tag of this.#confirmations.keys()) this.confirmed(tag, false)
   }
 
   #isReady(): boolean {
-    return this.#isCancelled || this.ends.consumer.ready
+    return this.#isCancelled || this.options.consumer.ready
   }
 
-  #give(ticket: RemoteTicket, message: Message): void {
+  #passToConsumer(ticket: RemoteTicket, message: Message): void {
     this.#takenTag = ticket.tag
-    const outcome = this.#isCancelled ? Outcome.returned : this.ends.consumer.take(message, ticket)
+    const outcome = this.#isCancelled ? Outcome.returned : this.options.consumer.take(message, ticket)
     if (outcome !== undefined) this.settle(ticket, outcome)
   }
 }

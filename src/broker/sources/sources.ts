@@ -20,7 +20,7 @@ import { RemoteSources } from './remote-sources.ts'
 /** Time in which all nodes learn of a new source. */
 const announceMs = 2000
 
-/** The queues and streams of this node, and the way to those of other nodes. Each is stored on one node. */
+/** The queues and streams of this node, and access to those of other nodes. Each is stored on one node. */
 export class Sources {
   /** By address. */
   readonly hosted = new Map<string, HostedSource>()
@@ -33,7 +33,7 @@ export class Sources {
   readonly #channel: Channel
   readonly #remote: RemoteSources
   /** Since when a configured source is missing, or a hosted one is outranked. */
-  readonly #unsettledMs = new Map<string, number>()
+  readonly #conditionSinceMs = new Map<string, number>()
 
   constructor(parts: BrokerParts, configured: Definitions = new Map()) {
     this.#parts = parts
@@ -87,7 +87,7 @@ export class Sources {
   /** Deletes a source of this node with its messages. False: there is none. */
   delete(address: string): boolean {
     this.hosted.get(address)?.delete()
-    this.#unsettledMs.delete(address)
+    this.#conditionSinceMs.delete(address)
     return this.hosted.delete(address)
   }
 
@@ -172,7 +172,7 @@ export class Sources {
       const isMissing = ready && definition.node === undefined && this.directory.nodesOf(address).length === 0
       // The nodes before this one may not have the source in their configuration.
       const waitMs = isMissing ? this.#candidates(address).indexOf(this.self) * announceMs : 0
-      if (this.#lasts(address, isMissing, waitMs) || alone || definition.node === this.self)
+      if (this.#hasHeldFor(address, isMissing, waitMs) || alone || definition.node === this.self)
         this.declare(address, definition, 'configuration')
     }
   }
@@ -182,12 +182,12 @@ export class Sources {
     const { source, state } = hosted
     const isOutranked = this.directory.isOutranked(source.address, state)
     const mayRetire = isOutranked && !state.isRetired && this.#channel.reachesAll()
-    if (this.#lasts(source.address, mayRetire, announceMs)) this.#retire(hosted)
+    if (this.#hasHeldFor(source.address, mayRetire, announceMs)) this.#retire(hosted)
     else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
     else if (state.isRetired && source.messages === 0) this.delete(source.address)
   }
 
-  /** Messages that a node has accepted before it knew the new part are sent to this one only. */
+  /** Waits first for the messages that other nodes accepted before they knew the new source: those are sent only here. */
   #retire(hosted: HostedSource): void {
     const { address } = hosted.source
     this.#channel.whenForwarded(() => {
@@ -197,12 +197,12 @@ export class Sources {
   }
 
   /** Whether a condition has been true for some time. */
-  #lasts(address: string, condition: boolean, ms: number): boolean {
+  #hasHeldFor(address: string, condition: boolean, ms: number): boolean {
     const nowMs = this.#parts.now()
-    const sinceMs = this.#unsettledMs.get(address) ?? nowMs
+    const sinceMs = this.#conditionSinceMs.get(address) ?? nowMs
     const isOver = condition && nowMs - sinceMs >= ms
-    if (condition && !isOver) this.#unsettledMs.set(address, sinceMs)
-    else this.#unsettledMs.delete(address)
+    if (condition && !isOver) this.#conditionSinceMs.set(address, sinceMs)
+    else this.#conditionSinceMs.delete(address)
     return isOver
   }
 

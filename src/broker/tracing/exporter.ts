@@ -32,7 +32,7 @@ export interface ExporterOptions {
 const periodMs = 1000
 const batchSpans = 512
 /** More spans are dropped, so that a slow collector costs a limited amount of memory. */
-export const mostWaitingSpans = 8192
+export const maxWaitingSpans = 8192
 
 /** Sends spans to a collector, as JSON by OTLP/HTTP. */
 export class SpanExporter {
@@ -49,7 +49,7 @@ export class SpanExporter {
   }
 
   add(span: Span): void {
-    if (this.#waiting.length < mostWaitingSpans) this.#waiting.push(span)
+    if (this.#waiting.length < maxWaitingSpans) this.#waiting.push(span)
     else this.#dropped++
   }
 

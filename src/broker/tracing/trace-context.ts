@@ -13,7 +13,7 @@ export interface TraceContext {
 const parentName = Buffer.from('traceparent')
 const stateName = Buffer.from('tracestate')
 const format = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/
-const mostStateCharacters = 512
+const maxStateCharacters = 512
 
 /**
  * Reads the user properties `traceparent` and `tracestate`. Undefined: there is no valid context.
@@ -31,6 +31,6 @@ export function traceContextOf(properties: Uint8Array | undefined): TraceContext
     traceId: traceId!,
     spanId: spanId!,
     isSampled: (Number.parseInt(flags!, 16) & 1) === 1,
-    state: state !== undefined && state.length <= mostStateCharacters ? state : undefined,
+    state: state !== undefined && state.length <= maxStateCharacters ? state : undefined,
   }
 }

@@ -29,7 +29,7 @@ export interface DispatchPolicy {
 
 /** With so many messages that wait for a retry or for their key, no new ones are read. */
 const maxHeld = 10_000
-/** Bytes that count as one step of a run. */
+/** Each KiB counts as one step of a run. */
 const stepShift = 10
 
 /**
@@ -56,7 +56,7 @@ export class Dispatcher {
   #open = 0
   /** No time limit or delay ends before this time. */
   #nextDueMs = Infinity
-  // Of the current run.
+  // State of the current run.
   #nowMs = 0
   #steps = 0
 
@@ -153,7 +153,7 @@ export class Dispatcher {
       const message = this.#read(open)
       if (!open.isOpen) continue
       if (message === undefined) return false
-      const member = this.#pick(open.failedAt)
+      const member = this.#pick(open.lastFailedMember)
       hasMember = member !== undefined
       if (member === undefined) continue
       this.#due.delete(open)
@@ -230,7 +230,7 @@ export class Dispatcher {
     // A message that has failed is repeated alone. If it crashes its consumer, the following ones do not fail with it.
     if (
       keyQueue.inFlight > 0 &&
-      (keyQueue.holder !== member || open.failedAt !== undefined || keyQueue.inFlight >= keyPrefetch)
+      (keyQueue.holder !== member || open.lastFailedMember !== undefined || keyQueue.inFlight >= keyPrefetch)
     )
       return undefined
     if (member.consumer.ready) return member
@@ -305,7 +305,7 @@ export class Dispatcher {
 
   /** Takes a message from its member, and delivers it again after a delay. */
   #return(open: OpenMessage, seconds = 0): void {
-    open.failedAt = open.member
+    open.lastFailedMember = open.member
     this.#release(open)
     open.keyQueue?.putBack(open)
     // An earlier message of the key queue may have waited for this one to return.

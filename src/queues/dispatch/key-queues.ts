@@ -33,7 +33,9 @@ export class KeyQueue {
 
   /** Puts a message that has failed before those that came after it. */
   putBack(message: OpenMessage): void {
-    const at = this.#waiting.findIndex(({ failedAt, offset }) => failedAt === undefined || offset > message.offset)
+    const at = this.#waiting.findIndex(
+      ({ lastFailedMember, offset }) => lastFailedMember === undefined || offset > message.offset,
+    )
     this.#waiting.splice(at < 0 ? this.#waiting.length : at, 0, message)
   }
 }

@@ -8,7 +8,7 @@ export class OpenMessage implements Ticket {
   /** Who has it now. */
   member: Member | undefined = undefined
   /** Who had it when it last failed or was returned. */
-  failedAt: Member | undefined = undefined
+  lastFailedMember: Member | undefined = undefined
   failures = 0
   /** In flight: when the delivery fails. Otherwise: when it may be delivered again. Monotonic, in whole milliseconds. */
   dueMs = 0

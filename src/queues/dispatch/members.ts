@@ -16,7 +16,7 @@ export class Member {
   }
 }
 
-/** Members that `pick` compares. */
+/** Number of members that `pick` compares. */
 const candidateCount = 16
 /** Keys are assigned in this many groups. */
 const keySlots = 4096
@@ -49,10 +49,10 @@ export class Members {
 
   /**
    * A member that is ready. Members take turns.
-   * @param isLeast prefers the one with the fewest messages in flight
+   * @param prefersLeastInFlight prefers the one with the fewest messages in flight
    * @param avoided gets the message only if no other member is ready
    */
-  pick(isLeast: boolean, avoided?: Member): Member | undefined {
+  pick(prefersLeastInFlight: boolean, avoided?: Member): Member | undefined {
     const { all } = this
     let best: Member | undefined
     for (let seen = 0, at = this.#turn; seen < all.length; seen++, at++) {
@@ -63,7 +63,12 @@ export class Members {
         best = member
         this.#turn = at + 1
       }
-      if (best !== undefined && best !== avoided && (!isLeast || best.inFlight === 0 || seen >= candidateCount)) break
+      if (
+        best !== undefined &&
+        best !== avoided &&
+        (!prefersLeastInFlight || best.inFlight === 0 || seen >= candidateCount)
+      )
+        break
     }
     return best
   }

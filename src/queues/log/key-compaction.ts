@@ -58,7 +58,7 @@ export class KeyCompaction {
       if (this.#latest.size >= maxKeys || key.length > maxKeyLength) return
     } else if (log.remove(earlier.offset, earlier.bytes)) {
       const segment = log.segmentAt(earlier.offset)
-      // A power of two: so a segment is read a few times only.
+      // Only when the number left is a power of two, so that a segment is read a few times at most.
       if (segment && (segment.summary.messages & (segment.summary.messages - 1)) === 0) this.#reduced.add(segment)
     }
     this.#latest.set(key, { offset, bytes })

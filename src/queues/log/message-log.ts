@@ -59,7 +59,7 @@ export class MessageLog {
   readonly #changed = new Set<SourceSegment>()
   /** Records that were requested from the disk; true: the read has ended. */
   readonly #fetches = new Map<Lsn, boolean>()
-  /** Of the newest message. */
+  /** The lsn of the newest message. */
   #lastLsn: Lsn = 0
   /** The sync of the messages before this offset is awaited. */
   #awaited = 0
@@ -366,7 +366,7 @@ export class MessageLog {
   #isFetched(lsn: Lsn): boolean {
     const hasEnded = this.#fetches.get(lsn)
     if (hasEnded !== undefined) return hasEnded && this.#fetches.delete(lsn)
-    // Older results would make later reads of the same records block.
+    // Old entries are dropped: otherwise a much later read of the same record would block instead of fetching it.
     if (this.#fetches.size >= maxFetches) this.#fetches.delete(this.#fetches.keys().next().value!)
     this.#fetches.set(lsn, false)
     this.#store.fetch(lsn, () => {

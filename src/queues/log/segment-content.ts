@@ -95,7 +95,7 @@ export class SegmentContent {
     this.#index(bytes.length - 4)
   }
 
-  /** Its memory. */
+  /** The memory that it takes. */
   get bytes(): number {
     return this.#bytes.buffer.byteLength
   }

@@ -5,10 +5,10 @@ import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { Action, TransactionOutcome, readRequest, type TransactionRequest, writeRequest } from './requests.ts'
 
-type Then = (outcome: TransactionOutcome) => void
+type OutcomeCallback = (outcome: TransactionOutcome) => void
 
 /** What the nodes know of a transaction. */
-interface Survey {
+interface ClusterStatus {
   /** Nodes that know it. More than one: the producer continued on a node that could not reach the first. */
   readonly holders: readonly { readonly node: string; readonly status: number }[]
   /** All nodes have answered. */
@@ -45,10 +45,10 @@ export class ClusterTransactions {
   locate(request: TransactionRequest, then: (node: string | undefined) => void): void {
     if (this.#members.size === 0 || this.#local.status(request) !== TransactionOutcome.unknown) return then(undefined)
     request.message?.keep()
-    this.#survey(request, ({ holders: [first] }) => then(first?.node === this.#self ? undefined : first?.node))
+    this.#askNodes(request, ({ holders: [first] }) => then(first?.node === this.#self ? undefined : first?.node))
   }
 
-  send(node: string, request: TransactionRequest, then: Then): void {
+  send(node: string, request: TransactionRequest, then: OutcomeCallback): void {
     if (node === this.#self) return this.#local.handle(request, then)
     this.#calls.call(node, requestMs, this.#writer(request), (code) =>
       then((code ?? TransactionOutcome.unavailable) as TransactionOutcome),
@@ -56,7 +56,7 @@ export class ClusterTransactions {
   }
 
   /** Aborts a transaction because one of its messages was refused. */
-  fail(request: TransactionRequest, then: Then): void {
+  fail(request: TransactionRequest, then: OutcomeCallback): void {
     const failure = { ...request, action: Action.fail }
     this.locate(failure, (node = this.#self) =>
       this.send(node, failure, (outcome) => {
@@ -68,13 +68,13 @@ export class ClusterTransactions {
   }
 
   /** Commits or aborts. */
-  decide(request: TransactionRequest, then: Then): void {
-    this.#survey(request, ({ holders, isComplete }) => {
+  decide(request: TransactionRequest, then: OutcomeCallback): void {
+    this.#askNodes(request, ({ holders, isComplete }) => {
       if (holders.some(({ status }) => status === TransactionOutcome.committed))
         return this.#local.whenRecorded(() => then(TransactionOutcome.committed))
       // A node that does not answer may have committed it, or have a part of it.
       const isUncertain = !isComplete && (request.action === Action.commit || holders.length === 0)
-      const answer: Then = (outcome) =>
+      const answer: OutcomeCallback = (outcome) =>
         then(isUncertain && isFinalFailure(outcome) ? TransactionOutcome.unavailable : outcome)
       const [first] = holders
       if (first === undefined) answer(TransactionOutcome.unknown)
@@ -88,7 +88,7 @@ export class ClusterTransactions {
     return this.#calls.channel.self
   }
 
-  #abortParts([first, ...others]: Survey['holders'], abort: TransactionRequest, then: Then): void {
+  #abortParts([first, ...others]: ClusterStatus['holders'], abort: TransactionRequest, then: OutcomeCallback): void {
     if (first === undefined) return then(TransactionOutcome.aborted)
     this.send(first.node, abort, (outcome) => {
       if (outcome === TransactionOutcome.aborted) this.#abortParts(others, abort, then)
@@ -96,7 +96,7 @@ export class ClusterTransactions {
     })
   }
 
-  #survey(request: TransactionRequest, then: (survey: Survey) => void): void {
+  #askNodes(request: TransactionRequest, then: (status: ClusterStatus) => void): void {
     const nodes = this.#calls.channel.nodes()
     const asksAll = [...this.#members].every((node) => nodes.includes(node))
     this.#calls.callAll(nodes, statusMs, this.#writer({ ...request, action: Action.status }), (codes) => {

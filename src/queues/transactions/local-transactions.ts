@@ -31,7 +31,7 @@ interface TransactionContext extends RecentKeysContext {
 }
 
 const outcomeSeconds = 24 * 3600
-const mostOutcomes = 100_000
+const maxOutcomes = 100_000
 
 /**
  * The transactions that began on this node.
@@ -47,13 +47,13 @@ export class LocalTransactions {
   readonly #outcomes: RecentKeys
   /** Ended transactions whose session is still the only record of their outcome. */
   readonly #ended: Transaction[] = []
-  /** Of the last change that an answer may depend on. */
+  /** The lsn of the last change that an answer may depend on. */
   #lsn: Lsn = 0
 
   constructor(context: TransactionContext) {
     this.#context = context
     const deleteEnded = (): void => this.#ended.splice(0).forEach((transaction) => transaction.delete())
-    this.#outcomes = new RecentKeys(`${sessionPrefix}outcomes`, context, () => mostOutcomes, deleteEnded)
+    this.#outcomes = new RecentKeys(`${sessionPrefix}outcomes`, context, () => maxOutcomes, deleteEnded)
     context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
   }
 

@@ -1,7 +1,7 @@
 import type { Topic } from '../../mqtt/topic.ts'
 
 const t = 0x74
-export const mostIdBytes = 256
+export const maxIdBytes = 256
 
 /** Called for each topic that begins with "$", so it is fast. */
 export function isTransactional({ wire, shown }: Topic): boolean {

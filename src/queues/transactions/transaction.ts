@@ -15,7 +15,7 @@ export interface TransactionState {
   readonly checkTopic: string
   /** Checks since the last message. */
   readonly checks: number
-  /** From the commit on: the number of half messages. */
+  /** From the commit on: the number of half messages, which are those that were added before the commit. */
   readonly messages: number
   /** A message came through another node. */
   readonly isRelayed: boolean

@@ -176,16 +176,16 @@ export class FrameWriter {
 
 /** If the format is newer than this version, only `format` is valid. @throws CorruptRecordError */
 export function readMeta(reader: RecordReader): Meta {
-  const itsFormat = reader.varint()
-  if (itsFormat > format)
-    return { format: itsFormat, replayFrom: 0, nextNumber: 1, atMs: 0, aheadMs: 0, references: new Map() }
+  const storedFormat = reader.varint()
+  if (storedFormat > format)
+    return { format: storedFormat, replayFrom: 0, nextNumber: 1, atMs: 0, aheadMs: 0, references: new Map() }
   const replayFrom = reader.varint()
   const nextNumber = reader.varint()
   const atMs = reader.f64()
   const references = new Map<Lsn, number>()
   for (let left = reader.varint(); left > 0; left--) references.set(reader.varint(), reader.varint())
-  const aheadMs = itsFormat < 3 ? 0 : reader.f64()
-  return { format: itsFormat, replayFrom, nextNumber, atMs, aheadMs, references }
+  const aheadMs = storedFormat < 3 ? 0 : reader.f64()
+  return { format: storedFormat, replayFrom, nextNumber, atMs, aheadMs, references }
 }
 
 /** @throws CorruptRecordError */

@@ -102,10 +102,9 @@ export function readStore(options: OfflineOptions): OfflineStore {
   for (const [number, restored] of replay.sessions) sessions.set(number, sessionOf(restored))
   const replayBytes = files.reduce((bytes, file) => bytes + between(file, replayFrom, end), 0)
   const { lastMs, aheadMs } = replay
-  const packing = new MessagePacker()
+  const packer = new MessagePacker()
   const retained = new Map<string, Message>()
-  for (const message of replay.retained.take())
-    if (!message.isEmpty) retained.set(message.name, packing.unpack(message))
+  for (const message of replay.retained.take()) if (!message.isEmpty) retained.set(message.name, packer.unpack(message))
   const found = { sessions, retained, indexEntries, replayFrom, replayBytes, lastMs, aheadMs }
   return { disk, key, ...found, tornBytes, damage }
 }
@@ -148,28 +147,30 @@ function sessionOf({ head, subscriptions, incoming, queue }: SessionBuilder): Of
 /** Reads the intact parts of the index, and returns the number of its records. */
 function readIndex(options: OfflineOptions, key: FrameKey, replay: RecordReplay, damage: Damage[]): number {
   let count = 0
-  const wrong = (place: string, what: string) => damage.push({ place, what, records: undefined, copies: noCopies })
-  const take = (place: string, load: () => void) => {
+  const addDamage = (place: string, what: string) => damage.push({ place, what, records: undefined, copies: noCopies })
+  const check = (place: string, load: () => void) => {
     count++
     const fault = faultOf(load)
-    if (fault !== undefined) wrong(place, fault)
+    if (fault !== undefined) addDamage(place, fault)
   }
   try {
     const index = findIndex(options, key)
     if (index instanceof IndexReader) {
-      for (const { files, from, to } of index.gaps) wrong(`${files}, bytes ${from} to ${to}`, 'not as it was written')
-      index.read((type, reader) => take('index', () => replay.indexed(type, reader)))
+      for (const { files, from, to } of index.gaps)
+        addDamage(`${files}, bytes ${from} to ${to}`, 'not as it was written')
+      index.read((type, reader) => check('index', () => replay.indexed(type, reader)))
       for (const { file, frames, from, fault } of index.damage)
-        if (fault) wrong(file, `cannot be opened: ${fault}; the other file has it`)
-        else wrong(`${file}, from byte ${from} on`, `not as it was written (frames: ${frames}); the other file has it`)
+        if (fault) addDamage(file, `cannot be opened: ${fault}; the other file has it`)
+        else
+          addDamage(`${file}, from byte ${from} on`, `not as it was written (frames: ${frames}); the other file has it`)
       index.close()
-    } else for (const entry of index) take(`index, ${JSON.stringify(entry[0])}`, () => loadEntry(entry, replay))
+    } else for (const entry of index) check(`index, ${JSON.stringify(entry[0])}`, () => loadEntry(entry, replay))
   } catch (fault) {
     if (!(fault instanceof DamagedIndexError)) throw fault
-    wrong('index', `it cannot be read: ${fault.message}; what follows is what the log alone has`)
+    addDamage('index', `it cannot be read: ${fault.message}; what follows is what the log alone has`)
   }
   for (const { head, subscriptions } of replay.sessions.values())
-    for (const filter of subscriptions.keys()) take(`index, session ${head.number}`, () => checkFilter(filter))
+    for (const filter of subscriptions.keys()) check(`index, session ${head.number}`, () => checkFilter(filter))
   return count
 }
 

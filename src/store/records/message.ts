@@ -299,15 +299,15 @@ export class MessageReader {
    * The retained message in packed form. Its expiry is in the store's time.
    * @throws MqttError when the topic name is not valid
    */
-  packed(packing: MessagePacker): PackedRetained {
+  packed(packer: MessagePacker): PackedRetained {
     const { buffer } = this.#reader
     const name = parseTopicName(buffer.toString('utf8', this.#topicStart, this.#topicEnd))
     const hasProperties = this.#propertiesStart >= 0
     const hasPublisher = this.#publisherStart >= 0
-    const writer = packing.begin(this.qos, true, hasProperties, hasPublisher)
+    const writer = packer.begin(this.qos, true, hasProperties, hasPublisher)
     if (hasProperties) writer.block(buffer, this.#propertiesStart, this.#propertiesEnd)
     if (hasPublisher) writer.block(buffer, this.#publisherStart, this.#publisherEnd)
-    const packed = packing.end(buffer, this.payloadStart, this.payloadEnd)
+    const packed = packer.end(buffer, this.payloadStart, this.payloadEnd)
     const expiry = this.expiryStoreMs === Infinity ? undefined : this.expiryStoreMs
     return new PackedRetained(name, packed, expiry, this.stamp())
   }

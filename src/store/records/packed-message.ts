@@ -11,7 +11,7 @@ import { RecordReader, RecordWriter } from './codec.ts'
  */
 export type PackedMessage = string | Uint8Array
 
-const Flags = { qos: 3, properties: 4, publisher: 8, lasting: 16 } as const
+const Flags = { qos: 3, properties: 4, publisher: 8, persistent: 16 } as const
 
 /**
  * Messages up to this size are strings, which take 16 bytes in V8's heap besides their content; an array takes 200.
@@ -64,9 +64,9 @@ export class PackedRetained {
   }
 
   /** It is stored on disk: its durability class is not `memory`. */
-  get isLasting(): boolean {
+  get isPersistent(): boolean {
     const flags = typeof this.packed === 'string' ? this.packed.charCodeAt(0) : this.packed[0]!
-    return (flags & Flags.lasting) !== 0
+    return (flags & Flags.persistent) !== 0
   }
 }
 
@@ -79,19 +79,9 @@ export class MessagePacker {
   #used = 0
 
   pack(message: Message): PackedRetained {
-    const {
-      topic,
-      qos,
-      persistent: lasting,
-      properties,
-      source,
-      payloadStart,
-      payloadEnd,
-      expiresAtMs,
-      stamp,
-    } = message
+    const { topic, qos, persistent, properties, source, payloadStart, payloadEnd, expiresAtMs, stamp } = message
     const publisher = publisherOf(message)
-    const writer = this.begin(qos, lasting, properties !== undefined, publisher !== undefined)
+    const writer = this.begin(qos, persistent, properties !== undefined, publisher !== undefined)
     if (properties !== undefined) writer.block(properties, 0, properties.length)
     if (publisher !== undefined) writer.text(publisher)
     const packed = this.end(source, payloadStart, payloadEnd)
@@ -102,12 +92,12 @@ export class MessagePacker {
    * Begins a message. The caller writes the properties and the publisher's client id as blocks, if it has them, and
    * calls `end`.
    */
-  begin(qos: QoS, isLasting: boolean, hasProperties: boolean, hasPublisher: boolean): RecordWriter {
+  begin(qos: QoS, isPersistent: boolean, hasProperties: boolean, hasPublisher: boolean): RecordWriter {
     const writer = this.#writer
     writer.clear()
     writer.u8(
       qos |
-        (isLasting ? Flags.lasting : 0) |
+        (isPersistent ? Flags.persistent : 0) |
         (hasProperties ? Flags.properties : 0) |
         (hasPublisher ? Flags.publisher : 0),
     )
@@ -145,7 +135,7 @@ export class MessagePacker {
     const qos = (flags & Flags.qos) as QoS
     const message = new Message(topic, qos, true, buffer, at, end, properties, expiresAtMs ?? Infinity, publisher)
     message.stamp = stamp
-    message.persistent = (flags & Flags.lasting) !== 0
+    message.persistent = (flags & Flags.persistent) !== 0
     return message
   }
 

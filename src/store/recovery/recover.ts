@@ -34,13 +34,13 @@ export function recover(options: DiskStoreOptions): RecoveredStore {
   time.resume(replay.lastMs, replay.aheadMs)
   holdQueuedMessages(replay, log)
   const { offsetMs } = time
-  const diedMs = replay.lastMs - offsetMs
+  const stoppedMs = replay.lastMs - offsetMs
   const dirtySessions = new DirtySessions()
   for (const restored of replay.sessions.values()) {
     track(restored, dirtySessions)
     if (!restored.head.online) continue
     // Records that the session went offline with the old process, because later records have later times.
-    const offline = sessionOf(restored, diedMs, offsetMs)
+    const offline = sessionOf(restored, stoppedMs, offsetMs)
     dirtySessions.update(offline)
     writeHead(log.begin(RecordType.session), offline, offsetMs)
     log.end(true)
@@ -48,7 +48,7 @@ export function recover(options: DiskStoreOptions): RecoveredStore {
   for (const ended of replay.ended) dirtySessions.markDirty(ended)
   dirtySessions.dirtyTopics = replay.dirtyTopics
   replay.losses.report()
-  const sessions = takeSessions(replay.sessions, diedMs, offsetMs)
+  const sessions = takeSessions(replay.sessions, stoppedMs, offsetMs)
   const recovered = { sessions, retained: retainedOf(replay, offsetMs) }
   return { log, indexEnd, replay, dirtySessions, time, recovered }
 }
@@ -76,12 +76,12 @@ function* retainedOf({ retained }: RecordReplay, offsetMs: number): Generator<Pa
 /** Removes each session from memory when it is taken, because there may be 100,000. */
 function* takeSessions(
   sessions: Map<number, SessionBuilder>,
-  diedMs: number,
+  stoppedMs: number,
   offsetMs: number,
 ): Generator<RecoveredSession, void, void> {
   const left = [...sessions.values()].reverse()
   sessions.clear()
-  for (let restored = left.pop(); restored; restored = left.pop()) yield sessionOf(restored, diedMs, offsetMs)
+  for (let restored = left.pop(); restored; restored = left.pop()) yield sessionOf(restored, stoppedMs, offsetMs)
 }
 
 /** Returns a function that tells whether there is a segment for an lsn. */
@@ -99,7 +99,7 @@ function segmentLookup(log: WriteAheadLog): (lsn: Lsn) => boolean {
  * A session that was online when the process ended counts as disconnected at that time. Its expiry interval and will
  * delay start then (MQTT 5.0, 3.1.2.11.2 and 3.1.3.2.2).
  */
-function sessionOf(restored: SessionBuilder, diedMs: number, offsetMs: number): RecoveredSession {
+function sessionOf(restored: SessionBuilder, stoppedMs: number, offsetMs: number): RecoveredSession {
   const { head, subscriptions, incoming, queue } = restored
   const { number, clientId, epoch, expirySeconds, username, will, online, sentTo } = head
   return {
@@ -109,10 +109,10 @@ function sessionOf(restored: SessionBuilder, diedMs: number, offsetMs: number): 
     expirySeconds,
     username,
     will,
-    endDueMs: online ? diedMs + expirySeconds * 1000 : head.endDueStoreMs - offsetMs,
+    endDueMs: online ? stoppedMs + expirySeconds * 1000 : head.endDueStoreMs - offsetMs,
     willDueMs: online
       ? will
-        ? diedMs + Math.min(will.delaySeconds, expirySeconds) * 1000
+        ? stoppedMs + Math.min(will.delaySeconds, expirySeconds) * 1000
         : Infinity
       : head.willDueStoreMs - offsetMs,
     online: false,

@@ -87,7 +87,7 @@ export class RecordReplay implements WalVisitor {
   readonly #log: Log
   readonly #reader = new RecordReader()
   readonly #message = new MessageReader()
-  readonly #packing = new MessagePacker()
+  readonly #packer = new MessagePacker()
   readonly #pages: QueueEntryPages
   /** First lsn of the current segment, and recipients in it so far. */
   #segment: Lsn = 0
@@ -212,7 +212,7 @@ export class RecordReplay implements WalVisitor {
   }
 
   loadRetained({ buffer, at, end }: RecordReader): void {
-    const message = this.#message.overBody(buffer, at, end).packed(this.#packing)
+    const message = this.#message.overBody(buffer, at, end).packed(this.#packer)
     if (this.replayFrom === 0) this.retained.add(message)
     else this.retained.change(message)
   }
@@ -277,7 +277,7 @@ export class RecordReplay implements WalVisitor {
     const message = this.#message.over(bytes, start, end)
     const { expiryStoreMs } = message
     const expirySeconds = dropSeconds(expiryStoreMs)
-    const first = Entry.waiting | (Math.min(message.countedBytes, Entry.mostBytes) << Entry.bytesShift)
+    const first = Entry.waiting | (Math.min(message.countedBytes, Entry.maxBytes) << Entry.bytesShift)
     let count = 0
     for (; message.next(); count++) {
       const restored = this.#sessionForQueue(message.session, lsn)
@@ -300,7 +300,7 @@ export class RecordReplay implements WalVisitor {
   }
 
   #retain(message: MessageReader): void {
-    const packed = message.packed(this.#packing)
+    const packed = message.packed(this.#packer)
     this.retained.change(packed)
     this.dirtyTopics.add(packed.name)
   }

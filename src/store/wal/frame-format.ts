@@ -73,13 +73,13 @@ export function writeSegmentHead(buffer: Buffer, first: Lsn, { previous, before 
 export function readSegmentHead(buffer: Buffer, first: Lsn, key: FrameKey): SegmentHead | undefined {
   if (buffer.length < segmentHead || buffer.readUInt32LE(0) !== segmentMagic) return undefined
   if (buffer.readUInt32LE(4) !== key.checksum(buffer, 8, segmentHead, 0)) return undefined
-  const theirs = buffer.readUInt32LE(8)
-  if (theirs > version)
-    throw new LogFormatError(`a segment has version ${theirs}; this program reads up to version ${version}`)
+  const segmentVersion = buffer.readUInt32LE(8)
+  if (segmentVersion > version)
+    throw new LogFormatError(`a segment has version ${segmentVersion}; this program reads up to version ${version}`)
   if (buffer.readUInt32LE(12) !== key.storeId) throw new LogFormatError('a segment belongs to another store')
   if (buffer.readDoubleLE(16) !== first) return undefined
   const previous = buffer.readDoubleLE(24)
-  if (theirs === 2) return { previous, before: buffer.readDoubleLE(32) }
+  if (segmentVersion === 2) return { previous, before: buffer.readDoubleLE(32) }
   const slotBytes = buffer.readUInt32LE(32)
   return { previous, before: Math.floor((previous - 1) / slotBytes) * slotBytes }
 }

@@ -90,13 +90,13 @@ export class WalReader {
   readNow(lsn: Lsn): boolean {
     const segment = this.#segmentOf(lsn)
     if (!segment || this.#cache.has(lsn)) return this.#cache.find(lsn)
-    const fetch = new RecordRead(segment, lsn, this.#cache, this.#options.key)
+    const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
     try {
       const file = this.#segments.use(segment)
       try {
         for (let more = true; more;) {
-          const into = this.#cache.buffers.take(fetch.length)
-          more = fetch.take(into, file.readNow(into.subarray(0, fetch.length), fetch.position))
+          const into = this.#cache.buffers.take(read.length)
+          more = read.take(into, file.readNow(into.subarray(0, read.length), read.position))
         }
       } finally {
         this.#segments.release(segment)
@@ -121,10 +121,10 @@ export class WalReader {
     return segment && lsn < segment.end ? segment : undefined
   }
 
-  #finish(fetch: RecordRead, fault: DiskFault | undefined): void {
-    const { segment, lsn, waiters } = fetch
+  #finish(read: RecordRead, fault: DiskFault | undefined): void {
+    const { segment, lsn, waiters } = read
     if (fault) this.#options.log.error({ fault, file: segment.name }, 'the log could not be read')
-    this.#reads.splice(this.#reads.indexOf(fetch), 1)
+    this.#reads.splice(this.#reads.indexOf(read), 1)
     const found = this.#cache.find(lsn)
     if (!found) this.#examine(segment)
     for (const [wanted, then] of waiters) {

@@ -58,12 +58,12 @@ class ScanWindow {
   /** Position of the buffer in the file. */
   base = 0
   buffer: Buffer = Buffer.alloc(0)
-  /** Of the part of the file to be read. */
+  /** Size of the part of the file that is read. */
   readonly size: number
 
-  constructor(file: DiskFile, most: number) {
+  constructor(file: DiskFile, maxBytes: number) {
     this.#file = file
-    this.size = Math.min(file.size, most)
+    this.size = Math.min(file.size, maxBytes)
   }
 
   /** The bytes from `at` to the end of the buffer: at least `count`, unless the file ends before. */
