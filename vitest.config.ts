@@ -31,15 +31,15 @@ const slow = [
   'test/process/cluster-messages.test.ts',
   'test/process/read-only.test.ts',
   'test/process/start.test.ts',
-  'test/retain/memory.test.ts',
+  'test/retain/retained-memory.test.ts',
   'test/sim/cluster/cluster.test.ts',
   'test/sim/replica/failover.test.ts',
   'test/sim/replica/seeds.test.ts',
   'test/sim/sources/sources.test.ts',
-  'test/store/flips.test.ts',
+  'test/store/inspect/verify.test.ts',
   'test/store/index/index.test.ts',
   'test/store/inspect/offline.test.ts',
-  'test/store/wal/crash.test.ts',
+  'test/store/wal/wal-crash.test.ts',
 ]
 
 // PEERS=1: tests that need Debian packages. SEARCH=1: long tests, such as mutation tests, fuzzing, large simulations and package
@@ -82,7 +82,7 @@ const alone = [
   'test/abuse/23-slow.test.ts',
   'test/cluster/transport/random-faults.test.ts',
   'test/mqtt/{connection,frame-decoder}.test.ts',
-  'test/retain/memory.test.ts',
+  'test/retain/retained-memory.test.ts',
 ]
 
 /** Simulations all modify the same classes, so they share processes only with each other. */

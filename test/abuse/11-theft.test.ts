@@ -24,11 +24,11 @@ const anna = (broker: TestBroker, more: object = lasting) =>
 
 describe.each([4, 5] as const)('abuse 11: another user with the same client id, version %i', (version) => {
   async function refused(broker: TestBroker, clean: boolean): Promise<void> {
-    const thief = await RawClient.open(broker, version)
-    thief.send(connectPacket(version, { clientId: 's', clean, ...shown('eve') }))
-    const connack = await thief.expect('connack')
+    const otherUser = await RawClient.open(broker, version)
+    otherUser.send(connectPacket(version, { clientId: 's', clean, ...shown('eve') }))
+    const connack = await otherUser.expect('connack')
     expect(version === 5 ? connack.reasonCode : connack.returnCode).toBe(version === 5 ? Reason.clientIdNotValid : 2)
-    await thief.expectClosed()
+    await otherUser.expectClosed()
   }
 
   test.each([true, false])(
@@ -82,11 +82,11 @@ test('abuse 11: when two users connect with one client id at once, the first acc
     await expect.poll(() => hooks.has(name)).toBe(true)
     return client
   }
-  const [owner, thief] = [await open('anna'), await open('eve')]
+  const [owner, otherUser] = [await open('anna'), await open('eve')]
   hooks.get('anna')!()
   expect((await owner.expect('connack')).reasonCode).toBe(0)
   hooks.get('eve')!()
-  expect((await thief.expect('connack')).reasonCode).toBe(Reason.clientIdNotValid)
+  expect((await otherUser.expect('connack')).reasonCode).toBe(Reason.clientIdNotValid)
   await owner.expectQuiet()
 })
 
@@ -97,9 +97,9 @@ test('abuse 11: an anonymous client cannot take over the session of a user, but 
     allowAnonymous: true,
   })
   const owner = await anna(broker)
-  const stranger = await RawClient.open(broker)
-  stranger.send(connectPacket(5, { clientId: 's', clean: true }))
-  expect((await stranger.expect('connack')).reasonCode).toBe(Reason.clientIdNotValid)
+  const unknownClient = await RawClient.open(broker)
+  unknownClient.send(connectPacket(5, { clientId: 's', clean: true }))
+  expect((await unknownClient.expect('connack')).reasonCode).toBe(Reason.clientIdNotValid)
   await owner.expectQuiet()
   await RawClient.connect(broker, 5, { clientId: 'other' })
 })
@@ -110,9 +110,9 @@ test('abuse 11: the same holds when a host program authenticates the clients', a
   const broker = await startBroker({ hooks: { authenticate } })
   const owner = await anna(broker)
   for (const clean of [true, false]) {
-    const thief = await RawClient.open(broker)
-    thief.send(connectPacket(5, { clientId: 's', clean, ...shown('eve') }))
-    expect((await thief.expect('connack')).reasonCode).toBe(Reason.clientIdNotValid)
+    const otherUser = await RawClient.open(broker)
+    otherUser.send(connectPacket(5, { clientId: 's', clean, ...shown('eve') }))
+    expect((await otherUser.expect('connack')).reasonCode).toBe(Reason.clientIdNotValid)
   }
   await owner.expectQuiet()
   await owner.drop()

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { acknowledge, hears, join, joinKept, publishEach, publishes, settle } from '../standard/kit.ts'
+import { acknowledge, receiveTexts, join, joinKept, publishEach, publishes, settle } from '../standard/kit.ts'
 import { versions } from '../standard/wire.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
 import type { RawClient } from '../support/raw.ts'
 import { subscribeDenied } from './kit.ts'
 
-// Permissions are revoked by a reload of the configuration while clients use them. test/broker/permissions.test.ts tests the protocol
+// Permissions are revoked by a reload of the configuration while clients use them. test/broker/authorization.test.ts tests the protocol
 // states one by one; these tests include the configuration file.
 
 const granted = `
@@ -76,7 +76,7 @@ describe('abuse 12: revoked permissions', () => {
       const will = { topic: 'taken', payload: Buffer.from('will'), qos: 1, retain: true } as const
       const writer = await join(broker, 'writer', version, { will })
       await publishEach(writer, [['before', 1]], { topic: 'taken' })
-      expect(await hears(reader, 1)).toEqual(['taken=before q0'])
+      expect(await receiveTexts(reader, 1)).toEqual(['taken=before q0'])
       await revoke()
       await publishEach(
         writer,

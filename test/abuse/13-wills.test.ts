@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { hasten, hears, join, joinKept, settle } from '../standard/kit.ts'
+import { advanceClock, receiveTexts, join, joinKept, settle } from '../standard/kit.ts'
 import { versions } from '../standard/wire.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { startBroker, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
@@ -59,7 +59,7 @@ describe('abuse 13: wills', () => {
           if (waits) await client.expect('connack')
           else await client.drop()
         }
-        hasten(60)
+        advanceClock(60)
       }
       await expectNone()
     })
@@ -70,14 +70,14 @@ describe('abuse 13: wills', () => {
       will: { topic, payload: Buffer.from(topic), qos: 1, retain: true, properties: { willDelayInterval: 5 } } as const,
     })
     const properties = { sessionExpiryInterval: 3600 }
-    const leaver = await join(broker, 'leaver', 5, { clean: false, properties, ...delayed('will/late') })
+    const leavingClient = await join(broker, 'leaver', 5, { clean: false, properties, ...delayed('will/late') })
     const other = await join(broker, 'other', 5, { clean: false, properties, ...delayed('will/other') })
-    await leaver.drop()
+    await leavingClient.drop()
     await other.drop()
     await broker.reload(undefined, { permissions: permissionsOf(revoked) })
-    hasten(6)
+    advanceClock(6)
     // At the next tick of the clock, only the permitted will is published.
-    expect(await hears(reader, 1)).toEqual(['will/other=will/other q0'])
+    expect(await receiveTexts(reader, 1)).toEqual(['will/other=will/other q0'])
     await expectNone(1)
     expect(broker.node.broker.ledger.refused).toBe(1)
   })
@@ -92,10 +92,10 @@ describe('abuse 13: wills', () => {
       properties: { willDelayInterval: 5 },
     } as const
     const kept = { clean: false, properties: { sessionExpiryInterval: 3600 } }
-    const leaver = await join(broker, 'leaver', 5, { ...kept, will })
-    await leaver.drop()
+    const leavingClient = await join(broker, 'leaver', 5, { ...kept, will })
+    await leavingClient.drop()
     const back = await joinKept(broker, 'leaver')
-    hasten(6)
+    advanceClock(6)
     await settle(back)
     await back.disconnect()
     await expectNone()

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { hears, join, joinKept, publishEach } from '../standard/kit.ts'
+import { receiveTexts, join, joinKept, publishEach } from '../standard/kit.ts'
 import { versions } from '../standard/wire.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { startBroker } from '../support/broker.ts'
@@ -42,7 +42,7 @@ describe('abuse 14: a wildcard filter that overlaps denied topics', () => {
         // Only matching messages that are not denied are delivered.
         await back.subscribe('a/x/t')
         await publishEach(writer, [['yes', 0]], { topic: 'a/x/t' })
-        expect((await hears(back, 1))[0]).toMatch(/^a\/x\/t=yes/)
+        expect((await receiveTexts(back, 1))[0]).toMatch(/^a\/x\/t=yes/)
       })
 
   test('a message that one group member may not receive goes to another member', async () => {
@@ -52,7 +52,7 @@ describe('abuse 14: a wildcard filter that overlaps denied topics', () => {
     for (const member of [reader, other]) await member.subscribe('$share/g/a/#', 0)
     const writer = await join(broker, 'writer')
     for (let count = 0; count < 10; count++) await publishEach(writer, [[`${count}`, 1]], { topic: 'a/x/s' })
-    expect(await hears(other, 10)).toHaveLength(10)
+    expect(await receiveTexts(other, 10)).toHaveLength(10)
     await reader.expectQuiet()
   })
 })

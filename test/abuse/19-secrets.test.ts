@@ -42,7 +42,7 @@ const planted = {
 }
 
 /** Files that are meant to hold secrets. */
-const keepers = ['admin-token', 'decoy-key', 'join-secret', 'ca-key.pem', 'node-key.pem']
+const secretFiles = ['admin-token', 'decoy-key', 'join-secret', 'ca-key.pem', 'node-key.pem']
 
 describe('abuse 19: secrets', () => {
   test('no answer, log line, file or page contains a secret, and files with secrets are readable only by their owner', async () => {
@@ -85,7 +85,7 @@ auth:
     secrets.set('the key of the cluster', readFileSync(join(cluster, 'ca-key.pem'), 'utf8').split('\n')[1]!)
     const joinToken = (await godwit(['cluster', 'token', '--cluster', cluster]).ended()).out.trim()
     secrets.set('a token to join', joinToken)
-    const said: string[] = [readFileSync(`/proc/${program.pid}/cmdline`, 'utf8')]
+    const outputs: string[] = [readFileSync(`/proc/${program.pid}/cmdline`, 'utf8')]
 
     const broker = { port } as TestBroker
     const tokenOf = (exp: number): Promise<string> =>
@@ -111,8 +111,8 @@ auth:
         client.send(connectPacket(version, { clientId: `${user}-${version}`, ...shown }))
         const connack = await client.expect('connack')
         expect([user, password, (connack.reasonCode ?? connack.returnCode) === 0]).toEqual([user, password, good])
-        said.push(connack.raw.toString('latin1'))
-        if (good) said.push(...(await used(client)))
+        outputs.push(connack.raw.toString('latin1'))
+        if (good) outputs.push(...(await used(client)))
         else await client.expectClosed()
       }
     const scram = new ScramClient('sam', planted['a password for SCRAM'])
@@ -121,7 +121,7 @@ auth:
     challenged.send(connectPacket(5, { clientId: 'sam', properties }))
     expect(await scramAnswer(challenged, scram)).toMatchObject({ cmd: 'connack', reasonCode: 0 })
     challenged.send(authPacket(0x18, Buffer.from(planted['a password for SCRAM'])))
-    said.push((await challenged.next()).raw.toString('latin1'))
+    outputs.push((await challenged.next()).raw.toString('latin1'))
     // A malformed CONNECT with a password, and one that ends within the password.
     for (const [bad, cut] of [
       [Buffer.from('trailing'), 0],
@@ -147,11 +147,11 @@ auth:
       [wrong, '/v1/cluster'],
       [wrong, `/v1/cluster?token=${secrets.get('the admin token')!}`],
     ] as const)
-      said.push(await exchange(url, requestHead(url, token, 'GET', path)))
+      outputs.push(await exchange(url, requestHead(url, token, 'GET', path)))
     const body = '{"node":"nobody"}'
     const json = ['content-type: application/json', `content-length: ${body.length}`]
     const head = requestHead(url, secrets.get('the admin token')!, 'POST', '/v1/cluster/evict', json)
-    said.push(await exchange(url, head + body))
+    outputs.push(await exchange(url, head + body))
     // A failed reload quotes the invalid text, but must not quote files with secrets.
     const wrongly = [
       ['secretFile: secret', 'secretFile: users.yaml'],
@@ -166,19 +166,19 @@ auth:
     await program.err.until('the previous one remains in use')
     program.signal('SIGTERM')
     expect(await program.code).toBe(0)
-    said.push(program.out.text, program.err.text)
+    outputs.push(program.out.text, program.err.text)
     expect(program.err.text).toContain('"level":"debug"')
 
     const kept = [...filesOf(data), ...filesOf(cluster), join(files.folder, 'audit.log')]
     for (const file of kept)
-      if (!keepers.some((name) => file.endsWith(name))) said.push(readFileSync(file).toString('latin1'))
+      if (!secretFiles.some((name) => file.endsWith(name))) outputs.push(readFileSync(file).toString('latin1'))
     const leaks = (texts: readonly string[]): string[] =>
       [...secrets]
         .filter(([, secret]) => texts.some((one) => spellings(secret).some((it) => one.includes(it))))
         .map(([name]) => name)
     // Verifies that the search itself works.
     expect(leaks([readFileSync(join(data, 'admin-token'), 'utf8')])).toEqual(['the admin token'])
-    expect(leaks(said)).toEqual([])
+    expect(leaks(outputs)).toEqual([])
     // The audit log has all ten log-ins, including SCRAM, and the requests to the admin listener.
     const audit = readFileSync(kept.at(-1)!, 'utf8')
     expect(audit.match(/"event":"log-in/g)!.length).toBeGreaterThanOrEqual(10)

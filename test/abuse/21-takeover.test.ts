@@ -23,8 +23,9 @@ describe('abuse 21: concurrent takeovers', () => {
       const random = new SeededRandom(21)
       const unanswered: (() => void)[] = []
       const answer = () => unanswered.splice(random.below(unanswered.length), 1)[0]?.()
-      let storm = true
-      const authenticate = () => (storm ? new Promise<void>((resolve) => void unanswered.push(resolve)) : undefined)
+      let holdsLogIns = true
+      const authenticate = () =>
+        holdsLogIns ? new Promise<void>((resolve) => void unanswered.push(resolve)) : undefined
       const hooks: Hooks = later ? { authenticate } : {}
       const broker = await startBroker({ hooks })
       const { broker: core } = broker.node
@@ -37,9 +38,10 @@ describe('abuse 21: concurrent takeovers', () => {
         const before = connection
         connection = core.accept(peer)
         const version = random.pick(versions)
-        connection.data(bytes(came(version, random), ...doings(version, random)))
+        connection.data(bytes(randomConnect(version, random), ...packetsAfterConnect(version, random)))
         // The previous client does not know yet that its connection is closed.
-        if (before.state !== 'closed' && random.once(2)) before.data(bytes(...doings(before.version, random)))
+        if (before.state !== 'closed' && random.once(2))
+          before.data(bytes(...packetsAfterConnect(before.version, random)))
         if (random.once(10)) {
           connection.closed()
           peer.ended = true
@@ -60,7 +62,7 @@ describe('abuse 21: concurrent takeovers', () => {
       expect([core.connections, core.sessions.online]).toEqual([alive, alive])
       expect(peers.filter(({ ended }) => !ended)).toHaveLength(alive)
       expectWhole(broker)
-      storm = false
+      holdsLogIns = false
       // A further connection works normally.
       const last = await join(broker, 'one', 5, { clean: true })
       expect([core.connections, core.sessions.online, core.sessions.size, core.tree.size]).toEqual([1, 1, 1, 0])
@@ -74,9 +76,10 @@ describe('abuse 21: concurrent takeovers', () => {
 
   test('keeps no reference to a closed connection', async () => {
     const server = new InProcessBroker()
-    const come = (clientId: string) => new WeakRef(server.client(clientId, { keepalive: 60, clean: false }).connection)
-    const over = Array.from({ length: 100 }, () => come('one'))
-    const there = come('one')
+    const connectClient = (clientId: string) =>
+      new WeakRef(server.client(clientId, { keepalive: 60, clean: false }).connection)
+    const over = Array.from({ length: 100 }, () => connectClient('one'))
+    const there = connectClient('one')
     await turn()
     collect()
     expect(over.filter((connection) => connection.deref() !== undefined)).toHaveLength(0)
@@ -118,14 +121,14 @@ function expectWhole({ node: { broker } }: TestBroker): void {
   expect(broker.tree.size).toBe(held)
 }
 
-function came(version: Version, random: SeededRandom): Buffer {
+function randomConnect(version: Version, random: SeededRandom): Buffer {
   const clean = random.once(3) ? 2 : 0
   const expiry = block(0x11, u32(random.once(2) ? 3600 : 0))
   return connect(version, { flags: clean, payload: ['one'], ...(version === 5 && { properties: expiry }) })
 }
 
 /** Packets that a client sends directly after CONNECT. */
-function doings(version: Version, random: SeededRandom): Buffer[] {
+function packetsAfterConnect(version: Version, random: SeededRandom): Buffer[] {
   const filter = `t/${random.below(20)}`
   const all = [
     subscribe(version, filter),

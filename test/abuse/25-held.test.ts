@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { hasten, join } from '../standard/kit.ts'
+import { advanceClock, join } from '../standard/kit.ts'
 import { connect, packet, versions } from '../standard/wire.ts'
 import { startBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
@@ -15,9 +15,9 @@ describe('abuse 25: slow connections', () => {
       await client.drop()
     }
     const silent = await join(broker, 'silent', 5, { keepalive: 0 })
-    hasten(899)
+    advanceClock(899)
     await silent.expectQuiet()
-    hasten(901)
+    advanceClock(901)
     await silent.expectDisconnect(0x8d)
   })
 
@@ -47,9 +47,9 @@ describe('abuse 25: slow connections', () => {
     // The broker accepts all connections, including those of the two normal clients.
     await expect.poll(() => broker.node.broker.connections).toBe(2 + slow.length)
     // Sending single bytes does not extend the timeout.
-    hasten(5)
+    advanceClock(5)
     slow[1]!.bytes(whole.subarray(1, 2))
-    hasten(6)
+    advanceClock(6)
     for (const client of slow) {
       while (!(client.closed && client.packets.length === 0)) await client.next().catch(() => {})
       client.bytes(packet(0xc0))
@@ -70,7 +70,7 @@ describe('abuse 25: slow connections', () => {
     const others = await connectNormalClients(broker)
     await expect.poll(() => broker.node.broker.connections).toBe(402)
     await others.served()
-    hasten(11)
+    advanceClock(11)
     await Promise.all(held.map((client) => client.expectClosed()))
     expect(broker.node.broker.connections).toBe(2)
     await others.served()

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { hears, join, joinKept, publishEach } from '../standard/kit.ts'
+import { receiveTexts, join, joinKept, publishEach } from '../standard/kit.ts'
 import { block, packet, versions } from '../standard/wire.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 
@@ -29,7 +29,7 @@ describe('abuse 27: names with a meaning in JavaScript', () => {
       for (const name of names) {
         const client = await joinKept(broker, name, version)
         // The message arrives for its two filters and for the shared group, whose only member it is.
-        const heard = await hears(client, 4)
+        const heard = await receiveTexts(client, 4)
         expect(heard.map((line) => line.split('=')[0]).sort()).toEqual(
           [name, name, `${name}/x/${name}`, `${name}/x/${name}`].sort(),
         )

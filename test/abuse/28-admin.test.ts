@@ -22,7 +22,7 @@ async function startAdmin(): Promise<AdminBroker> {
   return { broker, url: broker.node.admin!, token: readFileSync(join(data, 'admin-token'), 'utf8').trim() }
 }
 
-const evil = '<img src=x onerror=alert(1)>'
+const markup = '<img src=x onerror=alert(1)>'
 
 /** Splits a response into status, headers and body. */
 function parts(answer: string): { status: number; headers: string; body: string } {
@@ -55,14 +55,14 @@ describe('abuse 28: the admin interface', () => {
 
   test('escapes the names that clients and callers have chosen in each answer', async () => {
     const { broker, url, token } = await startAdmin()
-    const client = await joinBroker(broker, evil, 5, { username: evil })
-    await client.subscribe(`${evil}/#`)
+    const client = await joinBroker(broker, markup, 5, { username: markup })
+    await client.subscribe(`${markup}/#`)
     await eachRow(
       [
         ['GET', '/v1/cluster', 200],
-        ['GET', `/v1/${encodeURIComponent(evil)}`, 404],
-        ['GET', `/v1/cluster?${encodeURIComponent(evil)}`, 400],
-        ['GET', `/v1/${evil.replaceAll(' ', '/')}`, 404],
+        ['GET', `/v1/${encodeURIComponent(markup)}`, 404],
+        ['GET', `/v1/cluster?${encodeURIComponent(markup)}`, 400],
+        ['GET', `/v1/${markup.replaceAll(' ', '/')}`, 404],
         ['BREW', '/v1/cluster', 400],
         ['OPTIONS', '/v1/cluster', 405],
         ['TRACE', '/v1/cluster', 405],
@@ -75,7 +75,7 @@ describe('abuse 28: the admin interface', () => {
         expectInert(answer)
       },
     )
-    const body = JSON.stringify({ node: evil })
+    const body = JSON.stringify({ node: markup })
     const type = ['content-type: application/json', `content-length: ${body.length}`]
     const answer = await exchange(url, requestHead(url, token, 'POST', '/v1/cluster/evict', type) + body)
     expect(parts(answer).status).toBe(409)
@@ -214,7 +214,7 @@ describe('abuse 28: the admin interface', () => {
       ['headers', head.slice(0, -2), `x: ${'y'.repeat(500)}\r\n`, 431],
       ['a path', 'GET /', 'a'.repeat(4096), 431],
     ] as const) {
-      const { answer, sent } = await pour(url, beginning, piece)
+      const { answer, sent } = await sendUntilClosed(url, beginning, piece)
       // The reset of the connection may arrive before the response.
       expect(['', `HTTP/1.1 ${status}`], name).toContain(answer.slice(0, 12))
       expect(sent).toBeLessThan(64 * 1024 * 1024)
@@ -243,7 +243,7 @@ describe('abuse 28: the admin interface', () => {
     ]
     const waiting = slow.map((text) => exchange(url, text))
     const fourth = await exchange(url, 'GET /fourth HTTP/1.1\r\nhost: x\r\n\r\n')
-    for (const said of await Promise.all(waiting)) expect(['', 'HTTP/1.1 408']).toContain(said.slice(0, 12))
+    for (const response of await Promise.all(waiting)) expect(['', 'HTTP/1.1 408']).toContain(response.slice(0, 12))
     expect(await exchange(url, 'GET /next HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n')).toMatch(/^HTTP\/1\.1 200/)
     expect([fourth, heard]).toEqual(['', ['/next']])
     await server.close(0)
@@ -251,7 +251,11 @@ describe('abuse 28: the admin interface', () => {
 })
 
 /** Sends `piece` repeatedly until the listener closes the connection. */
-async function pour(url: string, beginning: string, piece: string): Promise<{ answer: string; sent: number }> {
+async function sendUntilClosed(
+  url: string,
+  beginning: string,
+  piece: string,
+): Promise<{ answer: string; sent: number }> {
   const socket: Socket = connect({ port: Number(new URL(url).port), host: '127.0.0.1' })
   let answer = ''
   let over = false

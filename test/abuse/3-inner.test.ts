@@ -31,12 +31,12 @@ describe('abuse 3: invalid lengths inside packets', () => {
           const at = whole.indexOf(mark) - 2
           if (at < 0) continue
           const rest = whole.length - at - 2
-          for (const lie of [0, mark.length - 1, mark.length + 1, rest + 1, 0x7fff, 0xffff]) {
-            const lying = Buffer.from(whole)
-            lying.writeUInt16BE(lie, at)
+          for (const wrongLength of [0, mark.length - 1, mark.length + 1, rest + 1, 0x7fff, 0xffff]) {
+            const withWrongLength = Buffer.from(whole)
+            withWrongLength.writeUInt16BE(wrongLength, at)
             const client = await (whole[0] === 0x10 ? RawClient.open(broker, version) : join(broker, 'liar', version))
             // A wrong length may result in another valid packet; the connection then ends with the DISCONNECT behind it.
-            client.bytes(bytes(lying, packet(0xe0)))
+            client.bytes(bytes(withWrongLength, packet(0xe0)))
             while (!(client.closed && client.packets.length === 0)) await client.next().catch(() => {})
             tried++
           }

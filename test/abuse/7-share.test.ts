@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { acknowledge, join, publishEach, told } from '../standard/kit.ts'
+import { acknowledge, join, publishEach, publishText } from '../standard/kit.ts'
 import { malformedShares, only5, packet, u16, versions } from '../standard/wire.ts'
 import { startBroker } from '../support/broker.ts'
 import { connectNormalClients } from './kit.ts'
@@ -25,7 +25,7 @@ describe('abuse 7: malformed $share filters', () => {
       const publisher = await join(broker, 'publisher', version)
       for (const topic of ['x', 'ab', '/x', 'ab/x', 'share/ab']) await publishEach(publisher, [[topic, 1]], { topic })
       const heard = [await client.expect('publish'), await client.expect('publish')]
-      expect(heard.map((one) => told(one).split(' ')[0])).toEqual(['x=x', 'x=x'])
+      expect(heard.map((one) => publishText(one).split(' ')[0])).toEqual(['x=x', 'x=x'])
       for (const one of heard) await acknowledge(client, one)
       await client.expectQuiet()
       await others.served()

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { Reason } from '../../src/mqtt/reason.ts'
-import { eachRow, hears, join, settle } from '../standard/kit.ts'
+import { eachRow, receiveTexts, join, settle } from '../standard/kit.ts'
 import { block, connect, only5, packet, text, u16, versions, type Version } from '../standard/wire.ts'
 import { startBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
@@ -23,7 +23,7 @@ describe('abuse 8: $ topics and internal names', () => {
       expect(await client.subscribe('$SYS/#')).toBe(0)
       own.forEach(say)
       // Three retained messages, and the same three as live messages.
-      expect(await hears(client, 6)).toHaveLength(6)
+      expect(await receiveTexts(client, 6)).toHaveLength(6)
       await client.expectQuiet()
     })
 
@@ -45,11 +45,11 @@ describe('abuse 8: $ topics and internal names', () => {
             if (version === 5) expect(reasonCode).toBe(Reason.notAuthorized)
             client.publish(topic, 'forged', { qos: 0, retain })
           }
-          const leaver = await RawClient.open(broker, version)
-          leaver.bytes(connect(version, { flags: 6, payload: ['leaver', ...willOf(version, topic)] }))
-          const { reasonCode, returnCode } = await leaver.expect('connack')
+          const leavingClient = await RawClient.open(broker, version)
+          leavingClient.bytes(connect(version, { flags: 6, payload: ['leaver', ...willOf(version, topic)] }))
+          const { reasonCode, returnCode } = await leavingClient.expect('connack')
           expect(reasonCode ?? returnCode).toBe(version === 5 ? Reason.notAuthorized : 5)
-          await leaver.expectClosed()
+          await leavingClient.expectClosed()
         },
       )
       await settle(client)

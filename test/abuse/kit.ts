@@ -1,7 +1,7 @@
 import { expect } from 'vitest'
 import type { Stream } from '../../src/host.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
-import { hears, join, publishEach } from '../standard/kit.ts'
+import { receiveTexts, join, publishEach } from '../standard/kit.ts'
 import type { Version } from '../standard/wire.ts'
 import type { TestBroker } from '../support/broker.ts'
 
@@ -21,7 +21,7 @@ export async function connectNormalClients(broker: TestBroker, version: Version 
     async served() {
       const messages = ([0, 1, 2] as const).map((qos) => [`message ${qos}`, qos] as const)
       await publishEach(from, messages)
-      expect(await hears(to, 3)).toEqual(messages.map(([payload]) => `t=${payload} q0`))
+      expect(await receiveTexts(to, 3)).toEqual(messages.map(([payload]) => `t=${payload} q0`))
       await to.expectQuiet()
       expect(broker.log.filter(({ level }) => level === 'error')).toEqual([])
     },

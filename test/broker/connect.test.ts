@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { Cluster, SessionDecision } from '../../src/broker/cluster-port.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
-import { hasten, join } from '../standard/kit.ts'
+import { advanceClock, join } from '../standard/kit.ts'
 import { startBroker } from '../support/broker.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
@@ -44,10 +44,10 @@ test('logs two clients with one client id from the third takeover on, once a min
   expect(new Set([remote, other]).size).toBe(2)
   for (const address of [remote, other]) expect(address).toMatch(/^127\.0\.0\.1:\d+$/)
   await take(5)
-  hasten(59)
+  advanceClock(59)
   await take(1)
   expect(told()).toHaveLength(1)
-  hasten(2)
+  advanceClock(2)
   await take(1)
   expect(told()).toEqual([
     ['twin', 3],
@@ -59,8 +59,8 @@ test('logs two clients with one client id from the third takeover on, once a min
 test('does not report a client that reconnects occasionally, or after its connection closed', async () => {
   const broker = await startBroker()
   for (let time = 0; time < 5; time++) {
-    await join(broker, 'roamer')
-    hasten(61)
+    await join(broker, 'moving')
+    advanceClock(61)
   }
   for (let time = 0; time < 5; time++) await (await join(broker, 'other')).disconnect()
   expect(broker.node.broker.sessions.takenOver).toBe(4)

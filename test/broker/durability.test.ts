@@ -52,8 +52,8 @@ describe('the first matching rule applies, otherwise the class of the listener',
 
 test('applies the class of the current listener each time', () => {
   const rules = new DurabilityRules(table)
-  const unruled = topic('unruled')
-  expect((['fsync', 'os', 'memory', 'fsync'] as const).map((listener) => rules.of(unruled, listener))).toEqual([
+  const withoutRule = topic('unruled')
+  expect((['fsync', 'os', 'memory', 'fsync'] as const).map((listener) => rules.of(withoutRule, listener))).toEqual([
     'fsync',
     'os',
     'memory',

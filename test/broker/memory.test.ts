@@ -40,7 +40,7 @@ function setup() {
   return { gauge, server, at, steps, ledger: server.broker.ledger }
 }
 
-const told = [
+const stepMessages = [
   'short of memory: clients that are behind get no QoS 0',
   'short of memory: no new clients, subscriptions and retained topics',
   'short of memory: publishers are read a packet a second',
@@ -58,13 +58,13 @@ test('each level starts at its limit, ends 5% below it, and is reported once', (
   }
   expect(seen).toEqual([
     [],
-    [told[0]],
+    [stepMessages[0]],
     [],
-    [told[1]],
+    [stepMessages[1]],
     [],
     [],
-    [told[2]],
-    [told[3]],
+    [stepMessages[2]],
+    [stepMessages[3]],
     [],
     [],
     [again],
@@ -75,7 +75,10 @@ test('each level starts at its limit, ends 5% below it, and is reported once', (
   server.advance(61_000)
   server.log.length = 0
   at(0.8)
-  expect(server.log[0]).toMatchObject({ message: told[1], fields: { limitBytes, queuedBytes: 0, unsentBytes: 0 } })
+  expect(server.log[0]).toMatchObject({
+    message: stepMessages[1],
+    fields: { limitBytes, queuedBytes: 0, unsentBytes: 0 },
+  })
 })
 
 test('counts reserved free memory up to a tenth, and all of it at the last level', () => {
@@ -84,7 +87,7 @@ test('counts reserved free memory up to a tenth, and all of it at the last level
   at(0.94)
   expect(steps()).toEqual([])
   at(0.96)
-  expect(steps()).toEqual([told[3]])
+  expect(steps()).toEqual([stepMessages[3]])
   server.advance(100)
 })
 
@@ -92,7 +95,7 @@ test('the heap limit of V8 applies, too', () => {
   const { gauge, at, steps } = setup()
   gauge.heapShare = 0.81
   at(0.1)
-  expect(steps()).toEqual([told[1]])
+  expect(steps()).toEqual([stepMessages[1]])
 })
 
 test('collects garbage before it disconnects clients, but not at each check', () => {

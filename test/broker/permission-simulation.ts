@@ -9,7 +9,7 @@ import type { Connection } from '../../src/mqtt/connection.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { oracleAllows, type OracleClient, oracleSubscribes } from '../access/oracle.ts'
-import { StillClock } from '../fuzz/still-clock.ts'
+import { ManualClock } from '../fuzz/manual-clock.ts'
 import { naiveMatches } from '../routing/naive.ts'
 import { SeededRandom } from '../support/random.ts'
 
@@ -60,7 +60,7 @@ class PermissionSimulation {
   readonly #seed: number
   readonly #random: SeededRandom
   readonly #counts: Cases
-  readonly #clock = new StillClock()
+  readonly #clock = new ManualClock()
   readonly #broker: Broker
   readonly #clients: SimulatedClient[]
   readonly #topics: readonly string[]
@@ -188,9 +188,9 @@ class PermissionSimulation {
       one[0]!.isDue(shared, topic, qos)
     }
     const room = new Map(this.#clients.map((client) => [client, this.#pending(client) - client.owed.length]))
-    const takers = assignSharedMessages(waits, room)
-    if (!takers) this.#leak(`${key} on ${topic} waits for one of ${waits.map(names).join(', and one of ')}`)
-    for (const client of takers) client.isDue(`${key} by ?`, topic, qos)
+    const recipients = assignSharedMessages(waits, room)
+    if (!recipients) this.#leak(`${key} on ${topic} waits for one of ${waits.map(names).join(', and one of ')}`)
+    for (const client of recipients) client.isDue(`${key} by ?`, topic, qos)
   }
 
   #subscribe(client: SimulatedClient): void {
@@ -410,11 +410,11 @@ class SimulatedClient implements Stream {
   #answers: Packet[] = []
   #replies: Packet[] = []
 
-  readonly #clock: StillClock
+  readonly #clock: ManualClock
 
   constructor(
     readonly who: OracleClient,
-    clock: StillClock,
+    clock: ManualClock,
   ) {
     this.#clock = clock
   }

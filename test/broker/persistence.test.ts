@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { parseFilter } from '../../src/mqtt/topic.ts'
 import type { Durability } from '../../src/store/port.ts'
-import { acknowledge, eachRow, hears, join, joinKept, publishes, told } from '../standard/kit.ts'
+import { acknowledge, eachRow, receiveTexts, join, joinKept, publishes, publishText } from '../standard/kit.ts'
 import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
 import type { RawClient } from '../support/raw.ts'
 
@@ -46,7 +46,7 @@ async function waiting(broker: TestBroker, clientId: string, count: number): Pro
   for (const packet of packets) await acknowledge(client, packet)
   await client.expectQuiet()
   await client.disconnect()
-  return packets.map((packet) => told(packet).split(' ')[0]!.slice(2))
+  return packets.map((packet) => publishText(packet).split(' ')[0]!.slice(2))
 }
 
 describe('after a restart, the broker', () => {
@@ -74,12 +74,12 @@ describe('after a restart, the broker', () => {
     expect(next.node.broker.pending).toBe(3)
     const back = await joinKept(next, 'away')
     const first = await back.expect('publish')
-    expect(told(first)).toBe('a/b=first q1 retain')
+    expect(publishText(first)).toBe('a/b=first q1 retain')
     expect(first.properties).toEqual({ subscriptionIdentifier: [7, 9] })
     const second = await back.expect('publish')
-    expect(told(second)).toBe('a/c=second q2')
+    expect(publishText(second)).toBe('a/c=second q2')
     expect(second.properties).toEqual({ subscriptionIdentifier: 7 })
-    expect(await hears(back, 1)).toEqual(['s=third q1'])
+    expect(await receiveTexts(back, 1)).toEqual(['s=third q1'])
     await back.expectQuiet()
     // The broker recognizes the repeated QoS 2 message and does not deliver it again.
     const resent = await joinKept(next, 'publisher')
@@ -90,7 +90,7 @@ describe('after a restart, the broker', () => {
     await back.expectQuiet()
     const reader = await join(next, 'reader')
     await reader.subscribe('a/#')
-    expect(await hears(reader, 1)).toEqual(['a/b=first q0 retain'])
+    expect(await receiveTexts(reader, 1)).toEqual(['a/b=first q0 retain'])
   })
 
   test('resends in-flight messages with the same packet ids', async () => {
@@ -200,9 +200,9 @@ describe('the durability class', () => {
       await publisher.expect('puback')
     }
     const client = await joinKept(broker, 'other')
-    expect((await hears(client, 3)).map((line) => line.split('=')[0])).toEqual(['a', 'loose', 'b'])
+    expect((await receiveTexts(client, 3)).map((line) => line.split('=')[0])).toEqual(['a', 'loose', 'b'])
     const back = await joinKept(await again(), 'away')
-    expect((await hears(back, 2)).map((line) => line.split('=')[0])).toEqual(['a', 'b'])
+    expect((await receiveTexts(back, 2)).map((line) => line.split('=')[0])).toEqual(['a', 'b'])
     await back.expectQuiet()
   })
 })
@@ -260,7 +260,11 @@ describe('a full queue', () => {
       const publisher = await join(broker, 'p')
       expect(await send(publisher, '1', '2', '3')).toEqual([0, 0, Reason.quotaExceeded])
       publisher.publish('t', 'not for the queue', { qos: 0 })
-      expect((await hears(other, 3)).map((line) => line.slice(2))).toEqual(['1 q0', '2 q0', 'not for the queue q0'])
+      expect((await receiveTexts(other, 3)).map((line) => line.slice(2))).toEqual([
+        '1 q0',
+        '2 q0',
+        'not for the queue q0',
+      ])
       // MQTT 3.x has no reason codes: the broker sends no acknowledgement and closes the connection.
       const old = await join(broker, 'old', 4)
       old.publish('t', '4', { qos: 1, messageId: 1 })

@@ -10,7 +10,7 @@ import type { Connection } from '../../src/mqtt/connection.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { openDiskStore } from '../../src/store/disk-store.ts'
-import { StillClock } from '../fuzz/still-clock.ts'
+import { ManualClock } from '../fuzz/manual-clock.ts'
 import { SimulationRandom } from '../sim/random.ts'
 import { SimDisk } from '../sim/disk.ts'
 import { SeededRandom } from '../support/random.ts'
@@ -41,9 +41,9 @@ export async function simulateTenants(seed: number, worlds: number): Promise<num
 /** The clock of one process. Its timers do not fire after the process has ended. */
 class ProcessClock implements Clock {
   isOver = false
-  readonly #clock: StillClock
+  readonly #clock: ManualClock
 
-  constructor(clock: StillClock) {
+  constructor(clock: ManualClock) {
     this.#clock = clock
   }
 
@@ -68,7 +68,7 @@ class ProcessClock implements Clock {
 
 /** A broker with a simulated disk that survives restarts. */
 class PersistentBroker {
-  readonly clock = new StillClock()
+  readonly clock = new ManualClock()
   process: ProcessClock
   broker!: Broker
   readonly #random: SimulationRandom
@@ -366,16 +366,16 @@ class TenantSimulation {
 
   #subscribe(client: MirroredClient): void {
     const random = this.#random
-    const wishes = Array.from({ length: 1 + random.below(3) }, () => {
+    const requests = Array.from({ length: 1 + random.below(3) }, () => {
       const filter = random.once(12) ? random.pick(bad) : random.pick(filters)
       const shared = random.once(4) && filter !== '' && !filter.startsWith('$share')
       return { filter: shared ? `$share/${random.pick(['g', 'h'])}/${filter}` : filter, shared }
     })
-    this.#last = `${client.name} subscribes to ${wishes.map(({ filter }) => filter).join(' ')}`
+    this.#last = `${client.name} subscribes to ${requests.map(({ filter }) => filter).join(' ')}`
     client.send({
       cmd: 'subscribe',
       messageId: 2000,
-      subscriptions: wishes.map(({ filter, shared }) => ({
+      subscriptions: requests.map(({ filter, shared }) => ({
         topic: filter,
         qos: random.below(3) as 0 | 1 | 2,
         ...(client.version === 5 && {

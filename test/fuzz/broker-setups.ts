@@ -51,7 +51,7 @@ const tight: Limits = {
 }
 
 /** Hooks that refuse some users, topics and filters, and accept any authentication method in two steps. */
-const opinions: Hooks = {
+const refusingHooks: Hooks = {
   authenticate: ({ username }) => username !== '',
   authorizePublish(_client, { topic, will }) {
     if (topic.length === 1 && will) throw new Denied()
@@ -67,10 +67,10 @@ const opinions: Hooks = {
 /** The same, but asynchronous, and sometimes without an answer. */
 const slowly: Hooks = {
   authenticate: (client) =>
-    client.id === 'n' ? new Promise(() => {}) : Promise.resolve(opinions.authenticate!(client, undefined)),
-  authorizePublish: async (client, request) => opinions.authorizePublish!(client, request),
-  authorizeSubscribe: async (client, request) => opinions.authorizeSubscribe!(client, request),
-  exchange: async (client, step) => opinions.exchange!(client, step),
+    client.id === 'n' ? new Promise(() => {}) : Promise.resolve(refusingHooks.authenticate!(client, undefined)),
+  authorizePublish: async (client, request) => refusingHooks.authorizePublish!(client, request),
+  authorizeSubscribe: async (client, request) => refusingHooks.authorizeSubscribe!(client, request),
+  exchange: async (client, step) => refusingHooks.exchange!(client, step),
 }
 
 const deny = (action: Rule['actions'][number], topic: string): Rule => {
@@ -97,7 +97,7 @@ export const allowance = { burst: 3, perSecond: 2 } as const
 export const brokerSetups: readonly BrokerSetup[] = [
   { name: 'plain', limits: quick, hooks: {}, later: false },
   { name: 'tight', limits: tight, hooks: {}, later: false },
-  { name: 'with hooks', limits: quick, hooks: opinions, later: false },
+  { name: 'with hooks', limits: quick, hooks: refusingHooks, later: false },
   { name: 'tight, with hooks that answer later', limits: tight, hooks: slowly, later: true },
   {
     name: 'with rules',

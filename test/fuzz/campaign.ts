@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { SeededRandom } from '../support/random.ts'
-import { Cores } from './cores.ts'
+import { ScriptRunner } from './script-runner.ts'
 import { Finding } from './finding.ts'
 import { type BrokerSetup, brokerSetups } from './broker-setups.ts'
 import { minimise } from './minimise.ts'
@@ -72,11 +72,11 @@ export async function campaign({
   Error.stackTraceLimit = 0
   while (frames < wanted && !found) {
     const kind = kinds[Math.floor(scripts / lifetime) % kinds.length]!
-    const cores = await Cores.start(kind)
+    const runner = await ScriptRunner.start(kind)
     for (let i = 0; i < lifetime && frames < wanted && !found; i++, scripts++) {
       const script = mutateScript(random, pool)
       try {
-        const trace = await cores.run(script)
+        const trace = await runner.run(script)
         frames += trace.frames
         if (trace.slowestMs > suspectMs && trace.slowestMs > slowest.ms) {
           const bestMs = await best(script, kind)
@@ -107,13 +107,14 @@ const tries = 5
 /** The minimum duration of the slowest step in a script. */
 async function best(script: Script, kind: BrokerSetup): Promise<number> {
   let least = Infinity
-  for (let i = 0; i < tries; i++) least = Math.min(least, (await (await Cores.start(kind)).run(script)).slowestMs)
+  for (let i = 0; i < tries; i++)
+    least = Math.min(least, (await (await ScriptRunner.start(kind)).run(script)).slowestMs)
   return least
 }
 
 /** Runs a script with a new broker. @throws the error that it causes */
 export async function replay(script: Script, kind: BrokerSetup): Promise<void> {
-  await (await Cores.start(kind)).run(script)
+  await (await ScriptRunner.start(kind)).run(script)
 }
 
 async function least(script: Script, kind: BrokerSetup, fault: unknown): Promise<Found> {

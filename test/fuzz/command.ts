@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { campaign, type Found } from './campaign.ts'
-import { Growth } from './growth.ts'
+import { CorpusCollector } from './corpus-collector.ts'
 import { corpusFolder, foundFolder } from './seed-scripts.ts'
 import { printScript, type Script } from './script.ts'
 
@@ -45,7 +45,7 @@ export async function command(args: readonly string[], screen: Screen): Promise<
   screen.note(`seed ${seed}, ${frames} frames\n`)
   const startMs = performance.now()
   let told = 0
-  const corpus = new Growth()
+  const corpus = new CorpusCollector()
   const outcome = await campaign({
     frames,
     seed,

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import type { TestBroker } from '../support/broker.ts'
 import { startGodwit, temporary } from '../support/program.ts'
 import { RawClient } from '../support/raw.ts'
-import { bombard } from './live.ts'
+import { sendScripts } from './live.ts'
 
 // FUZZ_LIVE_FRAMES=1000000 npx vitest run test/fuzz/live.long.test.ts
 
@@ -28,16 +28,16 @@ logLevel: error
   const [publisher, subscriber] = [await join5('honest-publisher'), await join5('honest-subscriber')]
   await subscriber.subscribe('honest/7c1f0e', 2)
   let number = 0
-  const { frames, connections } = await bombard(target, {
+  const { frames, connections } = await sendScripts(target, {
     wanted,
     seed,
     async checked() {
       const payload = `message ${++number}`
       publisher.publish('honest/7c1f0e', payload, { qos: 1, messageId: 1 })
       expect((await publisher.expect('puback')).messageId).toBe(1)
-      const came = await subscriber.expect('publish')
-      expect(String(came.payload)).toBe(payload)
-      subscriber.send({ cmd: 'puback', messageId: came.messageId as number })
+      const received = await subscriber.expect('publish')
+      expect(String(received.payload)).toBe(payload)
+      subscriber.send({ cmd: 'puback', messageId: received.messageId as number })
       await subscriber.expectQuiet()
     },
   })

@@ -23,7 +23,7 @@ interface Wire {
  * The connections of a script alternate between TCP and WebSocket.
  * @param checked called after several scripts, when no client is connected: checks that the broker has no remaining state
  */
-export async function bombard(
+export async function sendScripts(
   target: { readonly port: number; readonly ws: string },
   { wanted, seed, checked }: { readonly wanted: number; readonly seed: number; readonly checked: () => Promise<void> },
 ): Promise<{ frames: number; connections: number }> {

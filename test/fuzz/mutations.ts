@@ -33,7 +33,7 @@ const mutations: readonly Mutation[] = [
   changePacket,
   addPacket,
   addPacket,
-  addMonster,
+  addOversizedPacket,
   drop,
   repeat,
   swap,
@@ -62,9 +62,9 @@ function addPacket(script: Step[], random: SeededRandom): Step[] {
   return inserted(script, random, { do: 'send', on: slotOf(script, random), bytes: Uint8Array.from(bytes) })
 }
 
-function addMonster(script: Step[], random: SeededRandom): Step[] {
+function addOversizedPacket(script: Step[], random: SeededRandom): Step[] {
   if (!random.once(8)) return changePacket(script, random)
-  return inserted(script, random, { do: 'send', on: slotOf(script, random), bytes: random.pick(monsters) })
+  return inserted(script, random, { do: 'send', on: slotOf(script, random), bytes: random.pick(oversizedPackets) })
 }
 
 function drop(script: Step[], random: SeededRandom): Step[] {
@@ -199,7 +199,7 @@ function concat(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 // Packets that exceed most limits, with correct headers.
-const monsters: readonly Uint8Array[] = (() => {
+const oversizedPackets: readonly Uint8Array[] = (() => {
   const deep = Buffer.alloc(65_535, '/')
   const wide = Buffer.alloc(65_535, 'x')
   const sized = (text: Uint8Array): Uint8Array =>

@@ -30,7 +30,7 @@ export class Peer implements Stream {
   #paused = false
   #inbox: Bytes[] = []
   #sent: Uint8Array[] = []
-  #came: Uint8Array[] = []
+  #received: Uint8Array[] = []
   #untaken: (() => void)[] = []
   /** Number of received bytes that `answers` has processed. */
   #seen = 0
@@ -43,7 +43,7 @@ export class Peer implements Stream {
 
   write(bytes: Bytes, written: () => void): void {
     if (this.ended) throw new Finding('write after end', 'the broker wrote to a stream that it had ended')
-    this.#came.push(Buffer.from(bytes))
+    this.#received.push(Buffer.from(bytes))
     this.#untaken.push(written)
   }
 
@@ -107,9 +107,9 @@ export class Peer implements Stream {
 
   /** Acknowledges messages received since the last call. */
   #reply(): boolean {
-    if (this.#seen === this.#came.length || this.connection.state !== 'connected') return false
-    const bytes = Buffer.concat(this.#came.slice(this.#seen))
-    this.#seen = this.#came.length
+    if (this.#seen === this.#received.length || this.connection.state !== 'connected') return false
+    const bytes = Buffer.concat(this.#received.slice(this.#seen))
+    this.#seen = this.#received.length
     const replies: number[] = []
     for (const { bytes: frame, body } of cut(bytes)) {
       const first = frame[0]!
@@ -125,29 +125,29 @@ export class Peer implements Stream {
 
   /** Returns all bytes received since the last call; only for connections without `check`. */
   heard(): Buffer {
-    const came = this.#came
-    this.#came = []
+    const received = this.#received
+    this.#received = []
     this.#sent = []
     this.#seen = 0
-    return Buffer.concat(came)
+    return Buffer.concat(received)
   }
 
   // Checks.
 
   /** Checks that all packets of the broker are well-formed and answer the packets of the client in order. PINGRESP may be early. */
   check(): void {
-    const frames = cut(Buffer.concat(this.#came))
+    const frames = cut(Buffer.concat(this.#received))
     const { version } = this.connection
     const given: string[] = []
     let over = false
-    let spoken = false
+    let hasSent = false
     for (const { bytes, total } of frames) {
       const show = Buffer.from(bytes.subarray(0, 200)).toString('hex')
       if (total !== bytes.length) throw new Finding('half a packet', show)
       if (over) throw new Finding('words after the last one', show)
       const type = bytes[0]! >> 4
-      if (!spoken && type !== 2 && type !== 15) throw new Finding('the first packet', show)
-      spoken = true
+      if (!hasSent && type !== 2 && type !== 15) throw new Finding('the first packet', show)
+      hasSent = true
       const read = reference(bytes, version)?.packet
       if (read === undefined) throw new Finding('bad packet of the broker', `${version} ${show}`)
       if (read.cmd === 'publish') this.topics.add(read.topic)
@@ -165,12 +165,12 @@ export class Peer implements Stream {
 
   #checkAnswers(given: readonly string[]): void {
     const due = answersTo(Buffer.concat(this.#sent), this.connection.version)
-    const patient = this.fault === 'open' && !this.stalled && !this.#paused && this.connection.unreadBytes === 0
-    const [said, owed] = [apart(given), apart(due)]
+    const isResponsive = this.fault === 'open' && !this.stalled && !this.#paused && this.connection.unreadBytes === 0
+    const [actual, expected] = [apart(given), apart(due)]
     const right =
-      said.others.every((answer, at) => answer === owed.others[at]) &&
-      said.behind.every((others, at) => others <= (owed.behind[at] ?? -1)) &&
-      (!patient || given.length === due.length)
+      actual.others.every((answer, at) => answer === expected.others[at]) &&
+      actual.behind.every((others, at) => others <= (expected.behind[at] ?? -1)) &&
+      (!isResponsive || given.length === due.length)
     if (!right) throw new Finding('wrong answers', `due: ${due.join(', ')}; given: ${given.join(', ')}`)
   }
 

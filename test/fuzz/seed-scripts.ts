@@ -7,7 +7,7 @@ import { parseScript, type Script, type Step } from './script.ts'
 // The scripts from which mutation starts: typical sequences of a few clients, for each version.
 
 type Version = 3 | 4 | 5
-type More = Record<string, unknown>
+type ExtraFields = Record<string, unknown>
 
 const versions: readonly Version[] = [3, 4, 5]
 
@@ -18,11 +18,11 @@ class ClientScript {
     readonly on: number,
   ) {}
 
-  connect(clientId: string, more: More = {}): Step {
+  connect(clientId: string, more: ExtraFields = {}): Step {
     return this.packet({ ...connectPacket(this.version), properties: {}, clientId, ...more })
   }
 
-  publish(topic: string, qos: 0 | 1 | 2, messageId: number, more: More = {}): Step {
+  publish(topic: string, qos: 0 | 1 | 2, messageId: number, more: ExtraFields = {}): Step {
     const plain = { cmd: 'publish', topic, payload: 'hello', qos, messageId, dup: false, retain: false } as const
     return this.packet({ ...plain, ...more })
   }

@@ -3,7 +3,7 @@ import { MqttError } from '../../src/mqtt/reason.ts'
 import { hex, type TestConnection, type TestContext } from './test-connection.ts'
 import { theirs } from './readings.ts'
 import { cut, reference, refusedEarly } from './reference.ts'
-import { type Judged, stricter, type Stricter, tamed } from './stricter.ts'
+import { type FrameInContext, stricter, type StricterRule, toAcceptedFrames } from './stricter.ts'
 
 /** Bytes that a client sends: on an accepted connection of this version, or (0) from the first byte on. */
 export interface Vector {
@@ -13,7 +13,7 @@ export interface Vector {
 }
 
 /** The common result of both codecs. `rule`: why only ours refused the bytes. */
-export type Verdict = { readonly end: 'taken' | 'refused' } | { readonly end: 'stricter'; readonly rule: Stricter }
+export type Verdict = { readonly end: 'taken' | 'refused' } | { readonly end: 'stricter'; readonly rule: StricterRule }
 
 export const limits = { packetBytes: 16_384, topicAliases: 32, userProperties: 64, userPropertyBytes: 8192 }
 
@@ -67,7 +67,7 @@ class Comparison {
 
   /** Checks a complete frame. @returns the verdict when the rest does not matter */
   #frame(header: Header): Verdict | undefined {
-    const found = reference(header.bytes, this.#version) ?? this.#tamed(header)
+    const found = reference(header.bytes, this.#version) ?? this.#toAcceptedFrames(header)
     if (found === undefined) return this.#bothRefuse(header)
     const { packet } = found
     const topic = this.#resolved(packet)
@@ -95,7 +95,7 @@ class Comparison {
     throw new Error(`mqtt-packet refuses ${show(bytes)}; we read ${this.#readings[0]}`)
   }
 
-  #weRefuse(frame: Judged): Verdict {
+  #weRefuse(frame: FrameInContext): Verdict {
     const refused = this.#refused
     if (!refused) throw new Error(`mqtt-packet takes ${show(frame.bytes)}; we say nothing of it`)
     const rule = stricter.find(({ clause, holds }) => clause === refused.clause && holds(frame))
@@ -104,8 +104,8 @@ class Comparison {
   }
 
   /** The frame without parts that only MQTT 3.1 allows, because mqtt-packet refuses them. */
-  #tamed(header: Header): ReturnType<typeof reference> {
-    for (const bytes of tamed({ ...header, version: this.#version })) {
+  #toAcceptedFrames(header: Header): ReturnType<typeof reference> {
+    for (const bytes of toAcceptedFrames({ ...header, version: this.#version })) {
       const found = reference(bytes, this.#version)
       const reading = found && theirs(found.packet, undefined)
       if (reading === 'pingreq' ? this.#pings > 0 : reading !== undefined && reading === this.#readings[0]) return found
@@ -113,7 +113,7 @@ class Comparison {
     return undefined
   }
 
-  #state(): Pick<Judged, 'version' | 'limits'> {
+  #state(): Pick<FrameInContext, 'version' | 'limits'> {
     const version = this.#version
     return { version, limits: version === undefined ? { ...this.#bounds, packetBytes: 65_536 } : this.#bounds }
   }

@@ -16,7 +16,7 @@ function clauseOf(line: TestConnection): string | undefined {
 }
 
 /** The reason code of the last sent DISCONNECT. */
-function farewell(line: TestConnection): number | undefined {
+function disconnectReason(line: TestConnection): number | undefined {
   const last = cut(line.stream.bytes).at(-1)
   const packet = last && reference(last.bytes, 5)?.packet
   return packet?.cmd === 'disconnect' ? (packet as unknown as { reasonCode: number }).reasonCode : undefined
@@ -75,7 +75,7 @@ describe('after CONNECT', () => {
       const line = new TestContext().open(version).feed(hex(bytes), publish('a'))
       expect(clauseOf(line)).toMatch(bytes.startsWith('10') ? 'MQTT-3.1.0-2' : /^MQTT-/)
       expect(line.readings).toEqual([])
-      if (version === 5) expect(farewell(line)).toBeGreaterThan(0x80)
+      if (version === 5) expect(disconnectReason(line)).toBeGreaterThan(0x80)
       else expect(line.stream.writes).toEqual([])
     }
   })
@@ -104,12 +104,12 @@ describe('after CONNECT', () => {
       bytes[1] = bytes.length - 2
       expect(clauseOf(new TestContext().open(version || undefined).feed(bytes)), text).toBeUndefined()
       for (const at of lengths)
-        for (const lie of [bytes.length - at - 1, bytes.length, 0x00ff, 0x7fff, 65_535]) {
-          const lying = Buffer.from(bytes)
-          lying.writeUInt16BE(lie, at)
+        for (const wrongLength of [bytes.length - at - 1, bytes.length, 0x00ff, 0x7fff, 65_535]) {
+          const withWrongLength = Buffer.from(bytes)
+          withWrongLength.writeUInt16BE(wrongLength, at)
           expect(
-            clauseOf(new TestContext().open(version || undefined).feed(lying)),
-            lying.toString('hex'),
+            clauseOf(new TestContext().open(version || undefined).feed(withWrongLength)),
+            withWrongLength.toString('hex'),
           ).toBeDefined()
         }
     }
@@ -195,7 +195,7 @@ describe('QoS 1 and 2 in flight', () => {
     line.feed(publish('a', 1, 5))
     expect(clauseOf(line)).toBeUndefined()
     line.feed(publish('a', 2, 5))
-    expect([clauseOf(line), farewell(line)]).toEqual(['MQTT-3.3.4-7', 0x93])
+    expect([clauseOf(line), disconnectReason(line)]).toEqual(['MQTT-3.3.4-7', 0x93])
   })
 
   test('QoS 2 messages count until PUBCOMP, or until a PUBREC with an error', () => {
@@ -274,7 +274,7 @@ describe('a held connection', () => {
     line.connection.close(0x98, 'why')
     line.connection.release()
     line.settle()
-    expect([line.readings.length, line.ends, farewell(line)]).toEqual([0, 1, 0x98])
+    expect([line.readings.length, line.ends, disconnectReason(line)]).toEqual([0, 1, 0x98])
   })
 })
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { compare, cutAt, example, limits, type Vector } from './compare.ts'
 import { largeVectors, smallVectors } from './corpus.ts'
 import { TestContext } from './test-connection.ts'
-import { laxer, stricter } from './stricter.ts'
+import { moreLenient, stricter } from './stricter.ts'
 
 // Compares our codec with mqtt-packet for the packets of the corpus. `mutations.test.ts` uses random packets.
 
@@ -77,7 +77,7 @@ describe('known differences', () => {
       expect(compare(new TestContext(), example(rule.version, rule.example))).toEqual({ end: 'stricter', rule })
     })
 
-  for (const { what, version, example: text } of laxer)
+  for (const { what, version, example: text } of moreLenient)
     test(`only mqtt-packet refuses ${what}, which MQTT 3.1 allows`, () => {
       expect(compare(new TestContext(), example(version, text))).toEqual({ end: 'taken' })
       const later = text

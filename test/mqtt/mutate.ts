@@ -37,7 +37,7 @@ const mutations: readonly Mutation[] = [
   truncate,
   lengthen,
   splice,
-  lyingLength,
+  changeLength,
   longLength,
   firstByte,
   // Changes of the content with a corrected header, so that decoding gets further.
@@ -104,10 +104,10 @@ function firstByte(bytes: Uint8Array, random: SeededRandom): Uint8Array {
 }
 
 /** Sets a wrong remaining length. */
-function lyingLength(bytes: Uint8Array, random: SeededRandom): Uint8Array {
+function changeLength(bytes: Uint8Array, random: SeededRandom): Uint8Array {
   const { body, content } = partsOf(bytes)
-  const lie = random.pick([0, 1, content - 1, content + 1, content * 2, 16_380, 65_535, 268_435_455])
-  return replaced(bytes, 1, body - 1, varint(Math.max(0, lie)))
+  const wrongLength = random.pick([0, 1, content - 1, content + 1, content * 2, 16_380, 65_535, 268_435_455])
+  return replaced(bytes, 1, body - 1, varint(Math.max(0, wrongLength)))
 }
 
 /** Encodes the remaining length with too many bytes. */
@@ -129,7 +129,7 @@ function innerLength(bytes: Uint8Array, random: SeededRandom): Uint8Array {
     const at = random.below(Math.max(1, content.length - 1))
     const now = ((content[at] ?? 0) << 8) | (content[at + 1] ?? 0)
     const rest = Math.max(0, content.length - at - 2)
-    const lie = random.pick([
+    const wrongLength = random.pick([
       0,
       rest,
       rest + 1,
@@ -139,7 +139,7 @@ function innerLength(bytes: Uint8Array, random: SeededRandom): Uint8Array {
       65_535,
       random.below(65_536),
     ])
-    return replaced(content, at, 2, [(lie >> 8) & 255, lie & 255])
+    return replaced(content, at, 2, [(wrongLength >> 8) & 255, wrongLength & 255])
   })
 }
 
@@ -215,8 +215,18 @@ function blockLength(bytes: Uint8Array, random: SeededRandom): Uint8Array {
   const block = blockOf(bytes, random)
   if (!block) return bytes
   const length = block.end - block.start
-  const lie = random.pick([0, Math.max(0, length - 1), length + 1, length + 2, bytes.length, 16_384, 268_435_455])
-  return within(bytes, (content, body) => replaced(content, block.at - body, block.start - block.at, varint(lie)))
+  const wrongLength = random.pick([
+    0,
+    Math.max(0, length - 1),
+    length + 1,
+    length + 2,
+    bytes.length,
+    16_384,
+    268_435_455,
+  ])
+  return within(bytes, (content, body) =>
+    replaced(content, block.at - body, block.start - block.at, varint(wrongLength)),
+  )
 }
 
 /** Applies a mutation to the content only. */

@@ -113,9 +113,9 @@ describe.each(places)('%s %i', (...place) => {
   test('refuses unknown properties and invalid lengths', () => {
     for (const id of ['00', '04', '0a', '10', '14', '1b', '20', '2b', '7f', 'ff01', 'ffffff7f'])
       expect(clauseOf(feed(place, `${needed(0)}${id}00`)), id).toBe('MQTT-2.2.2.2')
-    const lying = packet(place, '')
-    lying[2 + hex(place[2]).length] = 127
-    const line = new TestContext().open(place[1] === 0x10 ? undefined : 5).feed(lying)
+    const withWrongLength = packet(place, '')
+    withWrongLength[2 + hex(place[2]).length] = 127
+    const line = new TestContext().open(place[1] === 0x10 ? undefined : 5).feed(withWrongLength)
     expect(clauseOf(line)).toBe('MQTT-2.2.2-1')
   })
 

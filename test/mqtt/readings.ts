@@ -35,9 +35,9 @@ function publish(
   properties: object | undefined,
   payload: Uint8Array,
 ): string {
-  const said = properties && Object.keys(properties).length > 0 ? properties : undefined
+  const present = properties && Object.keys(properties).length > 0 ? properties : undefined
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length).toString('latin1')
-  return line('publish', topic, qos, retain, packetId, expiry, said, bytes)
+  return line('publish', topic, qos, retain, packetId, expiry, present, bytes)
 }
 
 export function ourAck(cmd: string, packetId: number, reason: number): string {
@@ -169,6 +169,6 @@ function theirSubscribe(packet: ISubscribePacket): string {
   return line('subscribe', packet.messageId, packet.properties?.subscriptionIdentifier ?? 0, entries)
 }
 
-function line(...said: unknown[]): string {
-  return JSON.stringify(said)
+function line(...present: unknown[]): string {
+  return JSON.stringify(present)
 }

@@ -5,7 +5,7 @@ import type { Frame } from './reference.ts'
 // Known differences from mqtt-packet: frames that only our codec refuses, and frames that only mqtt-packet refuses.
 
 /** A frame with the state that its validity depends on. */
-export interface Judged extends Frame {
+export interface FrameInContext extends Frame {
   /** The topic of a PUBLISH, also when it only has an alias. */
   readonly topic: string | undefined
   readonly limits: {
@@ -16,7 +16,7 @@ export interface Judged extends Frame {
   }
 }
 
-export interface Stricter {
+export interface StricterRule {
   readonly clause: string
   readonly what: string
   /** The state of the connection for the example: accepted with this version, or (0) new. */
@@ -24,11 +24,11 @@ export interface Stricter {
   /** Example frames in hex. mqtt-packet accepts all of them; our codec refuses the last one. */
   readonly example: string
   /** Whether the rule applies to this frame, according to its bytes or to mqtt-packet. */
-  readonly holds: (frame: Judged) => boolean
+  readonly holds: (frame: FrameInContext) => boolean
 }
 
 /** Frames that only our codec refuses, with the clause of the standard if there is one. */
-export const stricter: readonly Stricter[] = (
+export const stricter: readonly StricterRule[] = (
   [
     // Headers and order.
     ['MQTT-1.5.5-1', 'a length in its shortest form', 4, 'c08000', (f) => !minimal(f)],
@@ -40,9 +40,15 @@ export const stricter: readonly Stricter[] = (
 
     // Fields of any packet.
     ['MQTT-4.13.1-1', 'a field ends where its packet or block ends', 5, '3006 000161 01 0100', overruns],
-    ['MQTT-1.5.4-1', 'text is well-formed', 4, '3003 0001ff', (f) => says(f, /\ufffd/)],
-    ['MQTT-1.5.4-2', 'text without U+0000', 4, '3003 000100', (f) => says(f, /\0/)],
-    ['MQTT-1.5.4', 'names without control and non-characters', 4, '3003 00010a', (f) => says(f, unnamable)],
+    ['MQTT-1.5.4-1', 'text is well-formed', 4, '3003 0001ff', (f) => containsText(f, /\ufffd/)],
+    ['MQTT-1.5.4-2', 'text without U+0000', 4, '3003 000100', (f) => containsText(f, /\0/)],
+    [
+      'MQTT-1.5.4',
+      'names without control and non-characters',
+      4,
+      '3003 00010a',
+      (f) => containsText(f, forbiddenInNames),
+    ],
     ['MQTT-2.2.1-3', 'packet ids from 1', 4, '3205 000161 0000', (f) => f.packet?.messageId === 0],
 
     // Properties.
@@ -84,7 +90,13 @@ export const stricter: readonly Stricter[] = (
     // CONNECT.
     ['MQTT-3.1.2-2', 'name and level are a pair', 0, '100d 00044d515454 03 02 0000 000163', (f) => !isPair(f)],
     ['MQTT-3.1.2-12', 'will QoS up to 2', 0, '1012 00044d515454 041e0000 000163 000177 0000', willQos3],
-    ['MQTT-3.1.2-22', 'no password without user', 0, '1010 00044d515454 04 42 0000 000163 000170', lonelyPassword],
+    [
+      'MQTT-3.1.2-22',
+      'no password without user',
+      0,
+      '1010 00044d515454 04 42 0000 000163 000170',
+      hasPasswordWithoutUser,
+    ],
     ['MQTT-3.1.4-1', 'CONNECT ends with its last field', 0, '100e 00044d515454 04 02 0000 000163 00', unread],
 
     // DISCONNECT and AUTH.
@@ -95,11 +107,11 @@ export const stricter: readonly Stricter[] = (
     ['MQTT-3.15.2', 'AUTH ends with its properties', 5, 'f003180000', (f) => is(f, 'auth') && unread(f)],
     ['MQTT-4.12.0-5', 'AUTH by the method of CONNECT', 5, 'f006 18 04 15000178', (f) => is(f, 'auth')],
     ['MQTT-4.12.0-7', 'AUTH after a method', 0, `${connect5('')} f002 18 00`, (f) => is(f, 'auth')],
-  ] as const satisfies readonly (readonly [string, string, number, string, (frame: Judged) => boolean])[]
+  ] as const satisfies readonly (readonly [string, string, number, string, (frame: FrameInContext) => boolean])[]
 ).map(([clause, what, version, example, holds]) => ({ clause, what, version, example, holds }))
 
 /** Frames that only mqtt-packet refuses. MQTT 3.1 allows them; in MQTT 3.1.1, our codec refuses the examples too. */
-export const laxer: readonly { readonly what: string; readonly version: 0 | 3; readonly example: string }[] = [
+export const moreLenient: readonly { readonly what: string; readonly version: 0 | 3; readonly example: string }[] = [
   { what: 'DUP on a PUBREL that comes again', version: 3, example: '6a02 0001' },
   { what: 'DUP on a SUBSCRIBE that comes again', version: 3, example: '8a06 0001 000161 00' },
   { what: 'DUP on an UNSUBSCRIBE that comes again', version: 3, example: 'aa05 0001 000161' },
@@ -114,8 +126,8 @@ export const laxer: readonly { readonly what: string; readonly version: 0 | 3; r
   { what: 'credentials announced and left out', version: 0, example: '100f 00064d5149736470 03 c2 0000 000163' },
 ]
 
-/** Changes a frame of `laxer` so that mqtt-packet accepts it. */
-export function tamed({ version, bytes, body }: Pick<Frame, 'version' | 'bytes' | 'body'>): Uint8Array[] {
+/** Changes a frame of `moreLenient` so that mqtt-packet accepts it. */
+export function toAcceptedFrames({ version, bytes, body }: Pick<Frame, 'version' | 'bytes' | 'body'>): Uint8Array[] {
   const type = bytes[0]! >> 4
   if (version === 3 && type !== 3) {
     const plain = Uint8Array.from(bytes)
@@ -128,9 +140,9 @@ export function tamed({ version, bytes, body }: Pick<Frame, 'version' | 'bytes' 
 }
 
 function cleared(bytes: Uint8Array, at: number, bits: number): Uint8Array {
-  const tame = Uint8Array.from(bytes)
-  tame[at]! &= ~bits
-  return tame
+  const accepted = Uint8Array.from(bytes)
+  accepted[at]! &= ~bits
+  return accepted
 }
 
 /** An MQTT 5 CONNECT of client 'c' with these properties (less than 128 bytes). */
@@ -140,31 +152,31 @@ function connect5(properties: string): string {
   return `10${byte(14 + length)} 00044d515454 05 02 0000 ${byte(length)} ${properties} 000163`
 }
 
-const unnamable = /[\u0001-\u001f\u007f-\u009f\ufdd0-\ufdef\ufffe\uffff]/
+const forbiddenInNames = /[\u0001-\u001f\u007f-\u009f\ufdd0-\ufdef\ufffe\uffff]/
 
 const serverReasons = [0x87, 0x89, 0x8b, 0x8d, 0x8e, 0x8f, 0x9a, 0x9b, 0x9c, 0x9d, 0x9e, 0x9f, 0xa0, 0xa1, 0xa2]
 
 const flags = standardProperties.flatMap(([id, , kind]) => (kind === 'flag' ? [id] : []))
 const places = new Map<number, readonly PlaceName[]>(standardProperties.map(([id, , , where]) => [id, where]))
 
-function is(frame: Judged, cmd: Packet['cmd']): boolean {
+function is(frame: FrameInContext, cmd: Packet['cmd']): boolean {
   return frame.packet?.cmd === cmd
 }
 
-function isAck(frame: Judged): boolean {
+function isAck(frame: FrameInContext): boolean {
   return /puback|pubrec|pubrel|pubcomp/.test(frame.packet?.cmd ?? '')
 }
 
-function first(frame: Judged): boolean {
+function first(frame: FrameInContext): boolean {
   return frame.version === undefined
 }
 
 /** Whether mqtt-packet has left bytes of the packet unread. */
-function unread(frame: Judged): boolean {
+function unread(frame: FrameInContext): boolean {
   return frame.read < frame.total - frame.body
 }
 
-function overruns(frame: Judged): boolean {
+function overruns(frame: FrameInContext): boolean {
   return hasHole(frame.packet) || blocksIn(frame).some(({ fits }) => !fits)
 }
 
@@ -175,7 +187,7 @@ function hasHole(value: unknown): boolean {
 }
 
 /** Whether a string of the packet matches, including names of user properties. */
-function says({ packet }: Judged, pattern: RegExp): boolean {
+function containsText({ packet }: FrameInContext, pattern: RegExp): boolean {
   const search = (value: unknown): boolean =>
     typeof value === 'string'
       ? pattern.test(value)
@@ -186,18 +198,18 @@ function says({ packet }: Judged, pattern: RegExp): boolean {
   return search(packet)
 }
 
-function blocksIn(frame: Judged): Block[] {
+function blocksIn(frame: FrameInContext): Block[] {
   const version = frame.version ?? (frame.packet as IConnectPacket | undefined)?.protocolVersion
   return version === 5 ? blocksOf(frame) : []
 }
 
-function values(frame: Judged, ...ids: number[]): Uint8Array[] {
+function values(frame: FrameInContext, ...ids: number[]): Uint8Array[] {
   return blocksIn(frame).flatMap(({ properties }) =>
     properties.filter(({ id }) => ids.includes(id)).map(({ value }) => value),
   )
 }
 
-function has(frame: Judged, id: number): boolean {
+function has(frame: FrameInContext, id: number): boolean {
   return blocksIn(frame).some(({ ids }) => ids.includes(id))
 }
 
@@ -205,7 +217,7 @@ function isZero(value: Uint8Array): boolean {
   return value.every((byte) => byte === 0)
 }
 
-function misplaced(frame: Judged): boolean {
+function misplaced(frame: FrameInContext): boolean {
   return blocksIn(frame).some(({ place, ids }) => ids.some((id) => !places.get(id)!.includes(place)))
 }
 
@@ -214,7 +226,7 @@ function repeats({ ids }: Block): boolean {
   return new Set(single).size < single.length
 }
 
-function tooMany(frame: Judged): boolean {
+function tooMany(frame: FrameInContext): boolean {
   const { userProperties, userPropertyBytes } = frame.limits
   return blocksIn(frame).some(({ properties }) => {
     const pairs = properties.filter(({ id }) => id === 0x26)
@@ -224,75 +236,75 @@ function tooMany(frame: Judged): boolean {
   })
 }
 
-function badResponseTopic(frame: Judged): boolean {
+function badResponseTopic(frame: FrameInContext): boolean {
   return values(frame, 0x08).some((value) => value.length === 2 || /[+#]/.test(Buffer.from(value).toString('latin1')))
 }
 
-function aliasOf(frame: Judged): number {
+function aliasOf(frame: FrameInContext): number {
   const [alias] = values(frame, 0x23)
   return alias ? alias[0]! * 256 + alias[1]! : 0
 }
 
-function publishesId(frame: Judged): boolean {
+function publishesId(frame: FrameInContext): boolean {
   return is(frame, 'publish') && has(frame, 0x0b)
 }
 
-function claimsText(frame: Judged): boolean {
+function claimsText(frame: FrameInContext): boolean {
   return values(frame, 0x01).some(([claim]) => claim === 1)
 }
 
-function noTopicOrAlias(frame: Judged): boolean {
+function noTopicOrAlias(frame: FrameInContext): boolean {
   return noTopic(frame) || values(frame, 0x23).some(isZero)
 }
 
-function noTopic(frame: Judged): boolean {
+function noTopic(frame: FrameInContext): boolean {
   return frame.version === 5 && is(frame, 'publish') && !frame.topic
 }
 
-function willOf({ packet }: Judged): IConnectPacket['will'] {
+function willOf({ packet }: FrameInContext): IConnectPacket['will'] {
   return packet?.cmd === 'connect' ? packet.will : undefined
 }
 
-function topicOf(frame: Judged): string | undefined {
+function topicOf(frame: FrameInContext): string | undefined {
   return is(frame, 'publish') ? (frame.packet as IPublishPacket).topic : willOf(frame)?.topic
 }
 
-function willQos3(frame: Judged): boolean {
+function willQos3(frame: FrameInContext): boolean {
   return Number(willOf(frame)?.qos) === 3
 }
 
-function tooDeep(frame: Judged): boolean {
+function tooDeep(frame: FrameInContext): boolean {
   return topicOf(frame)!.split('/').length > 100
 }
 
-function noFilter({ packet }: Judged): boolean {
+function noFilter({ packet }: FrameInContext): boolean {
   const { subscriptions, unsubscriptions } = packet as { subscriptions?: object[]; unsubscriptions?: string[] }
   return (subscriptions ?? unsubscriptions)?.length === 0
 }
 
-function filtersOf({ packet }: Judged): ISubscribePacket['subscriptions'] {
+function filtersOf({ packet }: FrameInContext): ISubscribePacket['subscriptions'] {
   return packet?.cmd === 'subscribe' ? packet.subscriptions : []
 }
 
-function noLocalGroup(frame: Judged): boolean {
+function noLocalGroup(frame: FrameInContext): boolean {
   return filtersOf(frame).some(({ topic, nl }) => nl && topic.startsWith('$share/'))
 }
 
-function isPair({ packet }: Judged): boolean {
+function isPair({ packet }: FrameInContext): boolean {
   const { protocolId, protocolVersion, bridgeMode } = packet as IConnectPacket & { bridgeMode?: boolean }
   // Only MQTT 3.x has a bridge flag; MQTT 5 has subscription options instead.
   return protocolId === 'MQTT' ? protocolVersion === 4 || (protocolVersion === 5 && !bridgeMode) : protocolVersion === 3
 }
 
-function lonelyPassword({ packet }: Judged): boolean {
+function hasPasswordWithoutUser({ packet }: FrameInContext): boolean {
   const { username, password, protocolVersion } = packet as IConnectPacket
   return protocolVersion !== 5 && username === undefined && password !== undefined
 }
 
-function serversReason(frame: Judged): boolean {
+function serversReason(frame: FrameInContext): boolean {
   return is(frame, 'disconnect') && serverReasons.includes(codeOf(frame))
 }
 
-function codeOf({ packet }: Judged): number {
+function codeOf({ packet }: FrameInContext): number {
   return (packet as { reasonCode: number }).reasonCode
 }

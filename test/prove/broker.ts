@@ -37,15 +37,15 @@ export class Broker {
     const startedMs = performance.now()
     const child = spawn(program!, args, { stdio: ['ignore', 'pipe', 'pipe'] })
     this.#child = child
-    let complaint = ''
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (complaint = (complaint + text).slice(-2000)))
+    let stderrText = ''
+    child.stderr.setEncoding('utf8').on('data', (text: string) => (stderrText = (stderrText + text).slice(-2000)))
     this.#ended = new Promise((resolve) => {
       child.once('error', (fault) => resolve(fault.message))
-      child.once('close', (code, signal) => resolve(`it ended with ${signal ?? code}: ${complaint.trim()}`))
+      child.once('close', (code, signal) => resolve(`it ended with ${signal ?? code}: ${stderrText.trim()}`))
     })
     let timer: NodeJS.Timeout | undefined
     const late = new Promise<string>((resolve) => {
-      timer = setTimeout(resolve, startMs, `it did not say within ${startMs / 1000} s where it listens: ${complaint}`)
+      timer = setTimeout(resolve, startMs, `it did not say within ${startMs / 1000} s where it listens: ${stderrText}`)
     })
     const listening = new Promise<number>((resolve) => {
       let shown = ''

@@ -127,7 +127,7 @@ const changes: readonly [
     [],
     (example) => (example.acked('kept/0', { retain: true, bytes: 0 }), example.read('kept/0', undefined)),
   ],
-  ['a retained message while the next is on its way', [], (example) => newerOnItsWay(example)],
+  ['a retained message while the next is on its way', [], (example) => newerInFlight(example)],
   [
     'a forgotten QoS 2 id',
     ['QoS 2 id forgotten'],
@@ -146,7 +146,7 @@ const changes: readonly [
   ['a will that had been stopped', ['will came after all'], (example) => void (example.will.withdrawn = true)],
 ]
 
-function newerOnItsWay(example: ExampleHistory): void {
+function newerInFlight(example: ExampleHistory): void {
   const newer = example.acked('kept/0', { retain: true })
   newer.ackedAt = Infinity
   example.read('kept/0', example.kept[1]!.number)

@@ -1,5 +1,5 @@
 import { naiveMatches } from '../routing/naive.ts'
-import type { Incident, Publication, Qos, Reading, Recorded, Subscriber, Subscription } from './history.ts'
+import type { Incident, Publication, Qos, RetainedReading, Recorded, Subscriber, Subscription } from './history.ts'
 
 /** Kinds of errors, the most serious first. */
 export const findingKinds = [
@@ -84,7 +84,7 @@ class HistoryCheck implements Verdict {
     for (const { filter } of missed) this.#find('subscription vanished', `of ${subscriber.id} to ${filter}`)
   }
 
-  readings(readings: readonly Reading[]): void {
+  readings(readings: readonly RetainedReading[]): void {
     const byTopic = new Map<string, Publication[]>()
     for (const publication of this.#publications) {
       if (!publication.retain) continue
@@ -95,12 +95,12 @@ class HistoryCheck implements Verdict {
     for (const { topic, number, askedAt, heardAt } of readings) {
       const all = byTopic.get(topic) ?? []
       const newest = all.findLast(({ ackedAt }) => ackedAt < askedAt)
-      const stands = (candidate: Publication): boolean =>
+      const isPossible = (candidate: Publication): boolean =>
         candidate.sentAt < heardAt && candidate.number >= (newest?.number ?? 0)
       const isRight =
         number === undefined
-          ? newest === undefined || all.some((candidate) => candidate.bytes === 0 && stands(candidate))
-          : all.some((candidate) => candidate.number === number && stands(candidate))
+          ? newest === undefined || all.some((candidate) => candidate.bytes === 0 && isPossible(candidate))
+          : all.some((candidate) => candidate.number === number && isPossible(candidate))
       if (isRight) continue
       const told = number === undefined ? 'nothing' : `m${number}`
       const due =
@@ -127,7 +127,9 @@ class HistoryCheck implements Verdict {
       const lane = `${publisher} ${topic} ${qos}`
       const last = lanes.get(lane) ?? -1
       if (number > last) lanes.set(lane, number)
-      else if (subscriptions.some((one) => naiveMatches(one.filter, topic) && owes(one, this.#publications[number]!)))
+      else if (
+        subscriptions.some((one) => naiveMatches(one.filter, topic) && mustDeliver(one, this.#publications[number]!))
+      )
         this.#find('out of order', `m${number} (${lane}) came to ${id} behind m${last}`)
     }
     return counts
@@ -153,9 +155,9 @@ class HistoryCheck implements Verdict {
   ): void {
     const { kind, ackedAt, bytes } = publication
     if (ackedAt === Infinity || bytes === 0) return
-    const owing = matching.find((subscription) => owes(subscription, publication))
-    if (!owing) return
-    if (kind === 'probe') missed.add(owing)
+    const entitled = matching.find((subscription) => mustDeliver(subscription, publication))
+    if (!entitled) return
+    if (kind === 'probe') missed.add(entitled)
     else this.#find(kind === 'will' ? 'will lost' : 'lost', about(publication, subscriber))
   }
 
@@ -165,7 +167,7 @@ class HistoryCheck implements Verdict {
 }
 
 /** Whether the subscription existed from before the message was first sent until the broker had determined the recipients. */
-function owes({ grantedAt, leavingAt }: Subscription, publication: Publication): boolean {
+function mustDeliver({ grantedAt, leavingAt }: Subscription, publication: Publication): boolean {
   return grantedAt < publication.sentAt && lastAt(publication) <= leavingAt
 }
 

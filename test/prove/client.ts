@@ -259,10 +259,10 @@ export class Client {
     this.#requests.clear()
     for (const { subscription, leaves } of open) this.#ask(subscription, leaves)
     if (!isNew) return
-    const standing = this.record.subscriptions.filter(
+    const active = this.record.subscriptions.filter(
       ({ grantedAt, leavingAt }) => grantedAt < Infinity && leavingAt === Infinity,
     )
-    for (const subscription of standing) this.#ask(subscription, false)
+    for (const subscription of active) this.#ask(subscription, false)
   }
 
   #answered({ cmd, messageId, granted }: Received): void {

@@ -30,10 +30,10 @@ async function run({ data, keep, ...plan }: Options, screen: Screen): Promise<nu
   if (data !== undefined && !isEmpty(data)) throw new UsageError(`--data: ${data} is not empty`)
   const folder = data ?? mkdtempSync(join(tmpdir(), 'godwit-prove-data-'))
   let keeps = keep || data !== undefined
-  const tidy = (): void => {
+  const cleanUp = (): void => {
     if (!keeps) rmSync(folder, { recursive: true, force: true })
   }
-  process.on('exit', tidy)
+  process.on('exit', cleanUp)
   try {
     screen.note(`seed ${plan.seed}, ${plan.cycles} cycles\n`)
     const every = Math.ceil(plan.cycles / 10)
@@ -46,8 +46,8 @@ async function run({ data, keep, ...plan }: Options, screen: Screen): Promise<nu
     if (keeps) screen.note(`The broker's folder is kept: ${folder}\n`)
     return isKept ? 0 : 1
   } finally {
-    process.off('exit', tidy)
-    tidy()
+    process.off('exit', cleanUp)
+    cleanUp()
   }
 }
 

@@ -41,7 +41,7 @@ export interface Subscriber {
 }
 
 /** The retained message that a new subscription received for a topic. */
-export interface Reading {
+export interface RetainedReading {
   readonly topic: string
   /** undefined: there was no retained message. */
   readonly number: number | undefined
@@ -58,14 +58,14 @@ export interface Incident {
 export interface Recorded {
   readonly publications: readonly Publication[]
   readonly subscribers: readonly Subscriber[]
-  readonly readings: readonly Reading[]
+  readonly readings: readonly RetainedReading[]
   readonly incidents: readonly Incident[]
 }
 
 export class History implements Recorded {
   readonly publications: Publication[] = []
   readonly subscribers: Subscriber[] = []
-  readonly readings: Reading[] = []
+  readonly readings: RetainedReading[] = []
   readonly incidents: Incident[] = []
   /** Number of messages refused with a reason, such as a full disk. They need not be delivered. */
   refused = 0

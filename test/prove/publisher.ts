@@ -1,7 +1,7 @@
 import type { Packet } from 'mqtt-packet'
 import { type History, payloadOf, type Publication } from './history.ts'
 
-interface Flight {
+interface InFlight {
   readonly publication: Publication
   /** PUBREC has arrived: from now on, PUBREL is repeated instead of PUBLISH. */
   received: boolean
@@ -15,7 +15,7 @@ export class Publisher {
   readonly #clientId: string
   readonly #send: (packet: Packet) => void
   /** By packet id, in the order of sending. */
-  readonly #flights = new Map<number, Flight>()
+  readonly #flights = new Map<number, InFlight>()
   readonly #heldReleases: number[] = []
   #lastId = 0
   #holds = false

@@ -46,11 +46,11 @@ export async function prove(plan: Plan, progress: (cycle: number) => void): Prom
   const configFile = join(folder, 'prove.yaml')
   writeFileSync(configFile, config)
   const broker = new Broker(plan.broker, plan.data, configFile)
-  const leaveNothing = (): void => {
+  const cleanUp = (): void => {
     broker.killNow()
     rmSync(folder, { recursive: true, force: true })
   }
-  process.on('exit', leaveNothing)
+  process.on('exit', cleanUp)
   const history = new History()
   const clients = new LoadClients(history, plan.seed, plan.rate)
   const readyMs: number[] = []
@@ -60,8 +60,8 @@ export async function prove(plan: Plan, progress: (cycle: number) => void): Prom
   } finally {
     clients.end()
     await broker.kill()
-    leaveNothing()
-    process.off('exit', leaveNothing)
+    cleanUp()
+    process.off('exit', cleanUp)
   }
   const { findings, acknowledged, wills, delivered, duplicates } = check(history)
   const { refused, dropped } = history
@@ -153,33 +153,33 @@ class Run {
     const clients = this.#clients
     const { patienceSeconds } = this.#plan
     let heard = -1
-    let owed = Infinity
+    let missing = Infinity
     let lastMs = performance.now()
-    while (owed > this.#givenUp && performance.now() - lastMs < patienceSeconds * 1000) {
+    while (missing > this.#givenUp && performance.now() - lastMs < patienceSeconds * 1000) {
       await sleep(pollMs)
       if (clients.heard !== heard) {
         heard = clients.heard
-        owed = Infinity
+        missing = Infinity
         lastMs = performance.now()
-      } else if (owed === Infinity && clients.isIdle && performance.now() - lastMs > quietMs) {
-        owed = this.#owed()
+      } else if (missing === Infinity && clients.isIdle && performance.now() - lastMs > quietMs) {
+        missing = this.#missing()
         // Checking a long history takes seconds, in which no packets are read.
         lastMs = performance.now()
       }
     }
-    if (owed === Infinity)
+    if (missing === Infinity)
       this.#history.incident('misbehaved', `${patienceSeconds} s without an answer: ${clients.waiting}`)
-    else this.#givenUp = Math.max(owed, this.#givenUp)
+    else this.#givenUp = Math.max(missing, this.#givenUp)
   }
 
-  #owed(): number {
+  #missing(): number {
     const { findings } = check(this.#history)
-    return findings.filter(({ kind }) => owedKinds.has(kind)).length + this.#clients.unread
+    return findings.filter(({ kind }) => missingKinds.has(kind)).length + this.#clients.unread
   }
 }
 
 /** Kinds of errors that later messages may resolve. */
-const owedKinds: ReadonlySet<string> = new Set(['lost', 'will lost', 'subscription vanished'])
+const missingKinds: ReadonlySet<string> = new Set(['lost', 'will lost', 'subscription vanished'])
 
 function sleep(ms: number): Promise<undefined> {
   return new Promise((resolve) => setTimeout(resolve, ms, undefined))

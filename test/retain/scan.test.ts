@@ -1,6 +1,5 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { ExpiryHeap } from '../../src/retain/expiry.ts'
 import { FilterScan } from '../../src/retain/scan.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'
 
@@ -23,16 +22,17 @@ test('a skip moves forward, and misses no match', { tags: 'slow' }, () => {
         if (scan.matches(other)) expect(scan.start <= other).toBe(true)
       }
       if (scan.matches(name)) return
-      const leap = scan.nextCandidate(name)
-      if (leap !== undefined) expect(leap >= name).toBe(true)
+      const candidate = scan.nextCandidate(name)
+      if (candidate !== undefined) expect(candidate >= name).toBe(true)
       for (const other of others)
-        if (other > name && scan.matches(other)) expect(leap !== undefined && leap <= other, `to ${other}`).toBe(true)
+        if (other > name && scan.matches(other))
+          expect(candidate !== undefined && candidate <= other, `to ${other}`).toBe(true)
     }),
     { numRuns: 2000 },
   )
 })
 
-for (const [filter, name, leap] of [
+for (const [filter, name, candidate] of [
   ['a/+/c', 'a/1/b', 'a/1/c'],
   ['a/+/c', 'a/1/d/x', 'a/10'],
   ['a/+/c', 'b/1/c', undefined],
@@ -42,27 +42,6 @@ for (const [filter, name, leap] of [
   ['#', '$SYS/x', '%'],
   ['a/b', 'a/c', 'a0'],
 ] as const)
-  test(`"${filter}" skips from "${name}" to ${leap === undefined ? 'the end' : `"${leap}"`}`, () => {
-    expect(new FilterScan(filter).nextCandidate(name)).toBe(leap)
+  test(`"${filter}" skips from "${name}" to ${candidate === undefined ? 'the end' : `"${candidate}"`}`, () => {
+    expect(new FilterScan(filter).nextCandidate(name)).toBe(candidate)
   })
-
-test('the heap returns the earliest expiry, whatever was removed', () => {
-  const step = fc.record({ remove: fc.boolean(), which: fc.nat(40), time: fc.nat(100) })
-  fc.assert(
-    fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
-      const heap = new ExpiryHeap<{ heapIndex: number; time: number }>()
-      const naive: { heapIndex: number; time: number }[] = []
-      for (const { remove, which, time } of steps) {
-        if (remove && naive.length > 0) heap.remove(naive.splice(which % naive.length, 1)[0]!)
-        else {
-          const item = { heapIndex: -1, time }
-          naive.push(item)
-          heap.add(item, time)
-        }
-        const first = Math.min(...naive.map((item) => item.time))
-        expect(heap.firstExpired(Infinity)?.time ?? Infinity).toBe(first)
-        expect(heap.firstExpired(first - 1)).toBeUndefined()
-      }
-    }),
-  )
-})

@@ -27,7 +27,8 @@ const fake = (id: number, room: number, online: boolean): Fake => ({
 const online = (id: number, room = 10): Fake => fake(id, room, true)
 const offline = (id: number, room = 10): Fake => fake(id, room, false)
 const barred = (id: number): Fake => ({ ...online(id, 100), barred: true })
-const crowd = (count: number, make: (id: number) => Fake) => Array.from({ length: count }, (_, id) => make(id))
+const manySubscribers = (count: number, make: (id: number) => Fake) =>
+  Array.from({ length: count }, (_, id) => make(id))
 function picks(from: SharedGroup<Fake>, count: number): Map<number | undefined, number> {
   const counts = new Map<number | undefined, number>()
   for (let i = 0; i < count; i++) {
@@ -48,21 +49,21 @@ test('returns the grant of the selected member, as the same object each time', (
 for (const count of [1, 2, 3, 8, 9, 50])
   test(`${count} members with equal capacity take turns`, () => {
     for (const make of [online, offline])
-      expect([...picks(group(...crowd(count, make)), count * 20).values()]).toEqual(Array(count).fill(20))
+      expect([...picks(group(...manySubscribers(count, make)), count * 20).values()]).toEqual(Array(count).fill(20))
   })
 
 for (const [what, members, expected] of [
   ['the most room', [online(1, 5), online(2, 9), online(3, 8)], 2],
   ['an online one before an offline one with more room', [offline(1, 100), online(2, 0), offline(3, 100)], 2],
-  ['the only online one, however far', [...crowd(500, (id) => offline(1000 + id, 100)), online(1, 0)], 1],
+  ['the only online one, however far', [...manySubscribers(500, (id) => offline(1000 + id, 100)), online(1, 0)], 1],
   [
     'the offline one with the most room when none is online',
-    [...crowd(20, (id) => offline(100 + id)), offline(1, 11)],
+    [...manySubscribers(20, (id) => offline(100 + id)), offline(1, 11)],
     1,
   ],
   ['nobody from nobody', [], undefined],
-  ['who may receive it, however far', [...crowd(20, barred), offline(30, 0)], 30],
-  ['nobody when none may receive it', crowd(20, barred), undefined],
+  ['who may receive it, however far', [...manySubscribers(20, barred), offline(30, 0)], 30],
+  ['nobody when none may receive it', manySubscribers(20, barred), undefined],
 ] as const)
   test(`selects ${what}`, () => {
     expect([...picks(group(...members), 10).keys()]).toEqual([expected])
@@ -77,7 +78,7 @@ test('never selects the excluded member', () => {
 })
 
 test('a slow member gets fewer messages', () => {
-  const workers = crowd(4, (id) => online(id, 10))
+  const workers = manySubscribers(4, (id) => online(id, 10))
   const four = group(...workers)
   // Worker 0 never acknowledges; the others acknowledge immediately.
   for (let i = 0; i < 100; i++) {
@@ -91,7 +92,7 @@ test('any sequence of joins, leaves and selections selects a member, an online o
   const step = fc.tuple(fc.constantFrom('join', 'leave', 'toggle', 'bar', 'pick'), fc.nat(19))
   fc.assert(
     fc.property(fc.array(step, { maxLength: 100, size: 'max' }), (steps) => {
-      const all = crowd(20, (id) => (id % 2 ? online(id) : offline(id)))
+      const all = manySubscribers(20, (id) => (id % 2 ? online(id) : offline(id)))
       const members = new Set<Fake>()
       const tested = group()
       for (const [what, id] of steps) {

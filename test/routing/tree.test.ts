@@ -85,14 +85,14 @@ const grants: fc.Arbitrary<Grant> = fc.record({
   retainAsPublished: fc.boolean(),
   subscriptionId: fc.constantFrom(0, 0, 1, 2, 268_435_455),
 })
-const someone = fc.constantFrom(...sessions)
+const anySession = fc.constantFrom(...sessions)
 const text = fc.oneof(
   { weight: 4, arbitrary: filters },
   fc.tuple(fc.constantFrom('g', 'h', 'a'), filters).map(([group, filter]) => `$share/${group}/${filter}`),
 )
 const step = fc.oneof(
-  fc.record({ do: fc.constant('subscribe' as const), session: someone, text, grant: grants }),
-  fc.record({ do: fc.constant('unsubscribe' as const), session: someone, text }),
+  fc.record({ do: fc.constant('subscribe' as const), session: anySession, text, grant: grants }),
+  fc.record({ do: fc.constant('unsubscribe' as const), session: anySession, text }),
   // Choose an existing subscription, so that most unsubscribes have an effect.
   fc.record({ do: fc.constant('drop' as const), which: fc.nat(30) }),
   fc.record({ do: fc.constant('match' as const), topic: topicNames }),
@@ -228,8 +228,13 @@ test(
   { tags: 'slow' },
   () => {
     const tree = new SubscriptionTree<Session>()
-    const crowd = Array.from({ length: 20_000 }, (_, i) => ({ name: `c${i}`, online: true, room: 1, mayReceive }))
-    for (const session of crowd) tree.subscribe(session, parseFilter('#'), plain)
+    const manySubscribers = Array.from({ length: 20_000 }, (_, i) => ({
+      name: `c${i}`,
+      online: true,
+      room: 1,
+      mayReceive,
+    }))
+    for (const session of manySubscribers) tree.subscribe(session, parseFilter('#'), plain)
     const table = new TopicTable()
     const topics = Array.from({ length: 60 }, (_, i) => table.named(`t/${i}`))
     const routes = topics.map((topic) => tree.match(topic))

@@ -104,32 +104,32 @@ function run(startMs: number, steps: readonly Step[]): void {
   let nowMs = startMs
   /** The latest processed tick. The wheel never goes back. */
   let tick = Math.floor(startMs / 100)
-  const wishes = new Map<Item, { dueMs: number; lastTick: number }>()
-  const wish = (item: Item, dueMs: number): void => {
+  const deadlines = new Map<Item, { dueMs: number; lastTick: number }>()
+  const setDeadline = (item: Item, dueMs: number): void => {
     wheel.schedule(item, dueMs)
     // Deadlines that are set during a tick may be processed in this tick or the next one.
-    wishes.set(item, { dueMs, lastTick: Math.max(Math.ceil(dueMs / 100), tick + 1) })
+    deadlines.set(item, { dueMs, lastTick: Math.max(Math.ceil(dueMs / 100), tick + 1) })
   }
   const items = Array.from({ length: 8 }, () => new Item())
   for (const it of steps) {
     if (it.do === 'schedule') {
       const item = items[it.item]!
       item.then = (calledMs) => {
-        const { dueMs } = wishes.get(item) ?? expect.fail('called without a wish')
+        const { dueMs } = deadlines.get(item) ?? expect.fail('called without a wish')
         if (calledMs !== nowMs || dueMs > nowMs)
           expect.fail(`called at ${calledMs}, wished for ${dueMs}, it is ${nowMs}`)
-        wishes.delete(item)
-        if (it.again > 2000) wish(item, nowMs + it.again)
+        deadlines.delete(item)
+        if (it.again > 2000) setDeadline(item, nowMs + it.again)
       }
-      wish(item, nowMs + it.inMs)
+      setDeadline(item, nowMs + it.inMs)
     } else if (it.do === 'cancel') {
       wheel.cancel(items[it.item]!)
-      wishes.delete(items[it.item]!)
+      deadlines.delete(items[it.item]!)
     } else {
       nowMs += it.byMs
       tick = Math.max(tick, Math.floor(nowMs / 100))
       wheel.advance(nowMs)
-      for (const { dueMs, lastTick } of wishes.values())
+      for (const { dueMs, lastTick } of deadlines.values())
         if (lastTick <= Math.floor(nowMs / 100)) expect.fail(`${dueMs} was forgotten at ${nowMs}`)
     }
   }

@@ -4,7 +4,7 @@ import { Reason } from '../../src/mqtt/reason.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { hasten, join, told } from './kit.ts'
+import { advanceClock, join, publishText } from './kit.ts'
 import {
   block,
   bytes,
@@ -148,7 +148,7 @@ covers(['5:MQTT-4.12.0-4'], 'authentication fails when the hook does not answer 
   const client = await open(broker, withMethod())
   // The PINGRESP to another client shows that the broker has read the first CONNECT.
   await (await join(broker, 'other')).expectQuiet()
-  hasten(61)
+  advanceClock(61)
   expect((await client.expect('connack')).reasonCode).toBe(0x88)
   await client.expectClosed()
 })
@@ -280,7 +280,7 @@ for (const transport of transports)
           expect((await client.expect('auth')).raw).toEqual(auth(0x18, ...data('got 1')))
           // The client can publish and receive messages meanwhile.
           client.publish('a', 'x')
-          expect(told(await client.expect('publish'))).toBe('a=x q0')
+          expect(publishText(await client.expect('publish'))).toBe('a=x q0')
           client.bytes(auth(0x18, ...data('2')))
           await client.expect('auth')
           await client.expectQuiet()

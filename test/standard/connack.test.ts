@@ -116,14 +116,14 @@ for (const transport of transports)
         const broker = await startBroker({
           hooks: { authenticate: ({ id }) => (later ? Promise.resolve(id === 'witness') : id === 'witness') },
         })
-        const witness = await RawClient.connect(broker, 5, { clientId: 'witness' })
-        await witness.subscribe('#')
+        const observerClient = await RawClient.connect(broker, 5, { clientId: 'witness' })
+        await observerClient.subscribe('#')
         for (const version of versions) {
           const hello = connect(version, { flags: 0x82, payload: ['raw', `user ${version}`] })
           const request = bytes(hello, packet(0x31, 'a', only5(version), 'x'), hex('c0 00'))
           await expectRefusal(broker, version, request, version === 5 ? 0x87 : 5, transport)
         }
-        await witness.expectQuiet()
+        await observerClient.expectQuiet()
         expect(broker.node.broker.retained.size).toBe(0)
       }
     },
@@ -314,13 +314,13 @@ covers(
     const broker = await startBroker({
       observer: { connected: ({ id }) => events.push(`${id} in`), disconnected: ({ id }) => events.push(`${id} out`) },
     })
-    const witness = await RawClient.connect(broker, 5, { clientId: 'witness' })
-    await witness.subscribe('#')
+    const observerClient = await RawClient.connect(broker, 5, { clientId: 'witness' })
+    await observerClient.subscribe('#')
     for (const transport of transports) {
       const properties = block(0x27, u32(10), 0x11, u32(60))
       const payload = ['c', block(), 'gone', 'x']
       await expectRefusal(broker, 5, connect(5, { flags: 0x04, properties, payload }), undefined, transport)
-      expect((await witness.expect('publish')).topic).toBe('gone')
+      expect((await observerClient.expect('publish')).topic).toBe('gone')
       const { sessions } = broker.node.broker
       expect([sessions.get('c')?.online, sessions.online]).toEqual([false, 1])
     }
@@ -333,8 +333,8 @@ covers(
   'handles packets that follow CONNECT after CONNACK was sent',
   async () => {
     const broker = await startBroker({ hooks: { authenticate: () => Promise.resolve() } })
-    const witness = await RawClient.connect(broker, 5, { clientId: 'witness' })
-    await witness.subscribe('#')
+    const observerClient = await RawClient.connect(broker, 5, { clientId: 'witness' })
+    await observerClient.subscribe('#')
     for (const transport of transports)
       for (const version of versions) {
         const request = connect(version, { flags: 6, payload: ['c', only5(version), 'gone', 'x'] })
@@ -342,12 +342,12 @@ covers(
         orderly.bytes(bytes(request, hex('e0 00')))
         await orderly.expect('connack')
         await orderly.expectClosed()
-        await witness.expectQuiet()
+        await observerClient.expectQuiet()
         const disorderly = await RawClient.open(broker, version, transport)
         disorderly.bytes(bytes(request, hex('00 00')))
         await disorderly.expect('connack')
         await disorderly.expectDisconnect(0x82)
-        expect((await witness.expect('publish')).topic).toBe('gone')
+        expect((await observerClient.expect('publish')).topic).toBe('gone')
       }
     expect([broker.node.clients, broker.node.broker.connections]).toEqual([1, 1])
   },

@@ -29,11 +29,11 @@ test('every clause that binds a server has a row, or a reason why not', () => {
 })
 
 test('every row names a test that is there and names the clause', () => {
-  const untrue = rows.filter(
+  const wrongRows = rows.filter(
     ([clause, file, title]) =>
       !claims.some((claim) => claim.file === file && claim.title === title && claim.clauses.includes(clause!)),
   )
-  expect(untrue).toEqual([])
+  expect(wrongRows).toEqual([])
 })
 
 test('a clause has one row at most, and a row names a clause of a standard', () => {

@@ -2,7 +2,7 @@ import { expect } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { hasten, join } from './kit.ts'
+import { advanceClock, join } from './kit.ts'
 import {
   answer,
   block,
@@ -30,7 +30,7 @@ const causes: Record<string, Cause> = {
   'a malformed packet': [0x81, packet(0x82, u16(1))],
   'a protocol error': [0x82, packet(0x82, u16(1), block())],
   'a drain': [0x8b, (broker) => broker.node.drain(0)],
-  silence: [0x8d, () => hasten(151)],
+  silence: [0x8d, () => advanceClock(151)],
   'a takeover': [0x8e, (broker) => join(broker, 'c')],
   'a topic name with a wildcard': [0x90, packet(0x30, 'a/+', block())],
   'an alias above the maximum': [0x94, packet(0x30, 'a', block(0x23, u16(4)))],
@@ -115,14 +115,14 @@ for (const transport of transports) {
     `ignores all packets after DISCONNECT, and closes the connection, over ${transport}`,
     async () => {
       const broker = await startBroker()
-      const witness = await join(broker, 'witness')
-      await witness.subscribe('#')
+      const observerClient = await join(broker, 'witness')
+      await observerClient.subscribe('#')
       for (const version of versions) {
         const client = await RawClient.connect(broker, version, {}, transport)
         client.bytes(bytes(hex('e0 00'), packet(0x31, 'a', only5(version), 'x'), hex('c0 00'), hex('00 00')))
         await client.expectClosed()
       }
-      await witness.expectQuiet()
+      await observerClient.expectQuiet()
       expect(broker.node.broker.retained.size).toBe(0)
       expect(clausesLogged(broker)).toEqual([])
     },
@@ -138,10 +138,10 @@ covers(['5:MQTT-3.14.0-1'], 'sends no DISCONNECT before CONNACK', async () => {
     'no CONNECT': [undefined, hex('c0 00')],
     'a malformed CONNECT': [0x81, connect(5, { flags: 1 })],
     'a CONNECT above the limit': [undefined, connect(5, { payload: ['id', Buffer.alloc(65_536)] })],
-    'silence before CONNECT': [undefined, Buffer.alloc(0), () => hasten(11)],
+    'silence before CONNECT': [undefined, Buffer.alloc(0), () => advanceClock(11)],
     'a drain before CONNECT': [undefined, Buffer.alloc(0), (broker) => broker.node.drain(0)],
     'a drain before CONNACK': [0x88, connect(5), (broker) => broker.node.drain(0)],
-    'a hook that is too slow': [0x88, connect(5), () => hasten(6)],
+    'a hook that is too slow': [0x88, connect(5), () => advanceClock(6)],
   }
   for (const transport of transports)
     await each(rows, async ([code, sent, cause]) => {

@@ -94,7 +94,7 @@ for (const transport of transports)
       `a protocol violation ${state} closes the connection and is logged in one line, over ${transport}`,
       async () => {
         const broker = await startBroker()
-        const bystander = await join(broker, 'bystander')
+        const otherClient = await join(broker, 'bystander')
         for (const [what, sent, code, reason, clause] of rows) {
           const client = await RawClient.open(broker, 5, transport)
           if (rows === connected) {
@@ -114,6 +114,6 @@ for (const transport of transports)
           expect(message).toMatch(/^[^\p{Cc}]+$/u)
           ;(broker.log as unknown[]).length = 0
         }
-        await bystander.expectQuiet()
+        await otherClient.expectQuiet()
       },
     )

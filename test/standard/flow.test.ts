@@ -2,7 +2,17 @@ import { expect } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import type { Received } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { acknowledge, eachRow, hears, join, joinKept, publishEach, publishes, settle, told } from './kit.ts'
+import {
+  acknowledge,
+  eachRow,
+  receiveTexts,
+  join,
+  joinKept,
+  publishEach,
+  publishes,
+  settle,
+  publishText,
+} from './kit.ts'
 import { transports, versions } from './wire.ts'
 
 const idOf = (received: Received) => received.messageId as number
@@ -38,7 +48,7 @@ covers(
           await greedy.subscribe('t', 0)
           await publishEach(await join(broker, 'pub'), letters(12))
           // Other clients are not affected.
-          expect((await publishes(greedy, 12)).map(told).join(' ')).toMatch(/^t=a q0 .* t=l q0$/)
+          expect((await publishes(greedy, 12)).map(publishText).join(' ')).toMatch(/^t=a q0 .* t=l q0$/)
           const out = await publishes(sub, window)
           await sub.expectQuiet()
           for (let next = window; next < 12; next++) {
@@ -113,7 +123,7 @@ covers(
           const other = reason < 0
           sub.send({ cmd, messageId: idOf(first) + (other ? 1000 : 0), reasonCode: other ? 0 : reason })
           if (cmd === 'pubrec' && reason < 0x80) expect(idOf(await sub.expect('pubrel'))).toBe(idOf(first))
-          if (room) expect(told(await sub.expect('publish'))).toBe('t=second q1')
+          if (room) expect(publishText(await sub.expect('publish'))).toBe('t=second q1')
           else await sub.expectQuiet()
         }
       },
@@ -141,9 +151,9 @@ covers(
     sub.send({ cmd: 'unsubscribe', messageId: 3, unsubscriptions: ['other'] })
     expect(idOf(await sub.expect('unsuback'))).toBe(3)
     pub.publish('t', 'urgent', { qos: 0 })
-    expect(told(await sub.expect('publish'))).toBe('t=urgent q0')
+    expect(publishText(await sub.expect('publish'))).toBe('t=urgent q0')
     await acknowledge(sub, first)
-    expect(told(await sub.expect('publish'))).toBe('t=b q2')
+    expect(publishText(await sub.expect('publish'))).toBe('t=b q2')
   },
 )
 
@@ -163,7 +173,7 @@ covers(
     expect(idOf(await back.expect('pubrel'))).toBe(idOf(sent[1]!))
     for (const payload of 'acdef') {
       const [again] = await publishes(back, 1)
-      expect(told(again!)).toBe(`t=${payload} q${'bdf'.includes(payload) ? 2 : 1} dup`)
+      expect(publishText(again!)).toBe(`t=${payload} q${'bdf'.includes(payload) ? 2 : 1} dup`)
       await back.expectQuiet()
       await acknowledge(back, again!)
     }
@@ -188,7 +198,7 @@ covers(['5:MQTT-3.3.4-9'], 'a message after PUBREL counts towards a receive maxi
   expect(idOf(await back.expect('pubrel'))).toBe(c)
   await back.expectQuiet()
   back.send({ cmd: 'pubcomp', messageId: c })
-  expect(told(await back.expect('publish'))).toBe('t=a q1 dup')
+  expect(publishText(await back.expect('publish'))).toBe('t=a q1 dup')
   // The client has received `b` on the last connection, and sends PUBREC before the broker repeats it.
   back.send({ cmd: 'pubrec', messageId: b })
   expect(idOf(await back.expect('pubrel'))).toBe(b)
@@ -196,7 +206,7 @@ covers(['5:MQTT-3.3.4-9'], 'a message after PUBREL counts towards a receive maxi
   back.send({ cmd: 'puback', messageId: a })
   await back.expectQuiet()
   back.send({ cmd: 'pubcomp', messageId: b })
-  expect(told(await back.expect('publish'))).toBe('t=d q1')
+  expect(publishText(await back.expect('publish'))).toBe('t=d q1')
 })
 
 // ── messages to the broker ──────────────────────────────────────────────────────────────────────────────────────────
@@ -220,7 +230,7 @@ covers(
         expect(idOf(await client.expect('pubcomp'))).toBe(300)
         expect(idOf(await client.expect('suback'))).toBe(302)
         await client.expect('pingresp')
-        expect(await hears(sub, 301)).toEqual([...Array<string>(300).fill('t=x q0'), 't=y q0'])
+        expect(await receiveTexts(sub, 301)).toEqual([...Array<string>(300).fill('t=x q0'), 't=y q0'])
       }
   },
 )
@@ -338,7 +348,7 @@ covers(
     await settle(pub)
     const back = await joinKept(broker, 'sub', 5, { maximumPacketSize: most, receiveMaximum: 2 })
     const heard = await publishes(back, 2)
-    expect(heard.map(told)).toEqual(['t=small q2 dup', 't=new q1'])
+    expect(heard.map(publishText)).toEqual(['t=small q2 dup', 't=new q1'])
     for (const received of heard) await acknowledge(back, received)
     expect(await back.subscribe('t', 2)).toBe(2)
     await back.expectQuiet()

@@ -208,9 +208,9 @@ for (const version of versions) {
           for (const [at, part] of parts.entries()) {
             if (typeof part !== 'string') continue
             // The bytes after the topic are valid as payload.
-            for (const lie of first >> 4 === 3 ? [6, 65_535] : [0, part.length - 1, part.length + 1, 65_535]) {
+            for (const wrongLength of first >> 4 === 3 ? [6, 65_535] : [0, part.length - 1, part.length + 1, 65_535]) {
               const client = await RawClient.connect(broker, version, {}, transport)
-              client.bytes(packet(first, ...parts.with(at, text(Buffer.from(part), lie))))
+              client.bytes(packet(first, ...parts.with(at, text(Buffer.from(part), wrongLength))))
               await expectFault(client, version)
             }
           }
@@ -231,20 +231,21 @@ covers(
         const properties = only5(version, 0x26, 'name', 'value')
         const parts = [head, properties, 'id', properties, 'topic', 'will', 'user', 'password']
         const content = bytes(...parts)
-        const lies: Buffer[] = []
+        const invalidPackets: Buffer[] = []
         for (let length = 0; length < content.length; length++)
           // MQTT 3.1 allows missing passwords and user names, whatever the flags say.
-          if (version !== 3 || ![10, 16].includes(content.length - length)) lies.push(content.subarray(0, length))
-        lies.push(bytes(content, 0), bytes(content, 'more'))
+          if (version !== 3 || ![10, 16].includes(content.length - length))
+            invalidPackets.push(content.subarray(0, length))
+        invalidPackets.push(bytes(content, 0), bytes(content, 'more'))
         for (const [at, part] of parts.entries())
           if (typeof part === 'string')
-            for (const lie of [0, part.length - 1, part.length + 1, 65_535])
-              lies.push(bytes(...parts.with(at, text(Buffer.from(part), lie))))
-        for (const lie of lies) {
+            for (const wrongLength of [0, part.length - 1, part.length + 1, 65_535])
+              invalidPackets.push(bytes(...parts.with(at, text(Buffer.from(part), wrongLength))))
+        for (const wrongLength of invalidPackets) {
           const client = await RawClient.open(broker, version, transport)
           // There is no CONNACK when the version is 3.x or not known yet. An empty topic has its own reason code.
-          const code = await answer(client, packet(0x10, lie))
-          expect(version === 5 && lie.length > 6 ? [0x81, 0x90] : [undefined]).toContain(code)
+          const code = await answer(client, packet(0x10, wrongLength))
+          expect(version === 5 && wrongLength.length > 6 ? [0x81, 0x90] : [undefined]).toContain(code)
           await client.expectClosed()
         }
       }
@@ -326,8 +327,8 @@ const properties: readonly (readonly [
 ]
 const unknown = [0x00, 0x04, 0x0a, 0x0c, 0x14, 0x20, 0x2b, 0x7f, 0x80, 0x3fff]
 
-type Carried = (...parts: readonly Part[]) => Buffer
-const carriers: Record<Place, Carried> = {
+type PacketBuilder = (...parts: readonly Part[]) => Buffer
+const packetBuilders: Record<Place, PacketBuilder> = {
   connect: (...p) => connect(5, { properties: block(...(p[0] === 0x16 ? [0x15, 'M', ...p] : p)) }),
   will: (...p) => connect(5, { flags: 0x06, payload: ['id', block(...p), 'topic', 'will'] }),
   publish: (...p) => packet(0x30, 'a', block(...p)),
@@ -340,7 +341,7 @@ const carriers: Record<Place, Carried> = {
   disconnect: (...p) => packet(0xe0, 4, block(...p)),
   auth: (...p) => packet(0xf0, 0x19, block(...(p[0] === 0x15 ? p : [0x15, 'M', ...p]))),
 }
-const places = Object.keys(carriers) as Place[]
+const places = Object.keys(packetBuilders) as Place[]
 const answers = {
   pubrec: 'pubrel',
   pubrel: 'pubcomp',
@@ -351,7 +352,7 @@ const answers = {
 
 /** Sends a packet with these properties, and checks the reason code of the answer; 0: the properties are accepted. */
 async function expectReason(broker: TestBroker, place: Place, parts: readonly Part[], reason: number): Promise<void> {
-  const frame = carriers[place](...parts)
+  const frame = packetBuilders[place](...parts)
   if (place === 'connect' || place === 'will') {
     const client = await RawClient.open(broker)
     expect(await answer(client, frame)).toBe(reason)

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { hasten, join } from './kit.ts'
+import { advanceClock, join } from './kit.ts'
 import {
   bytes,
   clausesLogged,
@@ -47,10 +47,10 @@ for (const transport of transports) {
         const { client, told } = await enter(broker, version, 100, transport)
         expect(told).toBe(undefined)
         for (let n = 0; n < 3; n++) {
-          hasten(140)
+          advanceClock(140)
           await client.expectQuiet()
         }
-        hasten(151)
+        advanceClock(151)
         await client.expectDisconnect(0x8d)
         expect(clausesLogged(broker)).toEqual(['MQTT-3.1.2-22'])
       }
@@ -88,17 +88,17 @@ covers(
         packet(0xa2, u16(1), only5(version), 'other'),
       ]
       for (const sign of signs) {
-        hasten(140)
+        advanceClock(140)
         client.bytes(sign)
         if (sign[0] === 0x82) await client.expect('suback')
         else if (sign[0] === 0xa2) await client.expect('unsuback')
         // The answer to another client shows that the broker has read the packet.
         else await (await join(broker, `other ${sign[0]!.toString()}`)).expectQuiet()
       }
-      hasten(140)
+      advanceClock(140)
       client.bytes(packet(0x30, 'a', only5(version), 'x').subarray(0, 4))
       await (await join(broker, 'last')).expectQuiet()
-      hasten(11)
+      advanceClock(11)
       await client.expectDisconnect(0x8d)
     }
   },
@@ -109,11 +109,11 @@ covers(['5:MQTT-3.1.2-22', '3.1.1:MQTT-3.1.2-24'], 'packets to the client do not
     const broker = await startBroker()
     const { client } = await enter(broker, version, 100)
     await client.subscribe('a')
-    hasten(100)
+    advanceClock(100)
     const publisher = await join(broker, 'publisher', version)
     publisher.publish('a')
     await client.expect('publish')
-    hasten(51)
+    advanceClock(51)
     await client.expectDisconnect(0x8d)
     await publisher.expectQuiet()
   }
@@ -130,14 +130,14 @@ test('does not apply the keep alive while the broker waits for a hook and does n
   const other = await RawClient.open(broker, 4)
   other.bytes(connect(4, { keepAliveSeconds: 50, payload: ['other'] }))
   await other.expect('connack')
-  hasten(200)
+  advanceClock(200)
   // The other client, which is silent, is disconnected: this shows that the broker has checked the timeouts.
   await other.expectClosed()
   answer()
   await client.expect('puback')
-  hasten(140)
+  advanceClock(140)
   await client.expectQuiet()
-  hasten(151)
+  advanceClock(151)
   await client.expectDisconnect(0x8d)
 })
 
@@ -155,9 +155,9 @@ covers(
     ] as const) {
       const entered = await enter(broker, 5, asked)
       expect(entered.told).toBe(told)
-      hasten(1.4 * holds)
+      advanceClock(1.4 * holds)
       await entered.client.expectQuiet()
-      hasten(1.5 * holds + 1)
+      advanceClock(1.5 * holds + 1)
       await entered.client.expectDisconnect(0x8d)
     }
   },
@@ -167,12 +167,12 @@ covers(['3.1.1:MQTT-3.1.2-24'], 'applies the requested keep alive of MQTT 3.x cl
   const broker = await startBroker({ limits: { keepAliveSeconds: 60 } })
   for (const version of [3, 4] as const) {
     const { client } = await enter(broker, version, 0)
-    hasten(100_000)
+    advanceClock(100_000)
     await client.expectQuiet()
     const { client: longer } = await enter(broker, version, 65_535)
-    hasten(98_000)
+    advanceClock(98_000)
     await longer.expectQuiet()
-    hasten(99_000)
+    advanceClock(99_000)
     await longer.expectClosed()
   }
 })
@@ -185,7 +185,7 @@ test('closes a connection without a complete CONNECT after the timeout', async (
     const request = bytes(connect(5))
     for (const byte of request.subarray(0, -1)) slow.bytes(Buffer.of(byte))
     const { client } = await enter(broker, 5, 0, transport)
-    hasten(31)
+    advanceClock(31)
     await silent.expectClosed()
     await slow.expectClosed()
     await client.expectQuiet()

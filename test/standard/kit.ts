@@ -53,8 +53,8 @@ export type Fault = readonly [what: string, bytes: Buffer | ((version: Version) 
  */
 export async function closes(speaking: readonly Version[], faults: readonly Fault[]): Promise<void> {
   const broker = await startBroker({ limits: { topicAliases: 32 } })
-  const bystander = await join(broker, 'bystander')
-  await bystander.subscribe('#')
+  const otherClient = await join(broker, 'bystander')
+  await otherClient.subscribe('#')
   let count = 0
   for (const transport of transports)
     for (const version of speaking)
@@ -68,12 +68,12 @@ export async function closes(speaking: readonly Version[], faults: readonly Faul
           clause: expect.stringMatching(/^MQTT-/) as string,
         })
       })
-  await bystander.expectQuiet()
+  await otherClient.expectQuiet()
   expect(broker.log.filter(({ level }) => level === 'error')).toEqual([])
 }
 
 /** Describes a PUBLISH in one line: `t=payload q1 retain dup`. */
-export function told(packet: Received): string {
+export function publishText(packet: Received): string {
   const { topic, payload, qos, retain, dup } = packet as unknown as {
     topic: string
     payload: Buffer
@@ -91,9 +91,9 @@ export async function publishes(client: RawClient, count: number): Promise<Recei
   return packets
 }
 
-/** The same, as texts of `told`. */
-export async function hears(client: RawClient, count: number): Promise<string[]> {
-  return (await publishes(client, count)).map(told)
+/** The same, as texts of `publishText`. */
+export async function receiveTexts(client: RawClient, count: number): Promise<string[]> {
+  return (await publishes(client, count)).map(publishText)
 }
 
 /** Acknowledges a PUBLISH completely, depending on its QoS. */
@@ -133,7 +133,7 @@ const hostNow = performance.now.bind(performance)
 let aheadMs = 0
 
 /** Advances the clock of the broker, which reads the time only from its host. */
-export function hasten(seconds: number): void {
+export function advanceClock(seconds: number): void {
   if (aheadMs === 0) {
     const spy = vi.spyOn(performance, 'now').mockImplementation(() => hostNow() + aheadMs)
     onTestFinished(() => {

@@ -4,7 +4,18 @@ import { Reason } from '../../src/mqtt/reason.ts'
 import { startBroker } from '../support/broker.ts'
 import type { RawClient } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { acknowledge, closes, eachRow, hasten, hears, join, joinKept, publishes, settle, told } from './kit.ts'
+import {
+  acknowledge,
+  closes,
+  eachRow,
+  advanceClock,
+  receiveTexts,
+  join,
+  joinKept,
+  publishes,
+  settle,
+  publishText,
+} from './kit.ts'
 import { block, hex, packet, text, u16, type Version, versions } from './wire.ts'
 
 /** A PUBLISH for either version; that of MQTT 5 has an empty property block. */
@@ -170,7 +181,7 @@ covers(
           pub.send({ cmd: 'pubrel', messageId: 7 })
           await pub.expect('pubcomp')
         }
-        const heard = await Promise.all(subs.map(async (sub) => (await hears(sub, 1))[0]))
+        const heard = await Promise.all(subs.map(async (sub) => (await receiveTexts(sub, 1))[0]))
         expect(heard).toEqual([0, 1, 2].map((granted) => `t=x q${Math.min(granted, qos)}`))
       }
       // The exact bytes: a topic, no packet id, no properties (MQTT 5), and the payload.
@@ -274,10 +285,10 @@ covers(['5:MQTT-3.3.2-6'], 'reduces the expiry interval while a message waits', 
   const expiring = (messageExpiryInterval: number) => ({ qos: 1, messageId: 1, properties: { messageExpiryInterval } })
   pub.publish('t/1', 'x', expiring(100)).publish('t/2', 'x', { ...expiring(200), retain: true })
   await settle(pub)
-  hasten(30)
+  advanceClock(30)
   pub.publish('t/3', 'x', expiring(100))
   await settle(pub)
-  hasten(20)
+  advanceClock(20)
   const left = async (client: RawClient, count: number) =>
     (await publishes(client, count)).map(({ topic, properties: block }) => [
       topic,
@@ -307,13 +318,13 @@ covers(['5:MQTT-3.3.2-5'], 'never sends expired messages from a queue, or retain
   pub.publish('t/gone', 'x', expiring).publish('t/kept', 'x', { qos: 1, messageId: 2 })
   pub.publish('t/retained', 'x', { ...expiring, retain: true })
   await settle(pub)
-  hasten(2)
+  advanceClock(2)
   const late = await join(broker, 'late')
   expect(await late.subscribe('t/#')).toBe(0)
   await late.expectQuiet()
   for (const version of [5, 4] as const) {
     const back = await joinKept(broker, version === 5 ? 'away' : 'old', version)
-    expect(await hears(back, 1)).toEqual(['t/kept=x q1'])
+    expect(await receiveTexts(back, 1)).toEqual(['t/kept=x q1'])
     await back.expectQuiet()
   }
   expect(broker.node.broker.ledger.lost.expired).toBe(4)
@@ -332,18 +343,18 @@ covers(
     await sub.subscribe('$share/g/s', 1)
     await sub.subscribe('r/#', 1)
     const [first] = await publishes(sub, 1)
-    expect(told(first!)).toBe('r/1=x q1 retain')
+    expect(publishText(first!)).toBe('r/1=x q1 retain')
     for (const topic of ['r/5', 's', 'r/6']) pub.publish(topic, 'x', expiring)
     await settle(pub)
-    hasten(20)
+    advanceClock(20)
     await acknowledge(sub, first!)
     await sub.expectQuiet()
     // The message is sent to this member before it expires. When the member leaves, it is too late for the next one.
     pub.publish('s', 'y', expiring)
-    expect(await hears(sub, 1)).toEqual(['s=y q1'])
+    expect(await receiveTexts(sub, 1)).toEqual(['s=y q1'])
     const next = await join(broker, 'next')
     await next.subscribe('$share/g/s', 1)
-    hasten(20)
+    advanceClock(20)
     await sub.disconnect()
     await next.expectQuiet()
     expect(broker.node.broker.pending).toBe(0)
@@ -449,7 +460,7 @@ covers(
       }
       pub.publish('allowed', String(version), { qos: 2, messageId: 2 })
       expect((await pub.expect('pubrec')).messageId).toBe(2)
-      expect(await hears(sub, 1)).toEqual([`allowed=${version} q0`])
+      expect(await receiveTexts(sub, 1)).toEqual([`allowed=${version} q0`])
       await sub.expectQuiet()
     }
     // 12 messages for each version, all counted.
@@ -510,7 +521,7 @@ covers(
       await pub.expect('puback')
       await pub.expect('pubrec')
       for (const name of names)
-        expect(await hears(await joinKept(broker, name, version), 2)).toEqual(['t/1=x q1', 't/2=x q2'])
+        expect(await receiveTexts(await joinKept(broker, name, version), 2)).toEqual(['t/1=x q1', 't/2=x q2'])
     }
   },
 )
@@ -545,6 +556,6 @@ covers(['5:MQTT-3.4.2-1'], 'PUBACK and PUBREC report "no matching subscribers"',
   }
   await client.subscribe('t')
   client.publish('t', 'x', { qos: 1, messageId: 2 })
-  expect(told(await client.expect('publish'))).toBe('t=x q0')
+  expect(publishText(await client.expect('publish'))).toBe('t=x q0')
   expect((await client.expect('puback')).reasonCode).toBe(Reason.success)
 })

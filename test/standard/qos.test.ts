@@ -12,14 +12,14 @@ import {
   acknowledge,
   closes,
   eachRow,
-  hasten,
-  hears,
+  advanceClock,
+  receiveTexts,
   join,
   joinKept,
   publishEach,
   publishes,
   settle,
-  told,
+  publishText,
 } from './kit.ts'
 import { block, hex, packet, text, transports, u16, type Version, versions } from './wire.ts'
 import { outboxContext } from '../sessions/outbox-context.ts'
@@ -115,7 +115,7 @@ covers(['5:MQTT-4.3.3-13'], 'completes the QoS 2 exchange of an expired message'
   const expiring = { qos: 2, messageId: 4, properties: { messageExpiryInterval: 1 } }
   pub.publish('t', 'x', expiring)
   await pub.expect('pubrec')
-  hasten(5)
+  advanceClock(5)
   pub.publish('t', 'x', { ...expiring, dup: true })
   expect((await pub.expect('pubrec')).messageId).toBe(4)
   pub.send({ cmd: 'pubrel', messageId: 4 })
@@ -147,14 +147,14 @@ covers(
       const messages = [...'abcdefgh'].map((payload, at) => [payload, 1 + (at % 2)] as const)
       await publishEach(pub, messages)
       const first = await publishes(sub, 8)
-      expect(first.map(told)).toEqual(messages.map(([payload, qos]) => `t=${payload} q${qos}`))
+      expect(first.map(publishText)).toEqual(messages.map(([payload, qos]) => `t=${payload} q${qos}`))
       expect(new Set(first.map(idOf)).size).toBe(8)
       expect(first.map(idOf)).not.toContain(0)
       // Messages are not repeated while the client is connected, whatever happens.
-      hasten(100)
+      advanceClock(100)
       await publishEach(pub, [['i', 1]])
       const ninth = await sub.expect('publish')
-      expect(told(ninth)).toBe('t=i q1')
+      expect(publishText(ninth)).toBe('t=i q1')
       await acknowledge(sub, ninth)
       await acknowledge(sub, first[3]!)
       await acknowledge(sub, first[4]!)
@@ -164,7 +164,7 @@ covers(
       for (let i = 0; i < 2; i++) {
         const back = await joinKept(broker, `sub${version}`, version)
         const again = await publishes(back, 6)
-        expect(again.map(told)).toEqual(left.map((received) => `${told(received)} dup`))
+        expect(again.map(publishText)).toEqual(left.map((received) => `${publishText(received)} dup`))
         expect(again.map(idOf)).toEqual(left.map(idOf))
         await back.expectQuiet()
         if (i === 1) for (const received of again) await acknowledge(back, received)
@@ -206,7 +206,8 @@ covers(
         const again = [await back.expect('pubrel'), await back.expect('pubrel')]
         expect(again.map(idOf)).toEqual([b, d])
         for (const { raw } of again) expect(raw.toString('hex')).toMatch(/^6202....$/)
-        if (!('receiveMaximum' in properties) || version !== 5) expect(await hears(back, 1)).toEqual(['t=c q1 dup'])
+        if (!('receiveMaximum' in properties) || version !== 5)
+          expect(await receiveTexts(back, 1)).toEqual(['t=c q1 dup'])
         await back.expectQuiet()
         await back.disconnect()
       }
@@ -216,7 +217,7 @@ covers(
         last.send({ cmd: 'pubcomp', messageId: messageId! })
       }
       const resent = await last.expect('publish')
-      expect([told(resent), idOf(resent)]).toEqual(['t=c q1 dup', c])
+      expect([publishText(resent), idOf(resent)]).toEqual(['t=c q1 dup', c])
       await acknowledge(last, resent)
       await last.disconnect()
       await (await joinKept(broker, `sub${version}`, version)).expectQuiet()
@@ -234,9 +235,9 @@ covers(['5:MQTT-4.3.3-7'], 'a message that was sent does not expire', async () =
     pub.publish('t', `q${qos}`, { qos, messageId, properties: { messageExpiryInterval: 1 } })
   await publishes(sub, 2)
   await sub.drop()
-  hasten(5)
+  advanceClock(5)
   const back = await joinKept(broker, 'sub5')
-  expect(await hears(back, 2)).toEqual(['t=q2 q2 dup', 't=q1 q1 dup'])
+  expect(await receiveTexts(back, 2)).toEqual(['t=q2 q2 dup', 't=q1 q1 dup'])
   expect(broker.node.broker.ledger.lost.expired).toBe(0)
 })
 

@@ -2,7 +2,17 @@ import { expect } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import type { RawClient } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { acknowledge, eachRow, hears, join, joinKept, publishEach, publishes, settle, told } from './kit.ts'
+import {
+  acknowledge,
+  eachRow,
+  receiveTexts,
+  join,
+  joinKept,
+  publishEach,
+  publishes,
+  settle,
+  publishText,
+} from './kit.ts'
 import { versions } from './wire.ts'
 
 /** Publishes to `t`: `1 a` is payload a with QoS 1, `1r a` the same with the retain flag, `0r` an empty retained message. */
@@ -20,7 +30,7 @@ async function retainedFor(broker: TestBroker, version: 3 | 4 | 5, filter = '#')
   expect(await late.subscribe(filter, 2)).toBe(2)
   late.bytes('c0 00')
   const heard: string[] = []
-  for (let next = await late.next(); next.cmd !== 'pingresp'; next = await late.next()) heard.push(told(next))
+  for (let next = await late.next(); next.cmd !== 'pingresp'; next = await late.next()) heard.push(publishText(next))
   await late.drop()
   return heard
 }
@@ -91,7 +101,7 @@ covers(
             await sub.subscribe('t', qos, { rap })
             await publishSteps(pub, ['0r a', '1r b', '2r c', '2 d', '0r'])
             const flag = rap ? ' retain' : ''
-            expect(await hears(sub, 5)).toEqual([
+            expect(await receiveTexts(sub, 5)).toEqual([
               `t=a q0${flag}`,
               `t=b q${Math.min(1, qos)}${flag}`,
               `t=c q${qos}${flag}`,
@@ -129,14 +139,14 @@ covers(
         const sub = await joinKept(broker, 'sub', version)
         if (existed) {
           await sub.subscribe('t', 0)
-          expect(await hears(sub, 1)).toEqual(['t=a q0 retain'])
+          expect(await receiveTexts(sub, 1)).toEqual(['t=a q0 retain'])
         }
         // This applies whether the subscription was created on this connection or an earlier one.
         for (const again of existed ? [false, true] : [false]) {
           const client = again ? await joinKept(broker, 'sub', version) : sub
           await client.subscribe('t', 1, { rh })
           const heard = await publishes(client, expected.length)
-          expect(heard.map(told)).toEqual(expected)
+          expect(heard.map(publishText)).toEqual(expected)
           for (const received of heard) await acknowledge(client, received)
           await client.expectQuiet()
         }
@@ -167,7 +177,7 @@ covers(
           await publishSteps(pub, [`${published}r x`])
           const sub = await join(broker, 'sub', version)
           expect(await sub.subscribe('t', granted)).toBe(granted)
-          expect(await hears(sub, 1)).toEqual([`t=x q${Math.min(published, granted)} retain`])
+          expect(await receiveTexts(sub, 1)).toEqual([`t=x q${Math.min(published, granted)} retain`])
         }
   },
 )
@@ -218,7 +228,7 @@ covers(['5:MQTT-3.3.4-3'], 'adds the id of the new subscription to retained mess
   const sub = await join(broker, 'sub')
   const idOf = async () => {
     const received = await sub.expect('publish')
-    return [told(received), (received.properties as { subscriptionIdentifier?: number })?.subscriptionIdentifier]
+    return [publishText(received), (received.properties as { subscriptionIdentifier?: number })?.subscriptionIdentifier]
   }
   await sub.subscribe('#', 0, { id: 268_435_455 })
   expect(await idOf()).toEqual(['t=a q0 retain', 268_435_455])
@@ -251,14 +261,14 @@ covers(['5:MQTT-3.8.3-3'], 'sends a no-local subscription no retained messages o
   other.publish('t/other', 'y', { retain: true })
   await settle(other)
   await self.subscribe('t/#', 0, { nl: true })
-  expect(await hears(self, 1)).toEqual(['t/other=y q0 retain'])
+  expect(await receiveTexts(self, 1)).toEqual(['t/other=y q0 retain'])
   await self.expectQuiet()
   // The client id matters, not the session.
   const again = await join(broker, 'self')
   await again.subscribe('t/#', 0, { nl: true })
-  expect(await hears(again, 1)).toEqual(['t/other=y q0 retain'])
+  expect(await receiveTexts(again, 1)).toEqual(['t/other=y q0 retain'])
   await again.subscribe('t/own', 0)
-  expect(await hears(again, 1)).toEqual(['t/own=x q0 retain'])
+  expect(await receiveTexts(again, 1)).toEqual(['t/own=x q0 retain'])
   await again.expectQuiet()
 })
 
@@ -273,16 +283,16 @@ covers(
     const sub = await joinKept(broker, 'sub', 5, { receiveMaximum: 1 })
     await sub.subscribe('+', 1)
     const [first] = await publishes(sub, 1)
-    expect(told(first!)).toBe('a=x q1 retain')
+    expect(publishText(first!)).toBe('a=x q1 retain')
     await sub.expectQuiet()
     const back = await joinKept(broker, 'sub', 5, { receiveMaximum: 1 })
     const [again] = await publishes(back, 1)
-    expect([told(again!), again!.messageId]).toEqual(['a=x q1 retain dup', first!.messageId])
+    expect([publishText(again!), again!.messageId]).toEqual(['a=x q1 retain dup', first!.messageId])
     await back.expectQuiet()
     await acknowledge(back, again!)
     for (const expected of ['b=x q1 retain', 'c=x q1 retain']) {
       const [next] = await publishes(back, 1)
-      expect(told(next!)).toBe(expected)
+      expect(publishText(next!)).toBe(expected)
       await back.expectQuiet()
       await acknowledge(back, next!)
     }

@@ -3,7 +3,7 @@ import type { Limits } from '../../src/broker/limits.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { hasten, hears, join, settle } from './kit.ts'
+import { advanceClock, receiveTexts, join, settle } from './kit.ts'
 import {
   block,
   bytes,
@@ -24,7 +24,7 @@ import {
 
 const never = 0xffff_ffff
 
-interface Wish {
+interface SessionOptions {
   readonly clean?: boolean
   /** MQTT 5 only; by default, sessions are persistent. In MQTT 3.x, only `clean` matters. */
   readonly expirySeconds?: number
@@ -33,8 +33,8 @@ interface Wish {
 }
 
 /** Connects. @returns the session present flag of CONNACK */
-async function enter(broker: TestBroker, version: Version, wish: Wish = {}) {
-  const { clean = false, expirySeconds = 3600, id = 'c', transport = 'tcp' } = wish
+async function enter(broker: TestBroker, version: Version, options: SessionOptions = {}) {
+  const { clean = false, expirySeconds = 3600, id = 'c', transport = 'tcp' } = options
   const client = await RawClient.open(broker, version, transport)
   const properties = block(0x11, u32(expirySeconds))
   const connack = await client
@@ -76,7 +76,7 @@ for (const transport of transports)
     async () => {
       // Each row connects after the previous one, subscribes if the session has no subscription, and disconnects.
       const kept = { clean: false, expirySeconds: 60 }
-      const rows: readonly (readonly [leaves: 'drop' | 'disconnect', wish: Wish, present: boolean])[] = [
+      const rows: readonly (readonly [leaves: 'drop' | 'disconnect', options: SessionOptions, present: boolean])[] = [
         ['drop', kept, false],
         ['drop', kept, true],
         ['disconnect', kept, true],
@@ -89,13 +89,13 @@ for (const transport of transports)
       const { broker, leave } = await start()
       const publisher = await join(broker, 'publisher')
       for (const version of versions) {
-        for (const [leaves, wish, present] of rows) {
-          const { client, ...told } = await enter(broker, version, { ...wish, id: `c${version}`, transport })
+        for (const [leaves, options, present] of rows) {
+          const { client, ...told } = await enter(broker, version, { ...options, id: `c${version}`, transport })
           // MQTT 3.1 has no session present flag.
           expect(told.present).toBe(present && version !== 3)
           publisher.publish('a', 'x')
           await settle(publisher)
-          if (present) expect(await hears(client, 1)).toEqual(['a=x q0'])
+          if (present) expect(await receiveTexts(client, 1)).toEqual(['a=x q0'])
           else {
             await client.expectQuiet()
             await client.subscribe('a', 1)
@@ -157,7 +157,7 @@ for (const version of versions) {
       await publisher.expect('puback')
       await publisher.expect('pubrec')
       const back = (await enter(broker, version)).client
-      expect(await hears(back, 2)).toEqual(['q1=x q1', 'q2=x q2'])
+      expect(await receiveTexts(back, 2)).toEqual(['q1=x q1', 'q2=x q2'])
       // The broker recognizes the QoS 2 message, and does not deliver it again.
       back.publish('mine', 'once', { qos: 2, messageId: 7, dup: true })
       await back.expect('pubrec')
@@ -184,10 +184,10 @@ for (const version of versions) {
       expect(broker.node.broker.pending).toBe(0)
       await back.expectQuiet()
       await back.subscribe('mine')
-      expect(await hears(back, 1)).toEqual(['mine=kept q0 retain'])
+      expect(await receiveTexts(back, 1)).toEqual(['mine=kept q0 retain'])
       // The new session does not know the packet id.
       back.publish('mine', 'again', { qos: 2, messageId: 7, dup: true })
-      expect(await hears(back, 1)).toEqual(['mine=again q0'])
+      expect(await receiveTexts(back, 1)).toEqual(['mine=again q0'])
     },
   )
 
@@ -206,7 +206,7 @@ for (const version of versions) {
       for (const id of ids) {
         const { client } = await enter(broker, version, { id })
         for (const other of ids) client.publish(`only/${other}`)
-        expect(await hears(client, 1)).toEqual([`only/${id}= q0`])
+        expect(await receiveTexts(client, 1)).toEqual([`only/${id}= q0`])
         await client.expectQuiet()
       }
     },
@@ -222,11 +222,11 @@ covers(
     const { broker, leave } = await start()
     for (const leaves of ['drop', 'disconnect'] as const) {
       await leave((await enter(broker, 5, { expirySeconds: 100, clean: true })).client, leaves)
-      hasten(98)
+      advanceClock(98)
       const { client, present } = await enter(broker, 5, { expirySeconds: 50 })
       expect(present).toBe(true)
       await leave(client, leaves)
-      hasten(51)
+      advanceClock(51)
       const after = await enter(broker, 5, { expirySeconds: 0 })
       expect(after.present).toBe(false)
       await leave(after.client)
@@ -236,8 +236,8 @@ covers(
 
 covers(['5:MQTT-4.1.0-2'], 'ends an expired session without a new connection', async () => {
   const { broker, leave } = await start()
-  const witness = await join(broker, 'witness')
-  await witness.subscribe('#')
+  const observerClient = await join(broker, 'witness')
+  await observerClient.subscribe('#')
   const { client } = await enter(broker, 5, { expirySeconds: 30, id: 'other' })
   await leave(client, 'drop', 'other')
   const gone = await RawClient.open(broker)
@@ -247,8 +247,8 @@ covers(['5:MQTT-4.1.0-2'], 'ends an expired session without a new connection', a
   await gone.expect('connack')
   await gone.subscribe('a')
   await leave(gone)
-  hasten(61)
-  expect(await hears(witness, 1)).toEqual(['gone=x q0'])
+  advanceClock(61)
+  expect(await receiveTexts(observerClient, 1)).toEqual(['gone=x q0'])
   expect([...broker.node.broker.sessions.values()].map(({ clientId }) => clientId)).toEqual(['witness'])
   expect(broker.node.broker.tree.size).toBe(1)
 })
@@ -262,7 +262,7 @@ covers(
       for (const clean of [true, false]) {
         const { client } = await enter(broker, version, { clean, expirySeconds: clean ? 0 : 10 })
         await client.subscribe('a')
-        hasten(1000)
+        advanceClock(1000)
         await client.expectQuiet()
         await client.publish('a', 'x').expect('publish')
         await client.disconnect()
@@ -287,9 +287,9 @@ covers(
       expect(properties.sessionExpiryInterval).toBe(told)
       await client.subscribe('a')
       await leave(client)
-      hasten(90)
+      advanceClock(90)
       expect(broker.node.broker.sessions.get('c')?.subscriptions.size).toBe(1)
-      hasten(12)
+      advanceClock(12)
       const { client: back, ...later } = await enter(broker, version, { expirySeconds: 0, clean: false })
       expect(later.present).toBe(false)
       await back.publish('a').expectQuiet()
@@ -317,7 +317,7 @@ for (const transport of transports)
       for (const [expirySeconds, sessionExpiryInterval, afterSeconds, present] of rows) {
         const { client } = await enter(broker, 5, { expirySeconds, clean: true, transport })
         await leave(client, 'disconnect', 'c', sessionExpiryInterval)
-        hasten(afterSeconds)
+        advanceClock(afterSeconds)
         const after = await enter(broker, 5)
         expect(after.present).toBe(present)
         await leave(after.client)
@@ -427,11 +427,11 @@ covers(['5:MQTT-3.1.4-3', '3.1.1:MQTT-3.1.4-5'], 'a refused client takes over no
   const { client } = await enter(broker, 5)
   for (const version of versions)
     for (const flags of [0x80, 0x82]) {
-      const thief = await RawClient.open(broker, version)
+      const otherUser = await RawClient.open(broker, version)
       // Different users, because the broker delays repeated failures of one user.
-      thief.bytes(connect(version, { flags, payload: ['c', `thief ${version} ${flags}`] }))
-      await thief.expect('connack')
-      await thief.expectClosed()
+      otherUser.bytes(connect(version, { flags, payload: ['c', `thief ${version} ${flags}`] }))
+      await otherUser.expect('connack')
+      await otherUser.expectClosed()
     }
   await client.expectQuiet()
 })
@@ -458,7 +458,7 @@ covers(['5:MQTT-3.2.0-1', '3.1.1:MQTT-3.2.0-1'], 'sends CONNACK before the queue
         ),
       )
       await back.expect('connack')
-      expect(await hears(back, 20)).toHaveLength(20)
+      expect(await receiveTexts(back, 20)).toHaveLength(20)
       await back.expect('suback')
       await back.expect('pingresp')
       await leave(back)

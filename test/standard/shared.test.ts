@@ -2,7 +2,17 @@ import { expect } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import type { RawClient, Received } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { acknowledge, eachRow, hears, join, joinKept, publishEach, publishes, settle, told } from './kit.ts'
+import {
+  acknowledge,
+  eachRow,
+  receiveTexts,
+  join,
+  joinKept,
+  publishEach,
+  publishes,
+  settle,
+  publishText,
+} from './kit.ts'
 import { versions } from './wire.ts'
 
 // subscribe.test.ts has the tests of malformed `$share/…` filters.
@@ -25,7 +35,7 @@ async function drain(client: RawClient): Promise<string[]> {
     if (next.cmd === 'publish') heard.push(next)
   for (const received of heard) await acknowledge(client, received)
   await client.expectQuiet()
-  return heard.map(told)
+  return heard.map(publishText)
 }
 
 covers(['5:MQTT-4.8.2-3'], 'delivers each message to one member with its granted QoS; members take turns', async () => {
@@ -112,7 +122,7 @@ covers(
         await member.expectQuiet()
         await publishEach(pub, [['new', 1]], { retain: true })
         const [received] = await publishes(member, 1)
-        expect(told(received!)).toBe(`t=new q1${rap ? ' retain' : ''}`)
+        expect(publishText(received!)).toBe(`t=new q1${rap ? ' retain' : ''}`)
         expect(received!.properties).toEqual({ subscriptionIdentifier: 7 })
       }
     expect(await (await join(broker, 'plain')).subscribe('t')).toBe(0)
@@ -186,7 +196,7 @@ covers(
           await first.subscribe('$share/g/t', 2)
           await publishEach(pub, [['x', qos]])
           const [sent] = await publishes(first, 1)
-          expect(told(sent!)).toBe(`t=x q${qos}`)
+          expect(publishText(sent!)).toBe(`t=x q${qos}`)
           const second = await join(broker, 'second', version)
           await second.subscribe('$share/g/t', 2)
           if (pubrec) {
@@ -200,7 +210,7 @@ covers(
             const back = await joinKept(broker, 'first', version)
             const again = await back.next()
             expect([again.cmd, again.messageId]).toEqual([pubrec ? 'pubrel' : 'publish', idOf(sent!)])
-            if (!pubrec) expect(told(again)).toBe(`t=x q${qos} dup`)
+            if (!pubrec) expect(publishText(again)).toBe(`t=x q${qos} dup`)
             if (pubrec) back.send({ cmd: 'pubcomp', messageId: idOf(sent!) })
             else await acknowledge(back, again)
             await back.expectQuiet()
@@ -225,8 +235,8 @@ covers(
   async () => {
     const broker = await startBroker()
     const pub = await join(broker, 'pub')
-    const leaver = await join(broker, 'leaver', 5, { properties: { receiveMaximum: 2 } })
-    await leaver.subscribe('$share/g/t', 2)
+    const leavingClient = await join(broker, 'leaver', 5, { properties: { receiveMaximum: 2 } })
+    await leavingClient.subscribe('$share/g/t', 2)
     await publishEach(pub, [
       ['a', 1],
       ['b', 2],
@@ -234,11 +244,11 @@ covers(
       ['d', 1],
       ['e', 2],
     ])
-    expect(await hears(leaver, 2)).toEqual(['t=a q1', 't=b q2'])
+    expect(await receiveTexts(leavingClient, 2)).toEqual(['t=a q1', 't=b q2'])
     const [stayer] = (await group(broker, 'stayer')) as [RawClient]
-    await leaver.drop()
+    await leavingClient.drop()
     // `b` was in flight with QoS 2, so no other member may receive it. The others were not sent yet, or have QoS 1.
-    expect((await hears(stayer, 4)).sort()).toEqual(['t=a q1', 't=c q2', 't=d q1', 't=e q2'])
+    expect((await receiveTexts(stayer, 4)).sort()).toEqual(['t=a q1', 't=c q2', 't=d q1', 't=e q2'])
     expect(lost(broker)).toBe(1)
   },
 )

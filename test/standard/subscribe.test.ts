@@ -4,7 +4,18 @@ import type { Reason } from '../../src/mqtt/reason.ts'
 import { startBroker } from '../support/broker.ts'
 import type { RawClient, Received } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { acknowledge, closes, eachRow, hears, join, joinKept, publishEach, publishes, settle, told } from './kit.ts'
+import {
+  acknowledge,
+  closes,
+  eachRow,
+  receiveTexts,
+  join,
+  joinKept,
+  publishEach,
+  publishes,
+  settle,
+  publishText,
+} from './kit.ts'
 import {
   block,
   hex,
@@ -122,7 +133,7 @@ covers(['3.1.1:MQTT-3.8.4-1'], 'allows MQTT 3.1 clients to set DUP in SUBSCRIBE 
 const deep = `${'x/'.repeat(100)}x`
 
 // The requested QoS, and the reason codes of MQTT 5 and 3.1.1.
-const wishes: readonly (readonly [filter: string, qos: 0 | 1 | 2, v5: number, v3: number])[] = [
+const requests: readonly (readonly [filter: string, qos: 0 | 1 | 2, v5: number, v3: number])[] = [
   ['a', 0, 0, 0],
   ['b', 1, 1, 1],
   ['c', 2, 2, 2],
@@ -164,18 +175,18 @@ covers(
     for (const transport of transports)
       for (const version of versions) {
         const client = await join(broker, 'client', version, {}, transport)
-        const code = (wish: (typeof wishes)[number]) => (version === 5 ? wish[2] : wish[3])
-        const ask = async (asked: typeof wishes, messageId: number) => {
+        const code = (request: (typeof requests)[number]) => (version === 5 ? request[2] : request[3])
+        const ask = async (asked: typeof requests, messageId: number) => {
           client.send({ cmd: 'subscribe', messageId, subscriptions: asked.map(([topic, qos]) => ({ topic, qos })) })
           const suback = await client.expect('suback')
           expect([suback.messageId, suback.granted]).toEqual([messageId, asked.map(code)])
           await client.expectQuiet()
         }
-        await ask(wishes, 65_535)
-        await ask([...wishes].reverse(), 1)
-        for (const wish of wishes) await ask([wish], 256)
+        await ask(requests, 65_535)
+        await ask([...requests].reverse(), 1)
+        for (const request of requests) await ask([request], 256)
         // Only the accepted subscriptions exist.
-        const granted = wishes.filter((wish) => code(wish) < 3).map(([filter]) => filter)
+        const granted = requests.filter((request) => code(request) < 3).map(([filter]) => filter)
         expect([...broker.node.broker.sessions.get('client')!.subscriptions.keys()].sort()).toEqual(granted.sort())
       }
   },
@@ -282,7 +293,7 @@ covers(
               ['c', 2],
             ])
             const heard = await publishes(sub, 3)
-            expect(heard.map(told)).toEqual([`t=a q0`, `t=b q${Math.min(1, granted)}`, `t=c q${granted}`])
+            expect(heard.map(publishText)).toEqual([`t=a q0`, `t=b q${Math.min(1, granted)}`, `t=c q${granted}`])
             for (const received of heard) await acknowledge(sub, received)
           }
         }
@@ -295,8 +306,8 @@ covers(
   async () => {
     const broker = await startBroker()
     const pub = await join(broker, 'pub')
-    type Wish = readonly [filter: string, qos: 0 | 1 | 2, id?: number]
-    await eachRow<[Wish[], number, number[]]>(
+    type FilterRequest = readonly [filter: string, qos: 0 | 1 | 2, id?: number]
+    await eachRow<[FilterRequest[], number, number[]]>(
       [
         [[['t', 1, 5]], 1, [5]],
         [
@@ -376,7 +387,7 @@ covers(
           for (const published of [2, 0]) {
             await publishEach(pub, [['x', published]])
             const [received] = await publishes(sub, 1)
-            expect(told(received!)).toBe(`t=x q${Math.min(qos, published)}`)
+            expect(publishText(received!)).toBe(`t=x q${Math.min(qos, published)}`)
             expect(idsOf(received!)).toEqual(version === 5 ? ids : [])
             await acknowledge(sub, received!)
           }
@@ -399,7 +410,7 @@ covers(
         await sub.subscribe('t', granted)
         await publishEach(pub, [['x', 2]])
         const heard = await publishes(sub, 1)
-        expect(heard.map(told)).toEqual([`t=x q${granted}`])
+        expect(heard.map(publishText)).toEqual([`t=x q${granted}`])
         await acknowledge(sub, heard[0]!)
       }
       expect(broker.node.broker.sessions.get(`sub${version}`)!.subscriptions.size).toBe(1)
@@ -414,10 +425,10 @@ covers(
     expect((await own()) - before).toBe(6)
     await sub.subscribe('t', 0, { rap: true })
     sub.publish('t', 'own', { retain: true })
-    expect(await hears(sub, 1)).toEqual(['t=own q0 retain'])
+    expect(await receiveTexts(sub, 1)).toEqual(['t=own q0 retain'])
     await sub.subscribe('t', 0, { rh: 2 })
     sub.publish('t', 'own', { retain: true })
-    expect(await hears(sub, 1)).toEqual(['t=own q0'])
+    expect(await receiveTexts(sub, 1)).toEqual(['t=own q0'])
   },
 )
 
@@ -459,8 +470,8 @@ covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", 
       if (next.cmd === 'publish') ids.push(idsOf(next))
     return ids
   }
-  type Wish = readonly [filter: string, qos: 0 | 1 | 2, nl: boolean, id: number]
-  await eachRow<[Wish[], own: number[][], others: number[][]]>(
+  type FilterRequest = readonly [filter: string, qos: 0 | 1 | 2, nl: boolean, id: number]
+  await eachRow<[FilterRequest[], own: number[][], others: number[][]]>(
     [
       [[['t', 0, true, 1]], [], [[1]]],
       [[['t', 0, false, 1]], [[1]], [[1]]],

@@ -2,7 +2,7 @@ import { expect } from 'vitest'
 import { startBroker } from '../support/broker.ts'
 import type { RawClient } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { closes, eachRow, hears, join, settle } from './kit.ts'
+import { closes, eachRow, receiveTexts, join, settle } from './kit.ts'
 import { only5, packet, transports, versions } from './wire.ts'
 
 /** The topics of all messages that the client has received so far. */
@@ -91,7 +91,7 @@ covers(
       for (const topic of [...long, levels, '/'.repeat(99)]) {
         expect(await client.subscribe(topic)).toBe(0)
         client.publish(topic, 'x')
-        expect(await hears(client, 1)).toEqual([`${topic}=x q0`])
+        expect(await receiveTexts(client, 1)).toEqual([`${topic}=x q0`])
       }
     }
     await closes(versions, [

@@ -6,7 +6,7 @@ import { type ClientOptions, WebSocket } from 'ws'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { join, told } from './kit.ts'
+import { join, publishText } from './kit.ts'
 import {
   bytes,
   clausesLogged,
@@ -95,9 +95,9 @@ covers(
       }
       socket.send(Buffer.alloc(0), { binary: true, fin: true })
       const wanted = bytes(...Object.values(answers))
-      const came = () => bytes(...frames.map(([, data]) => data))
-      while (came().length < wanted.length) await once(socket, 'message')
-      expect(came()).toEqual(wanted)
+      const receivedBytes = () => bytes(...frames.map(([, data]) => data))
+      while (receivedBytes().length < wanted.length) await once(socket, 'message')
+      expect(receivedBytes()).toEqual(wanted)
       expect(pongs).toBeGreaterThan(5)
       socket.terminate()
     }
@@ -155,8 +155,8 @@ covers(
   'closes the connection at a text frame, and ignores its content',
   async () => {
     const broker = await startBroker()
-    const witness = await join(broker, 'witness')
-    await witness.subscribe('#')
+    const observerClient = await join(broker, 'witness')
+    await observerClient.subscribe('#')
     for (const version of versions) {
       const request = connect(version, { flags: 6, payload: ['c', only5(version), 'gone', 'x'] })
       const publish = packet(0x30, 'a', only5(version), 'x')
@@ -172,8 +172,8 @@ covers(
         const [code] = (await once(socket, 'close')) as [number]
         expect(code).toBe(1003)
         // Like a network failure: only the will is published.
-        if (before !== 'nothing') expect(told(await witness.expect('publish'))).toBe('gone=x q0')
-        await witness.expectQuiet()
+        if (before !== 'nothing') expect(publishText(await observerClient.expect('publish'))).toBe('gone=x q0')
+        await observerClient.expectQuiet()
       }
     }
     expect(clausesLogged(broker)).toEqual(new Array(9).fill('MQTT-6.0.0-1'))
@@ -206,13 +206,13 @@ covers(
       })
       upgrade.end()
       const [, socket] = (await once(upgrade, 'upgrade')) as [unknown, Socket]
-      const came: Buffer[] = []
-      socket.on('data', (chunk: Buffer) => came.push(chunk))
+      const receivedBytes: Buffer[] = []
+      socket.on('data', (chunk: Buffer) => receivedBytes.push(chunk))
       socket.on('error', () => {})
       socket.write(hex(frame))
       await once(socket, 'close')
       // A close frame with code 1002: protocol error.
-      expect(Buffer.concat(came)).toEqual(hex('88 02 03 ea'))
+      expect(Buffer.concat(receivedBytes)).toEqual(hex('88 02 03 ea'))
     })
     await (await join(broker, 'other')).expectQuiet()
     expect(broker.node.broker.connections).toBe(1)
@@ -249,7 +249,7 @@ covers(['3.1.1:MQTT-7.0.0-2'], 'clients of every version and transport exchange 
     }
   for (const [n, client] of clients.entries()) {
     client.publish(`to/${n}`, 'x', { qos: 1, messageId: 1 })
-    for (const other of clients) expect(told(await other.expect('publish'))).toBe(`to/${n}=x q1`)
+    for (const other of clients) expect(publishText(await other.expect('publish'))).toBe(`to/${n}=x q1`)
     await client.expect('puback')
   }
 })

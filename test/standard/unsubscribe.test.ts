@@ -2,7 +2,7 @@ import { expect } from 'vitest'
 import { startBroker } from '../support/broker.ts'
 import type { Received } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { acknowledge, closes, eachRow, hears, join, joinKept, publishEach, publishes, settle } from './kit.ts'
+import { acknowledge, closes, eachRow, receiveTexts, join, joinKept, publishEach, publishes, settle } from './kit.ts'
 import {
   block,
   hex,
@@ -153,7 +153,7 @@ covers(
         sub.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [filter] })
         await sub.expect('unsuback')
         await publishEach(pub, [['x', 2]])
-        expect(await hears(sub, expected.length)).toEqual(expected)
+        expect(await receiveTexts(sub, expected.length)).toEqual(expected)
         await sub.expectQuiet()
       }
     }

@@ -3,7 +3,7 @@ import { Denied, type Hooks } from '../../src/access/hooks.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { hasten, join, told } from './kit.ts'
+import { advanceClock, join, publishText } from './kit.ts'
 import {
   answer,
   block,
@@ -64,11 +64,11 @@ async function joinWithWill(broker: TestBroker, fields: WillFields = {}): Promis
 async function start(hooks: Hooks = {}) {
   const departed = departures()
   const broker = await startBroker({ hooks, observer: departed.observer, limits: { keepAliveSeconds: 65_535 } })
-  const witness = await join(broker, 'witness')
-  await witness.subscribe('#', 2)
+  const observerClient = await join(broker, 'witness')
+  await observerClient.subscribe('#', 2)
   const other = await join(broker, 'other')
   /** Waits for the next will. */
-  const nextWill = async () => told(await witness.expect('publish'))
+  const nextWill = async () => publishText(await observerClient.expect('publish'))
   /** Checks that no will was published: the next message is that of another client. */
   const expectNoWill = async () => {
     other.publish('nothing')
@@ -85,11 +85,11 @@ async function start(hooks: Hooks = {}) {
    */
   const advance = async (seconds: number) => {
     await drop(await joinWithWill(broker, { id: 'clock', topic: 'clock', delaySeconds: 1, expirySeconds: 60 }), 'clock')
-    hasten(seconds)
+    advanceClock(seconds)
     expect(await nextWill()).toBe('clock=x q0')
     await expectNoWill()
   }
-  return { broker, witness, nextWill, expectNoWill, drop, advance }
+  return { broker, observerClient, nextWill, expectNoWill, drop, advance }
 }
 
 type Action = (client: RawClient, version: Version, broker: TestBroker) => Promise<void>
@@ -100,7 +100,7 @@ const publishing: Record<string, Action> = {
   'a second CONNECT': (client) => client.bytes(connect(5)).expectDisconnect(0x82),
   'a malformed packet': (client) => client.bytes(packet(0x82, u16(1))).expectDisconnect(0x81),
   'a keep alive timeout': (client) => {
-    hasten(1.5 * keepAliveSeconds + 1)
+    advanceClock(1.5 * keepAliveSeconds + 1)
     return client.expectDisconnect(0x8d)
   },
   'a session takeover': async (client, version, broker) => {
@@ -172,15 +172,16 @@ for (const version of versions) {
       for (const qos of [0, 1, 2])
         for (const retain of [false, true])
           for (const payload of ['', 'payload', 'x'.repeat(30_000)]) {
-            const { broker, nextWill, witness } = await start()
-            await witness.publish('a/b', 'old', { retain: true }).expect('publish')
+            const { broker, nextWill, observerClient } = await start()
+            await observerClient.publish('a/b', 'old', { retain: true }).expect('publish')
             await (await joinWithWill(broker, { version, topic: 'a/b', payload, qos, retain })).drop()
             expect(await nextWill()).toBe(`a/b=${payload} q${qos}`)
             // A retained will replaces the retained message; an empty one removes it.
             const late = await join(broker, 'late', version)
             await late.subscribe('a/b', 2)
             const kept = retain ? payload : 'old'
-            if (kept !== '') expect(told(await late.expect('publish'))).toBe(`a/b=${kept} q${retain ? qos : 0} retain`)
+            if (kept !== '')
+              expect(publishText(await late.expect('publish'))).toBe(`a/b=${kept} q${retain ? qos : 0} retain`)
             await late.expectQuiet()
           }
     },
@@ -211,20 +212,20 @@ covers(
   ['5:MQTT-3.1.3-10', '5:MQTT-3.1.2-8'],
   'a will is published with its properties in order, but without the will delay',
   async () => {
-    const { broker, witness } = await start()
+    const { broker, observerClient } = await start()
     const forwarded: Part[] = [0x01, 1, 0x03, 'text/plain', 0x08, 'answer/to', 0x09, 'correlation']
     const users: Part[] = [0x26, 'b', '1', 0x26, 'a', '2', 0x26, 'b', '', 0x26, 'b', '1']
     const properties = [...users, 0x02, u32(60), ...forwarded]
     for (const delay of [{}, { delaySeconds: 0 }]) {
       await (await joinWithWill(broker, { properties, ...delay })).drop()
-      const { raw } = await witness.expect('publish')
+      const { raw } = await observerClient.expect('publish')
       expect(raw).toEqual(packet(0x30, 'gone', block(0x02, u32(60), ...users, ...forwarded), bytes(hex('78'))))
     }
   },
 )
 
 covers(['5:MQTT-3.1.2-8'], 'the message expiry of a will starts when the will is published', async () => {
-  const { broker, witness, drop } = await start()
+  const { broker, observerClient, drop } = await start()
   const late = await join(broker, 'late', 5, { properties: { sessionExpiryInterval: 3600 } })
   await late.subscribe('gone', 1)
   await late.disconnect()
@@ -235,9 +236,9 @@ covers(['5:MQTT-3.1.2-8'], 'the message expiry of a will starts when the will is
     properties: [0x02, u32(50)],
   })
   await drop(client)
-  hasten(101)
-  await witness.expect('publish')
-  hasten(20)
+  advanceClock(101)
+  await observerClient.expect('publish')
+  advanceClock(20)
   const back = await join(broker, 'late', 5, { clean: false, properties: { sessionExpiryInterval: 3600 } })
   const { messageExpiryInterval } = (await back.expect('publish')).properties as Record<string, number>
   expect(messageExpiryInterval).toBeLessThanOrEqual(30)
@@ -263,7 +264,7 @@ covers(
       await drop(await joinWithWill(broker, { delaySeconds, expirySeconds }))
       if (afterSeconds > 0) {
         await advance(afterSeconds - 5)
-        hasten(6)
+        advanceClock(6)
       }
       expect(await nextWill()).toBe('gone=x q0')
     }
@@ -285,7 +286,7 @@ covers(
       // The new will has its own delay.
       await drop(back)
       await advance(90)
-      hasten(11)
+      advanceClock(11)
       expect(await nextWill()).toBe('gone=second q0')
     }
   },
@@ -298,7 +299,7 @@ covers(
     const { broker, nextWill, expectNoWill, drop } = await start()
     const kept = { delaySeconds: 100, expirySeconds: 1000, clean: false }
     await drop(await joinWithWill(broker, kept))
-    hasten(101)
+    advanceClock(101)
     await joinWithWill(broker, { ...kept, payload: 'second' })
     expect(await nextWill()).toBe('gone=x q0')
     await expectNoWill()
@@ -328,7 +329,7 @@ covers(['5:MQTT-3.1.2-8'], 'DISCONNECT 0x04 keeps the delay, unless it ends the 
     await client.disconnect(4, expirySeconds === undefined ? {} : { sessionExpiryInterval: expirySeconds })
     if (afterSeconds > 0) {
       await advance(afterSeconds - 5)
-      hasten(6)
+      advanceClock(6)
     }
     expect(await nextWill()).toBe('gone=x q0')
   }
@@ -337,7 +338,7 @@ covers(['5:MQTT-3.1.2-8'], 'DISCONNECT 0x04 keeps the delay, unless it ends the 
 // ── wills that are refused ────────────────────────────────────────────────────────────────────────────────────────
 
 covers(['5:MQTT-3.1.2-8', '3.1.1:MQTT-3.1.2-8'], 'the will of a refused client is not published', async () => {
-  const { broker, expectNoWill, witness } = await start({
+  const { broker, expectNoWill, observerClient } = await start({
     authenticate: ({ username, id }) => {
       if (username === 'never') return new Promise(() => {})
       return id === 'c' ? Promise.resolve(false) : true
@@ -350,7 +351,7 @@ covers(['5:MQTT-3.1.2-8', '3.1.1:MQTT-3.1.2-8'], 'the will of a refused client i
     await client.drop()
   }
   await expectNoWill()
-  await witness.expectQuiet()
+  await observerClient.expectQuiet()
 })
 
 covers(['5:MQTT-3.1.2-8'], 'a will is not published when its client has lost the permission for it', async () => {

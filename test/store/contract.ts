@@ -16,7 +16,7 @@ import { entriesOf } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
 /** The storage of a store, which can be opened several times. */
-export interface StoreHome {
+export interface StoreLocation {
   open(): { store: Store; recovered: Recovered }
   /** Runs disk operations and timers until `until` is true. */
   readonly settle: (until: () => boolean) => Promise<void>
@@ -78,17 +78,17 @@ function state(head: SessionHead, queue?: SessionState['queue']): SessionState {
  * Tests that all stores must pass.
  * @param keeps whether the store restores its data in this process and later ones
  */
-export function describeStore(name: string, home: () => StoreHome, keeps = true): void {
-  const withStore = (run: (store: Store, broker: Broker, home: StoreHome) => Promise<void> | void) => async () => {
-    const storeHome = home()
+export function describeStore(name: string, home: () => StoreLocation, keeps = true): void {
+  const withStore = (run: (store: Store, broker: Broker, home: StoreLocation) => Promise<void> | void) => async () => {
+    const location = home()
     try {
-      const { store } = storeHome.open()
+      const { store } = location.open()
       const broker = new Broker()
       store.setStateSource(broker)
-      await run(store, broker, storeHome)
-      await storeHome.wait(store.close())
+      await run(store, broker, location)
+      await location.wait(store.close())
     } finally {
-      storeHome.remove()
+      location.remove()
     }
   }
   const publish = (store: Store, number: number, seqs: readonly number[], durability: Durability = 'fsync') =>
@@ -205,9 +205,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
     )
 
     test('after a restart all changes are there, and settled messages are not', async () => {
-      const storeHome = home()
+      const location = home()
       try {
-        const { store, recovered } = storeHome.open()
+        const { store, recovered } = location.open()
         expect([...recovered.sessions, ...recovered.retained]).toEqual([])
         const broker = new Broker()
         store.setStateSource(broker)
@@ -239,9 +239,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
             lsnOf: (seq) => lsns[seq]!,
           },
         })
-        await storeHome.wait(store.close())
+        await location.wait(store.close())
 
-        const again = storeHome.open()
+        const again = location.open()
         const [back, ...others] = again.recovered.sessions
         expect(others).toEqual([])
         expect(back).toMatchObject({ number, clientId: 'c', epoch: 3, username: 'u', expirySeconds: 77, incoming: [9] })
@@ -255,9 +255,9 @@ export function describeStore(name: string, home: () => StoreHome, keeps = true)
         expect(retained[0]!.publisher).toMatchObject({ clientId: 'p' })
         expect(again.store.newSessionNumber()).toBeGreaterThan(gone)
         again.store.setStateSource(broker)
-        await storeHome.wait(again.store.close())
+        await location.wait(again.store.close())
       } finally {
-        storeHome.remove()
+        location.remove()
       }
     })
   })

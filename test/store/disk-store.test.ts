@@ -15,7 +15,7 @@ describe('random changes with crashes', () => {
         checkpointBytes: 1 << (10 + (seed % 8)),
       })
       for (let life = 0; life < 4; life++) {
-        for (let deeds = simulation.random.below(300); deeds > 0; deeds--) simulation.act()
+        for (let actions = simulation.random.below(300); actions > 0; actions--) simulation.act()
         simulation.crash(simulation.random.pick(['kill', 'failed sync', 'crash']))
       }
     })
@@ -26,7 +26,7 @@ describe('after a regular close', () => {
     test(`everything is there, and settled messages are not (STORE_SEED=${seed})`, async () => {
       const simulation = new StoreSimulation(seed, tiny)
       for (let life = 0; life < 3; life++) {
-        for (let deeds = 0; deeds < 60; deeds++) simulation.act()
+        for (let actions = 0; actions < 60; actions++) simulation.act()
         const died = await simulation.close()
         simulation.open()
         simulation.check(died, true)
@@ -39,7 +39,7 @@ describe('after a regular close', () => {
       const simulation = new StoreSimulation(seed, tiny)
       let cut = 0
       for (let life = 0; life < 3; life++) {
-        for (let deeds = 0; deeds < 60; deeds++) simulation.act()
+        for (let actions = 0; actions < 60; actions++) simulation.act()
         const { store } = simulation
         const before = store.figures.checkpoints
         const died = await simulation.close(simulation.random.below(8))

@@ -134,7 +134,7 @@ function queueOf({ number, queue }: RecoveredSession, store: DiskStore): GoldenM
     const copy = store.readNow(lsn, number, seq)!
     // Values of each queue entry: the QoS and flags of its subscription.
     const message = messageOf(copy.message)
-    expect(Math.min(copy.message.bytes, Entry.mostBytes)).toBe(entry >>> Entry.bytesShift)
+    expect(Math.min(copy.message.bytes, Entry.maxBytes)).toBe(entry >>> Entry.bytesShift)
     // A queue entry has an expiry time only if it fits in 32 bits of seconds.
     if (message.expires !== true) expect(expiry).toBe(0)
     const { retain: _, ...rest } = message

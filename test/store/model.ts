@@ -404,7 +404,7 @@ export class StoreSimulation implements StateSource {
     expect(retained.map(({ topic }) => topic.name).sort()).toEqual([...state.retained.keys()].sort())
     for (const message of retained) {
       const same = state.retained.get(message.topic.name)!
-      expect(face(message)).toEqual(face(same))
+      expect(comparable(message)).toEqual(comparable(same))
       if (message.payloadLength > 0) expectNear(message.expiresAtMs, same.expiresAtMs)
     }
   }
@@ -522,7 +522,7 @@ function plain(will: WillPacket): object {
   return { ...will, payload: [...will.payload], properties: will.properties && [...will.properties] }
 }
 
-function face(message: Message): object {
+function comparable(message: Message): object {
   return {
     qos: message.qos,
     retain: message.retain,
@@ -547,14 +547,14 @@ export function clone(disk: SimDisk, random: SimulationRandom, later: (run: () =
 }
 
 /** The data that a start with this disk would find. */
-interface Left {
+interface DataOnDisk {
   readonly lsns: Set<Lsn>
   /** The last recorded time of the store, and the difference of the wall clock at that time. */
   readonly lastMs: number
   readonly aheadMs: number
 }
 
-function recordsOf(disk: SimDisk, options: Options): Left {
+function recordsOf(disk: SimDisk, options: Options): DataOnDisk {
   const lsns = new Set<Lsn>()
   let indexed = { atMs: 0, aheadMs: 0 }
   IndexReader.open(disk, { storeId, checksum: crc32 })?.read((type, reader) => {

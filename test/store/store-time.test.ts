@@ -26,7 +26,7 @@ const years = 50 * 365.25 * day
 type Action = readonly ['passes' | 'is set by', number] | 'kill' | 'power' | 'close' | 'start' | 'write'
 
 /** Remaining time of a session, its will, a queued message (also of its queue entry), and a retained message. */
-interface Left {
+interface RemainingSeconds {
   readonly session: number
   readonly will: number
   readonly queued: number
@@ -81,21 +81,21 @@ class TestStore implements StateSource {
 
   moved(): void {}
 
-  async happens(deed: Action): Promise<void> {
-    if (deed === 'start') this.#start()
-    else if (deed === 'write') this.#write()
-    else if (deed === 'close') await this.#close()
-    else if (deed === 'kill' || deed === 'power') this.#crash(deed)
-    else if (deed[0] === 'passes') this.#pass(deed[1])
-    else this.#time.setMs += deed[1] * 1000
+  async perform(action: Action): Promise<void> {
+    if (action === 'start') this.#start()
+    else if (action === 'write') this.#write()
+    else if (action === 'close') await this.#close()
+    else if (action === 'kill' || action === 'power') this.#crash(action)
+    else if (action[0] === 'passes') this.#pass(action[1])
+    else this.#time.setMs += action[1] * 1000
   }
 
-  look(): Left {
+  remaining(): RemainingSeconds {
     const nowMs = this.#process.now()
     const left = (atMs: number) => Math.round((atMs - nowMs) / 1000)
     const { number, endDueMs, willDueMs, queue } = this.#session!
-    const [place] = aliveIn(queue!)
-    const { lsn, seq, expiry } = place!
+    const [first] = aliveIn(queue!)
+    const { lsn, seq, expiry } = first!
     const { message } = this.#store.readNow(lsn, number, seq)!
     return {
       session: left(endDueMs),
@@ -159,13 +159,13 @@ class TestStore implements StateSource {
   }
 }
 
-async function lived(deeds: readonly Action[]): Promise<Left> {
-  const shelf = new TestStore()
-  for (const deed of deeds) await shelf.happens(deed)
-  return shelf.look()
+async function lived(actions: readonly Action[]): Promise<RemainingSeconds> {
+  const testStore = new TestStore()
+  for (const action of actions) await testStore.perform(action)
+  return testStore.remaining()
 }
 
-const all = (seconds: number): Left => ({
+const all = (seconds: number): RemainingSeconds => ({
   session: seconds,
   will: seconds,
   queued: seconds,
@@ -173,7 +173,7 @@ const all = (seconds: number): Left => ({
   retained: seconds,
 })
 
-type TestCase = readonly [what: string, deeds: readonly Action[], left: number]
+type TestCase = readonly [what: string, actions: readonly Action[], left: number]
 
 /** Changes the wall clock after ten seconds, with five seconds after each change. */
 const set = (...seconds: number[]): Action[] => [
@@ -202,7 +202,7 @@ const known: readonly TestCase[] = (['kill', 'power', 'close'] as const).flatMap
 ])
 
 // Without a battery, the wall clock starts at the same time after each boot, and is corrected a little later.
-const blind: readonly TestCase[] = (['kill', 'power', 'close'] as const).map((end) => [
+const withoutBattery: readonly TestCase[] = (['kill', 'power', 'close'] as const).map((end) => [
   `a clock that begins in the past at each start, ${end}`,
   [...set(), ...gone(end), ...pause, ...set(years + 60), ...gone(end), ...pause],
   hour - 10 - 15,
@@ -239,20 +239,20 @@ const edges: readonly TestCase[] = [
   ['a clock set back while nothing runs: the pause counts as nothing', ['close', ['is set by', -day], ...pause], hour],
 ]
 
-describe('of an hour is left what has not passed', () => {
-  test.each([...known, ...blind, ...edges])('%s', async (_, deeds, left) => {
+describe('the remaining time is an hour less the time that has passed', () => {
+  test.each([...known, ...withoutBattery, ...edges])('%s', async (_, actions, left) => {
     // A write takes several simulated milliseconds.
-    expect(await lived(deeds)).toEqual(all(left))
+    expect(await lived(actions)).toEqual(all(left))
   })
 })
 
-describe('planted bugs', () => {
+describe('inserted bugs', () => {
   const getter = <T extends object>(prototype: T, name: keyof T & string, get: (this: T) => unknown) => {
     const original = Object.getOwnPropertyDescriptor(prototype, name)!
     Object.defineProperty(prototype, name, { ...original, get })
     return () => void Object.defineProperty(prototype, name, original)
   }
-  const mutants: readonly (readonly [what: string, plant: () => () => void])[] = [
+  const mutants: readonly (readonly [what: string, insert: () => () => void])[] = [
     ['that the clock was set is not written down', () => getter(StoreTime.prototype, 'wasSet', () => false)],
     [
       'a start knows the wall clock only',
@@ -304,12 +304,12 @@ describe('planted bugs', () => {
         ),
     ],
   ]
-  test.each(mutants)('found: %s', async (_, plant) => {
-    const undo = plant()
+  test.each(mutants)('found: %s', async (_, insert) => {
+    const undo = insert()
     try {
       const wrong: string[] = []
-      for (const [what, deeds, left] of [...known, ...blind, ...edges])
-        if (JSON.stringify(await lived(deeds)) !== JSON.stringify(all(left))) wrong.push(what)
+      for (const [what, actions, left] of [...known, ...withoutBattery, ...edges])
+        if (JSON.stringify(await lived(actions)) !== JSON.stringify(all(left))) wrong.push(what)
       expect(wrong).not.toEqual([])
     } finally {
       undo()

@@ -20,8 +20,8 @@ test('counts and reports each refused message by reason', async () => {
     },
     observer: { lost: (reason, id, topic) => told.push(`${id} ${topic} ${reason}`) },
   })
-  const stranger = await RawClient.open(broker)
-  stranger.send({
+  const unknownClient = await RawClient.open(broker)
+  unknownClient.send({
     cmd: 'connect',
     protocolId: 'MQTT',
     protocolVersion: 5,
@@ -29,7 +29,7 @@ test('counts and reports each refused message by reason', async () => {
     clientId: 'x',
     username: 'nobody',
   })
-  expect(await stranger.expect('connack')).toMatchObject({ reasonCode: Reason.notAuthorized })
+  expect(await unknownClient.expect('connack')).toMatchObject({ reasonCode: Reason.notAuthorized })
   const client = await RawClient.connect(broker, 5, { clientId: 'c' })
   expect(await client.subscribe('no')).toBe(Reason.notAuthorized)
   expect(await client.subscribe('a/'.repeat(100))).toBe(Reason.topicFilterInvalid)

@@ -13,7 +13,7 @@ import { allowance, forbidden, type BrokerSetup, lifetimeMs } from './broker-set
 import { ReferencePair } from './reference-pair.ts'
 import { Peer } from './peer.ts'
 import { type Script, slots, type Step } from './script.ts'
-import { StillClock } from './still-clock.ts'
+import { ManualClock } from './manual-clock.ts'
 
 /** Statistics of a run: the number of packets on open connections, and combinations of version, packet, state and outcome. */
 export interface Trace {
@@ -30,9 +30,9 @@ const restartsEvery = 10
  * A broker in this process, with simulated streams and clock. After each script, all clients disconnect and all state must be gone, so that
  * scripts do not affect each other.
  */
-export class Cores {
+export class ScriptRunner {
   broker!: Broker
-  #clock = new StillClock()
+  #clock = new ManualClock()
   readonly #setup: BrokerSetup
   readonly #disk: FuzzDisk | undefined
   #pair!: ReferencePair
@@ -106,12 +106,12 @@ export class Cores {
   }
 
   /** Starts a broker to which only the reference pair is connected. */
-  static async start(setup: BrokerSetup): Promise<Cores> {
-    const cores = new Cores(setup)
-    await cores.#begin()
-    const { nodes, size } = cores.broker.tree
-    cores.#empty = { nodes, subscriptions: size, lent: cores.#pages.lentBytes }
-    return cores
+  static async start(setup: BrokerSetup): Promise<ScriptRunner> {
+    const runner = new ScriptRunner(setup)
+    await runner.#begin()
+    const { nodes, size } = runner.broker.tree
+    runner.#empty = { nodes, subscriptions: size, lent: runner.#pages.lentBytes }
+    return runner
   }
 
   /**
@@ -281,7 +281,7 @@ export class Cores {
     for (const peer of this.#peers) peer.vanish()
     this.broker.stop()
     disk.kill()
-    this.#clock = new StillClock(this.#clock.now())
+    this.#clock = new ManualClock(this.#clock.now())
     await this.#begin()
     before.compare(new Snapshot(this.broker))
     this.#pair.publish()

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import type { Holder } from '../../src/access/permissions.ts'
 import { type Action, compileRules, type Rule } from '../../src/access/rules.ts'
-import { acknowledge, hears, join, joinKept, publishes, settle } from '../standard/kit.ts'
+import { acknowledge, receiveTexts, join, joinKept, publishes, settle } from '../standard/kit.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
@@ -79,7 +79,7 @@ for (const version of [4, 5] as const)
     }
     pub.publish('fleeting', 'not retained')
     await settle(pub)
-    expect(await hears(sub, 1)).toEqual(['fleeting=not retained q0'])
+    expect(await receiveTexts(sub, 1)).toEqual(['fleeting=not retained q0'])
     await sub.expectQuiet()
     const { ledger, retained } = broker.node.broker
     expect([ledger.refused, retained.size]).toEqual([6, 0])
@@ -129,7 +129,7 @@ describe('drops and counts denied deliveries', () => {
     for (const filter of ['a/#', 'a/x/+']) await sub.subscribe(filter, 1)
     for (const qos of [0, 1]) for (const topic of ['a/x/s', 'a/x/t']) pub.publish(topic, 'x', { qos, messageId: 1 })
     await settle(pub)
-    expect(await hears(sub, 2)).toEqual(['a/x/t=x q0', 'a/x/t=x q1'])
+    expect(await receiveTexts(sub, 2)).toEqual(['a/x/t=x q0', 'a/x/t=x q1'])
     await sub.expectQuiet()
     expect(lost(broker)).toBe(2)
   })
@@ -152,7 +152,7 @@ describe('drops and counts denied deliveries', () => {
     for (const topic of ['a/0', 'a/1', 'a/2']) pub.publish(topic, 'x', { retain: true })
     await settle(pub)
     await sub.subscribe('a/+', 1)
-    expect(new Set(await hears(sub, 2))).toEqual(new Set(['a/0=x q0 retain', 'a/2=x q0 retain']))
+    expect(new Set(await receiveTexts(sub, 2))).toEqual(new Set(['a/0=x q0 retain', 'a/2=x q0 retain']))
     await sub.expectQuiet()
     expect(lost(broker)).toBe(1)
   })
@@ -176,7 +176,7 @@ describe('drops and counts denied deliveries', () => {
     const [one, two, pub] = [await join(broker, 'one'), await join(broker, 'two'), await join(broker, 'pub')]
     for (const client of [one, two]) await client.subscribe('$share/g/a/#', 1)
     for (let messageId = 1; messageId <= 4; messageId++) pub.publish('a/s', 'x', { qos: 1, messageId })
-    expect(await hears(two, 4)).toEqual(Array(4).fill('a/s=x q1'))
+    expect(await receiveTexts(two, 4)).toEqual(Array(4).fill('a/s=x q1'))
     await two.disconnect()
     for (const topic of ['a/s', 'a/never']) pub.publish(topic, 'x', { qos: 1, messageId: 9 })
     await settle(pub)
@@ -201,7 +201,7 @@ describe('revoked permissions', () => {
     await settle(pub)
     permit(broker, revoked)
     const back = await joinKept(broker, 'sub')
-    expect(await hears(back, 2)).toEqual(['u=1 q1', 'u=3 q2'])
+    expect(await receiveTexts(back, 2)).toEqual(['u=1 q1', 'u=3 q2'])
     await back.expectQuiet()
     expect(lost(broker)).toBe(2)
   })
@@ -217,7 +217,7 @@ describe('revoked permissions', () => {
     permit(broker, revoked)
     const back = await joinKept(broker, 'sub')
     expect(await back.expect('pubrel')).toMatchObject({ messageId: ids[1] })
-    expect(await hears(back, 1)).toEqual(['u=3 q1 dup'])
+    expect(await receiveTexts(back, 1)).toEqual(['u=3 q1 dup'])
     await back.expectQuiet()
     // Another connection may end the session.
     await back.drop()
@@ -253,7 +253,7 @@ describe('revoked permissions', () => {
     const [sub, pub] = [await join(broker, 'sub'), await join(broker, 'pub')]
     await sub.subscribe('#')
     pub.publish('t', '1', { retain: true })
-    expect(await hears(sub, 1)).toEqual(['t=1 q0'])
+    expect(await receiveTexts(sub, 1)).toEqual(['t=1 q0'])
     for (const [rules, publish, receives, subscribes] of [
       [revoked, 0, false, 0],
       [except('publish', '#'), 0x87, true, 0],
@@ -265,10 +265,10 @@ describe('revoked permissions', () => {
       permit(broker, rules)
       pub.publish('t', '2', { qos: 1, messageId: 1 })
       expect((await pub.expect('puback')).reasonCode).toBe(publish)
-      if (receives && publish === 0) expect(await hears(sub, 1)).toEqual(['t=2 q0'])
+      if (receives && publish === 0) expect(await receiveTexts(sub, 1)).toEqual(['t=2 q0'])
       const late = await join(broker, 'late')
       expect(await late.subscribe('+')).toBe(subscribes)
-      if (receives && subscribes === 0) expect(await hears(late, 1)).toEqual(['t=1 q0 retain'])
+      if (receives && subscribes === 0) expect(await receiveTexts(late, 1)).toEqual(['t=1 q0 retain'])
       await late.expectQuiet()
       await sub.expectQuiet()
       await late.disconnect()
@@ -301,7 +301,7 @@ describe('wills', () => {
     await sub.subscribe('#')
     const [one, two] = [await join(broker, 'one', 5, { will }), await join(broker, 'two', 5, { will })]
     await one.drop()
-    expect(await hears(sub, 1)).toEqual(['gone=x q0'])
+    expect(await receiveTexts(sub, 1)).toEqual(['gone=x q0'])
     permit(broker, except('will', 'gone'))
     await two.drop()
     await sub.expectQuiet()

@@ -26,7 +26,7 @@ function policySet(...rules: Rule[]): PolicySet {
 }
 
 /** Offline sessions, each with one queued message. */
-function crowd(count: number): InProcessBroker {
+function brokerWithOfflineSessions(count: number): InProcessBroker {
   const server = new InProcessBroker({ hooks: { authenticate: () => true }, policySet: policySet() })
   for (let at = 0; at < count; at++) {
     const client = server.client(`c${at}`, { ...kept, username: `u${at}` }).subscribe('#', 1)
@@ -38,7 +38,7 @@ function crowd(count: number): InProcessBroker {
 }
 
 test('a reload updates a thousand sessions per tick, each of them once', { tags: 'slow' }, () => {
-  const server = crowd(3500)
+  const server = brokerWithOfflineSessions(3500)
   given = []
   server.broker.replacePermissions(policySet(others))
   expect(given).toEqual([])
@@ -53,7 +53,7 @@ test('a reload updates a thousand sessions per tick, each of them once', { tags:
 })
 
 test('a reload during another one applies its rules to every session', () => {
-  const server = crowd(1500)
+  const server = brokerWithOfflineSessions(1500)
   server.broker.replacePermissions(policySet(others))
   server.advance(100)
   given = []
@@ -101,7 +101,7 @@ test('caches a permission for the same publisher, subscriber and topic, until a 
 
 describe('before the first tick', () => {
   test('applies the new rules to PUBLISH and deliveries', () => {
-    const server = crowd(10)
+    const server = brokerWithOfflineSessions(10)
     const [from, to] = [server.client('from'), server.client('to').subscribe('#')]
     to.discardPackets()
     server.broker.replacePermissions(policySet(others))
@@ -112,7 +112,7 @@ describe('before the first tick', () => {
   })
 
   test('checks queued messages again, and queues no denied ones', () => {
-    const server = crowd(1)
+    const server = brokerWithOfflineSessions(1)
     server.broker.replacePermissions(policySet(others))
     const { ledger } = server.broker
     server.broker.inject({ topic: 'secret', payload: Buffer.of(1), qos: 1, retain: false })
@@ -123,7 +123,7 @@ describe('before the first tick', () => {
   })
 
   test('checks the will of a client that disconnects', () => {
-    const server = crowd(0)
+    const server = brokerWithOfflineSessions(0)
     const to = server.client('to').subscribe('#')
     const delayed = { ...will, properties: { willDelayInterval: 5 } }
     const [now, later] = [server.client('now', { will }), server.client('later', { ...kept, will: delayed })]
@@ -139,7 +139,7 @@ describe('before the first tick', () => {
   })
 
   test('applies the rules for the user and client id that a disconnected client had', () => {
-    const server = crowd(0)
+    const server = brokerWithOfflineSessions(0)
     const client = server.client('c', { ...kept, username: 'u' })
     given = []
     server.broker.replacePermissions(policySet(others))

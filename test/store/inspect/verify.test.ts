@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
-import { DamagedIndexError } from '../../src/host.ts'
-import { TopicTable } from '../../src/mqtt/topic.ts'
-import { verifyStore } from '../../src/store/inspect/verify.ts'
-import { openDiskStore } from '../../src/store/disk-store.ts'
-import { readStore } from '../../src/store/inspect/offline.ts'
-import { SimulationRandom } from '../sim/random.ts'
-import type { SimDisk } from '../sim/disk.ts'
-import { SimulatedClock } from '../sim/clock.ts'
-import { clone, silent, storeId, StoreSimulation } from './model.ts'
-import { aliveIn } from './queue-entries.ts'
-import { unpacked } from './unpacked.ts'
+import { DamagedIndexError } from '../../../src/host.ts'
+import { TopicTable } from '../../../src/mqtt/topic.ts'
+import { verifyStore } from '../../../src/store/inspect/verify.ts'
+import { openDiskStore } from '../../../src/store/disk-store.ts'
+import { readStore } from '../../../src/store/inspect/offline.ts'
+import { SimulationRandom } from '../../sim/random.ts'
+import type { SimDisk } from '../../sim/disk.ts'
+import { SimulatedClock } from '../../sim/clock.ts'
+import { clone, silent, storeId, StoreSimulation } from '../model.ts'
+import { aliveIn } from '../queue-entries.ts'
+import { unpacked } from '../unpacked.ts'
 
 // Changes single bytes of a stopped store: `verify` must report the damage, and a start must recover everything or report what is missing.
 
@@ -55,7 +55,7 @@ function start(disk: SimDisk): Start {
 
 test.each([0, 1, 2, 3, 4, 5])('changed bytes are reported, and nothing is lost silently (seed %i)', async (seed) => {
   const simulation = new StoreSimulation(seed, sizes)
-  for (let deeds = 0; deeds < 300; deeds++) simulation.act()
+  for (let actions = 0; actions < 300; actions++) simulation.act()
   simulation.rest()
   await simulation.close()
   const { disk, random } = simulation

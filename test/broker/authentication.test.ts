@@ -7,7 +7,7 @@ import type { Credentials } from '../../src/access/identity.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { CountingHasher } from '../access/kit.ts'
 import { Client } from '../clients/kit.ts'
-import { hasten } from '../standard/kit.ts'
+import { advanceClock } from '../standard/kit.ts'
 import { authPacket, AuthFiles, ScramClient, scramAnswer, token, tokenKey } from '../support/auth.ts'
 import { startBroker, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
 import { type Certificates, listenerTls, makeCertificates } from '../support/certificates.ts'
@@ -275,9 +275,9 @@ test('when a token expires, the client gets a DISCONNECT, and its will is publis
         ] as const,
     ),
   )
-  hasten(200)
+  advanceClock(200)
   await Promise.all(clients.map(([, client]) => client.expectQuiet()))
-  hasten(200)
+  advanceClock(200)
   await Promise.all(clients.map(([, client]) => client.expectDisconnect(Reason.maximumConnectTime)))
   const topics = [(await watcher.expect('publish')).topic, (await watcher.expect('publish')).topic]
   expect(topics.sort()).toEqual(['will/4', 'will/5'])
@@ -308,7 +308,7 @@ describe('after failed attempts', () => {
     const broker = await start({ hasher })
     for (let failures = 0; failures < 8; failures++) {
       const client = (await RawClient.open(broker, 5)).send(connect(`wrong ${failures}`))
-      if (failures > 0) hasten(40)
+      if (failures > 0) advanceClock(40)
       expect((await client.expect('connack')).reasonCode).toBe(Reason.badUserNameOrPassword)
     }
     hasher.take()
@@ -316,11 +316,11 @@ describe('after failed attempts', () => {
     const other = await RawClient.connect(broker, 5, { username: 'bert', password: 'right' as never })
     await other.expectQuiet()
     // Longer than the connect timeout, which no longer applies after CONNECT.
-    hasten(29)
+    advanceClock(29)
     await other.expectQuiet()
     expect(hasher.take().length).toBe(1)
     expect(client.packets).toEqual([])
-    hasten(2)
+    advanceClock(2)
     expect((await client.expect('connack')).reasonCode).toBe(0)
     expect(hasher.take().length).toBe(1)
   })
@@ -365,7 +365,7 @@ describe('after failed attempts', () => {
     const wrong = new ScramClient('sam', 'wrong')
     for (let failures = 0; failures < 5; failures++) {
       const client = await begin(wrong)
-      if (failures > 0) hasten(10)
+      if (failures > 0) advanceClock(10)
       await scramAnswer(client, wrong)
     }
     const right = new ScramClient('sam', 'right')
@@ -373,7 +373,7 @@ describe('after failed attempts', () => {
     const other = await RawClient.connect(broker, 5, { username: 'bert', password: 'right' as never })
     await other.expectQuiet()
     expect(client.packets).toEqual([])
-    hasten(10)
+    advanceClock(10)
     expect((await scramAnswer(client, right)).reasonCode).toBe(0)
   })
 })

@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import type { ClientInfo, PublishRequest, SubscribeRequest } from '../../src/access/hooks.ts'
 import type { Config } from '../../src/config/config.ts'
 import { Traffic } from '../../src/mqtt/output.ts'
-import { hears, settle } from '../standard/kit.ts'
+import { receiveTexts, settle } from '../standard/kit.ts'
 import { AuthFiles, token, tokenKey } from '../support/auth.ts'
 import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
@@ -138,7 +138,7 @@ test('delivers retained messages above the limit without retaining them; clearin
   ] as const) {
     north.publish(topic, payload, { retain: true })
     south.publish(topic, 'south', { retain: true })
-    expect(await hears(north, 1)).toEqual([`${topic}=${payload} q0`])
+    expect(await receiveTexts(north, 1)).toEqual([`${topic}=${payload} q0`])
     await settle(south)
     expect(retained.volume('$tenant/north/').messages).toBe(messages)
   }
@@ -233,8 +233,8 @@ test('tenants have no topics that start with $, and cannot reach the topics of o
   outside.publish('$tenant/north/x', 'x')
   outside.publish('x', 'mine')
   node.broker.inject({ topic: '$tenant/north/x', payload: Buffer.from('yours'), qos: 0, retain: false })
-  expect(await hears(outside, 1)).toEqual(['x=mine q0'])
-  expect(await hears(inside, 1)).toEqual(['x=yours q0'])
+  expect(await receiveTexts(outside, 1)).toEqual(['x=mine q0'])
+  expect(await receiveTexts(inside, 1)).toEqual(['x=yours q0'])
   await inside.expectQuiet()
   await outside.expectQuiet()
 })
@@ -304,7 +304,7 @@ test('host hooks see topics with the tenant prefix; rules and the audit log see 
   expect(await client.subscribe('dev/a/#')).toBe(0)
   expect(await client.subscribe('dev/b/#')).toBe(0x87)
   client.publish('dev/a/x', 'x').publish('dev/b/x', 'x')
-  expect(await hears(client, 1)).toEqual(['dev/a/x=x q0'])
+  expect(await receiveTexts(client, 1)).toEqual(['dev/a/x=x q0'])
   expect(asked).toEqual([
     ['north', '$tenant/north/dev/a/#'],
     ['a', 'north', '$tenant/north/dev/a/x'],
@@ -326,9 +326,9 @@ test('counts the traffic of a tenant for the tenant and in the total', async () 
   const [inside, outside] = [await enter(broker, 'north', 'a'), await enter(broker, '', 'a')]
   for (const client of [inside, outside]) await client.subscribe('#')
   inside.publish('t', 'x').publish('t', 'y')
-  await hears(inside, 2)
+  await receiveTexts(inside, 2)
   outside.publish('t', 'x')
-  await hears(outside, 1)
+  await receiveTexts(outside, 1)
   await settle(inside)
   const { tenants } = broker.node.broker
   const { messagesIn, messagesOut, bytesIn, bytesOut } = tenants.get('north').traffic

@@ -1,7 +1,7 @@
 import type { Clock } from '../../src/host.ts'
 
 /** A clock that only the test advances. */
-export class StillClock implements Clock {
+export class ManualClock implements Clock {
   #nowMs: number
   readonly #ticks = new Set<() => void>()
   #turn: (() => void)[] = []

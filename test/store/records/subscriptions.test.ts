@@ -1,0 +1,40 @@
+import fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
+import { PackedSubscriptions } from '../../../src/store/records/subscriptions.ts'
+
+const commands = <T>(argument: fc.Arbitrary<T>) =>
+  fc.array(fc.record({ do: fc.constantFrom('set', 'set', 'delete', 'clear'), it: argument }), { maxLength: 60 })
+
+describe('PackedSubscriptions', () => {
+  test('behave like a map', () => {
+    // Filters with common prefixes, with one-byte and two-byte characters, and more than fit in one string.
+    const filter = fc.oneof(
+      fc.constantFrom('a', 'a/b', 'c/#', 'ä/+', '温度/+', 'x'.repeat(127), 'x'.repeat(128), 'y'.repeat(65_535)),
+      fc.nat(60).map(String),
+    )
+    const grants = [0, 1, 2, 127, 128, 0x7fff_ffff, -0x8000_0000, -1]
+    fc.assert(
+      fc.property(fc.nat(40), commands(filter), (first, steps) => {
+        const grantsBefore = Array.from({ length: first }, (_, at) => [String(at), at] as const)
+        const subscriptions = PackedSubscriptions.of(grantsBefore)
+        const map = new Map<string, number>(grantsBefore)
+        for (const [at, { do: what, it }] of steps.entries()) {
+          if (what === 'set') {
+            const grant = grants[at % grants.length]!
+            subscriptions.set(it, grant)
+            map.set(it, grant)
+          } else if (what === 'delete') expect(subscriptions.delete(it)).toBe(map.delete(it))
+          else {
+            subscriptions.clear()
+            map.clear()
+          }
+          expect([subscriptions.get(it), subscriptions.has(it)]).toEqual([map.get(it), map.has(it)])
+          expect(subscriptions.size).toBe(map.size)
+          expect(new Map(subscriptions)).toEqual(map)
+          expect([...subscriptions.keys()].sort()).toEqual([...map.keys()].sort())
+        }
+      }),
+      { seed: 1, numRuns: 300 },
+    )
+  })
+})
