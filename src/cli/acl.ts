@@ -1,5 +1,5 @@
 import { Argument, Command } from 'commander'
-import { showFlags, type ShowFlags } from './admin/table.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import { gathered, whole } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 

@@ -1,5 +1,6 @@
 import { Command } from 'commander'
-import { showFlags, type ShowFlags } from './admin/table.ts'
+import { dataHelp } from './flags.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
 
 export interface BackupFlags {
@@ -13,8 +14,6 @@ export interface RestoreFlags {
   readonly dryRun?: true
   readonly yes?: true
 }
-
-const dataHelp = 'data directory of the node (default: GODWIT_DATA, or else ./godwit-data)'
 
 /** `godwit backup`: copies of a data directory. */
 export function backupCommand(io: Io): Command {

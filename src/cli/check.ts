@@ -4,7 +4,7 @@ import { conclude, type CheckMeasurement, performanceData, stateOf, type Thresho
 import { adminCommand } from './admin/client.ts'
 import { byteSize, decimal, usage, whole } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
-import { bytesText } from './store/text.ts'
+import { bytesText } from './text.ts'
 
 const help = `
 Each check prints one line with performance data, and ends as Nagios, Icinga and others expect: 0 ok, 1 warning,

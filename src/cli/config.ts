@@ -1,7 +1,7 @@
 import { Command } from 'commander'
 import type { Flags } from '../config/overrides.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
-import { showFlags, type ShowFlags } from './admin/table.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import { configFlags } from './config-flags.ts'
 import type { ConvertFlags } from './config/convert.ts'
 import type { ReloadFlags } from './config/reload.ts'

@@ -1,22 +1,17 @@
 import { usage } from './flags.ts'
-import { CliError, Exit, interruption, type Io } from './io.ts'
+import { CliError, Exit, interruptible, type Io } from './io.ts'
 
 /**
  * Asks for confirmation, unless `--yes` was given.
  * @throws CliError when the answer is no, or without a terminal
  */
-export async function confirm(io: Io, question: string, yes: boolean): Promise<void> {
+export async function confirm(io: Io, question: string, yes = false): Promise<void> {
   if (yes) return
   const { stdin, stderr } = io
   if (!stdin.isTTY || !stderr.isTTY) throw usage(`${question} This is not a terminal: confirm with --yes`)
   stderr.write(`${question} [y/N] `)
-  const interrupted = interruption(io)
-  try {
-    const answer = await Promise.race([line(stdin), interrupted.asked])
-    if (!/^y(es)?$/i.test(answer.trim())) throw new CliError(Exit.refused, 'cancelled, nothing was changed')
-  } finally {
-    interrupted.stop()
-  }
+  const answer = await interruptible(io, line(stdin))
+  if (!/^y(es)?$/i.test(answer.trim())) throw new CliError(Exit.refused, 'cancelled, nothing was changed')
 }
 
 function line(stdin: Io['stdin']): Promise<string> {

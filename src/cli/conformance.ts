@@ -1,8 +1,7 @@
 import { Command } from 'commander'
-import { showFlags, type ShowFlags } from './admin/table.ts'
-import { protocolVersion } from './bench/version.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import { loginFlags, type LoginFlags, loginSettings, topicPrefix } from './client/login.ts'
-import { decimal, gathered } from './flags.ts'
+import { decimal, gathered, protocolVersion } from './flags.ts'
 import type { Io } from './io.ts'
 
 export interface ConformanceFlags extends LoginFlags, ShowFlags {

@@ -1,9 +1,7 @@
 import { resolve } from 'node:path'
 import { Command } from 'commander'
-import { hostPortText, parseHostPort } from '../config/host-port.ts'
-import { jsonLines } from './admin/list.ts'
-import { type Column, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
-import { type Context, contextNamed, readContexts, writeContexts } from './contexts.ts'
+import { type Column, printRows, showFlags, type ShowFlags } from './output.ts'
+import { adminAddress, type Context, contextNamed, readContexts, writeContexts } from './context/file.ts'
 import { usage } from './flags.ts'
 import { type Io, note } from './io.ts'
 
@@ -37,12 +35,11 @@ function addCommand(io: Io): Command {
     .action((name: string, { data, admin, tokenFile }: Context) => {
       if (data === undefined && (admin === undefined || tokenFile === undefined))
         throw usage('name the node with --data, or with --admin and --token-file')
-      const address = admin === undefined ? undefined : parseHostPort(admin)
-      if (typeof address === 'string') throw usage(`--admin: ${JSON.stringify(admin)}: ${address}`)
+      const address = admin === undefined ? undefined : adminAddress(admin)
       const book = readContexts(io.env)
       const context = {
         ...(data !== undefined && { data: resolve(data) }),
-        ...(address !== undefined && { admin: hostPortText(address) }),
+        ...(address !== undefined && { admin: address }),
         ...(tokenFile !== undefined && { tokenFile: resolve(tokenFile) }),
       }
       const contexts = { ...book.contexts, [name]: context }
@@ -56,7 +53,7 @@ function listCommand(io: Io): Command {
   return showFlags(new Command('ls').description('list the contexts')).action((flags: ShowFlags) => {
     const { current, contexts } = readContexts(io.env)
     const rows = Object.entries(contexts).map(([name, context]) => ({ name, current: name === current, ...context }))
-    io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+    printRows(rows, columns, flags, io)
   })
 }
 

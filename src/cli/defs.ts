@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { showFlags, type ShowFlags } from './admin/table.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
 
 export interface DefsFlags extends ShowFlags {

@@ -1,8 +1,9 @@
 import { Command } from 'commander'
+import { pathWith } from '../admin/requests.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
-import { type ListFlags, listFlags, queryText, showList } from './admin/list.ts'
+import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
-import type { Column } from './admin/table.ts'
+import type { Column } from './output.ts'
 import { confirm } from './confirm.ts'
 import { whole } from './flags.ts'
 import { type Io, note } from './io.ts'
@@ -54,8 +55,8 @@ export function delayedCommand(io: Io): Command {
         .addHelpText('after', removeHelp)
         .action(async (id: number, flags: AdminFlags & { readonly node?: string; readonly yes?: true }) => {
           const client = await clientForItems(flags, 'godwit delayed ls', io)
-          await confirm(io, `Cancel delayed message ${id}?`, flags.yes ?? false)
-          await client.delete(`/v1/delayed/${id}?${queryText({ node: flags.node })}`)
+          await confirm(io, `Cancel delayed message ${id}?`, flags.yes)
+          await client.delete(pathWith(`/v1/delayed/${id}`, { node: flags.node }))
           note(io, `message ${id} is cancelled`)
         }),
     )

@@ -1,14 +1,15 @@
 import { Command } from 'commander'
 import type { Accepted } from '../admin/publishing.ts'
+import { pathWith } from '../admin/requests.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { type ListFlags, listFlags, queryText, showList } from './admin/list.ts'
+import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
-import type { Column } from './admin/table.ts'
+import type { Column } from './output.ts'
 import { confirm } from './confirm.ts'
 import { whole } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
-import { many } from './store/text.ts'
+import { many } from './text.ts'
 import { escapeControls, inertLines } from './terminal.ts'
 
 interface DeadLetterItem {
@@ -97,7 +98,7 @@ export function dlqCommand(io: Io): Command {
         .addHelpText('after', '\nExample:\n  godwit dlq rm 17 18 --yes')
         .action(async (ids: readonly number[], flags: LetterFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
-          await confirm(io, `Remove ${many(ids.length, 'message')}?`, flags.yes ?? false)
+          await confirm(io, `Remove ${many(ids.length, 'message')}?`, flags.yes)
           for (const id of ids) await client.delete(pathOf(id, flags))
           note(io, `${many(ids.length, 'message')} removed`)
         }),
@@ -115,7 +116,7 @@ function letterCommand(name: string, description: string): Command {
 }
 
 function pathOf(id: number, { node }: LetterFlags): string {
-  return `/v1/dead-letters/${id}?${queryText({ node })}`
+  return pathWith(`/v1/dead-letters/${id}`, { node })
 }
 
 function letterOf(client: AdminClient, id: number, flags: LetterFlags): Promise<FullLetter> {

@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import type { Flags } from '../config/overrides.ts'
-import { showFlags, type ShowFlags } from './admin/table.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import { configFlags } from './config-flags.ts'
 import type { Io } from './io.ts'
 

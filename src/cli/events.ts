@@ -1,12 +1,14 @@
 import { type Command, Option } from 'commander'
+import { pathWith } from '../admin/requests.ts'
 import type { EventRecord } from '../admin/routes/events.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { jsonLines, noAnswer, queryText } from './admin/list.ts'
-import { type Column, rowsText, type ShowFlags } from './admin/table.ts'
+import { noAnswer } from './admin/list.ts'
+import { type Column, jsonLines, rowsText, type ShowFlags } from './output.ts'
 import { decimal, whole } from './flags.ts'
-import { follow, Positions } from './follow.ts'
-import { type Io, note } from './io.ts'
+import { follow, type LiveAnswer, LiveReader } from './follow.ts'
+import type { Io } from './io.ts'
 import { escapeControls } from './terminal.ts'
+import { clockText } from './text.ts'
 
 interface EventFlags extends AdminFlags, ShowFlags {
   readonly type?: string
@@ -20,15 +22,7 @@ interface EventFlags extends AdminFlags, ShowFlags {
 
 type ShownEvent = EventRecord & { readonly node: string }
 
-interface EventsResponse {
-  readonly nodes: readonly {
-    readonly node: string
-    readonly events: readonly EventRecord[]
-    readonly next: number
-    readonly missed: boolean
-  }[]
-  readonly unreachable?: readonly string[]
-}
+type EventsResponse = LiveAnswer<{ readonly events: readonly EventRecord[] }>
 
 const help = `
 Repetitions of the same refusal or drop within a second are one event with a count.
@@ -43,7 +37,12 @@ export function eventsCommand(io: Io): Command {
   return adminCommand('events', 'show connections, refusals, takeovers, dropped messages and reached limits')
     .addOption(
       new Option('--type <type>', 'only this type').choices([
-        ...['connected', 'refused', 'disconnected', 'taken-over', 'dropped', 'limit'],
+        'connected',
+        'refused',
+        'disconnected',
+        'taken-over',
+        'dropped',
+        'limit',
       ]),
     )
     .option('--client <id>', 'only this client')
@@ -60,37 +59,18 @@ export function eventsCommand(io: Io): Command {
 async function showEvents(flags: EventFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { type, client: id, node } = flags
-  const positions = new Positions()
-  const silent = new Set<string>()
+  const reader = new LiveReader(io, 'events')
   let { headers } = flags
   await follow(io, flags.interval * 1000, async () => {
-    const { after } = positions
+    const { after } = reader
     const limit = after === undefined ? flags.last : 1000
-    const answer = await client.get<EventsResponse>(`/v1/events?${queryText({ type, client: id, node, after, limit })}`)
+    const answer = await client.get<EventsResponse>(pathWith('/v1/events', { type, client: id, node, after, limit }))
     if (node !== undefined && !flags.follow && answer.unreachable?.includes(node)) throw noAnswer(node)
-    positions.update(answer)
-    tellSilent(answer.unreachable ?? [], silent, io)
-    for (const { node: name, missed } of answer.nodes)
-      if (missed) note(io, `node ${escapeControls(name)}: some events came too fast and are missing here`)
-    const events = answer.nodes.flatMap(({ node: name, events: own }) => own.map((event) => ({ node: name, ...event })))
-    events.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
+    const events = reader.read(answer, (part) => part.events)
     io.stdout.write(textOf(events, { ...flags, headers }, io))
     if (events.length > 0 || !io.stdout.isTTY) headers = false
     return !flags.follow
   })
-}
-
-/** Notes nodes that stop or begin to answer. */
-export function tellSilent(unreachable: readonly string[], silent: Set<string>, io: Io): void {
-  for (const node of unreachable) {
-    if (!silent.has(node)) note(io, `node ${escapeControls(node)} does not answer`)
-    silent.add(node)
-  }
-  for (const node of silent)
-    if (!unreachable.includes(node)) {
-      note(io, `node ${escapeControls(node)} answers again`)
-      silent.delete(node)
-    }
 }
 
 function textOf(events: readonly ShownEvent[], flags: ShowFlags, io: Io): string {
@@ -110,7 +90,7 @@ function sentence({ at, node, type, client, tenant, remote, by, packet, topic, r
   ].filter((text) => text !== undefined)
   const from = remote === undefined ? '' : ` from ${remote}`
   const times = count === 1 ? '' : ` (${count} times)`
-  const time = new Date(at).toTimeString().slice(0, 8)
+  const time = clockText(at)
   return `${time} ${node} ${type.padEnd(12)} ${who}${from}${details.length > 0 ? ': ' : ''}${details.join(': ')}${times}`
 }
 

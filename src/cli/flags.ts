@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from 'commander'
 import { parseDuration, parseSize } from '../admin/units.ts'
-import { parseTopicName, type QoS } from '../mqtt/topic.ts'
-import { CliError, Exit } from './io.ts'
+import { parseFilter, parseTopicName, type QoS } from '../mqtt/topic.ts'
+import { CliError, Exit, type Io } from './io.ts'
 
 // Parsers of flags for commander. Their errors become usage errors that name the flag.
 
@@ -26,7 +26,7 @@ export function decimal(least: number, most: number): (text: string) => number {
 /**
  * A time such as 90s, 10m, 1h or 7d, in seconds. The unit is required: with `--offline-for 30`, days may be meant.
  */
-export function duration(mostDays: number): (text: string) => number {
+export function duration(mostDays = 36_500): (text: string) => number {
   return (text) => {
     const seconds = parseDuration(text)
     if (seconds >= 1 && seconds <= mostDays * 86_400) return seconds
@@ -50,6 +50,11 @@ export function topicName(text: string): string {
   return reading(parseTopicName)(text)
 }
 
+export function topicFilter(text: string): string {
+  reading(parseFilter)(text)
+  return text
+}
+
 /** Gathers a flag that may be given many times. */
 export function gathered(text: string, before: readonly string[] | undefined): readonly string[] {
   return [...(before ?? []), text]
@@ -69,4 +74,18 @@ export function reading<T>(parse: (text: string) => T): (text: string) => T {
 /** Flags that are well-formed but do not fit together. */
 export function usage(message: string): CliError {
   return new CliError(Exit.usage, message)
+}
+
+/** Parses -V of the commands that do not support MQTT 3.1. */
+export function protocolVersion(text: string): 4 | 5 {
+  if (text === '5' || text === 'mqttv5') return 5
+  if (text === '4' || text === '311' || text === 'mqttv311') return 4
+  throw new InvalidArgumentError('It is mqttv311 or mqttv5.')
+}
+
+export const dataHelp = 'data directory of the node (default: GODWIT_DATA, or else ./godwit-data)'
+
+/** @param flag the value of --data */
+export function dataDirectory(flag: string | undefined, env: Io['env']): string {
+  return flag ?? (env['GODWIT_DATA'] || './godwit-data')
 }

@@ -1,4 +1,5 @@
-import { interruption, type Io, whenClosed } from './io.ts'
+import { interruption, type Io, note, whenClosed } from './io.ts'
+import { escapeControls } from './terminal.ts'
 
 /**
  * Repeats `poll` until it returns true or nobody reads stdout any more.
@@ -21,13 +22,23 @@ export async function follow(io: Io, everyMs: number, poll: () => Promise<boolea
 }
 
 /** The answer of a route with `nodes: 'all'` that has a position on each node. */
-interface LiveAnswer {
-  readonly nodes: readonly { readonly node: string; readonly next: number }[]
+export interface LiveAnswer<Fields = object> {
+  readonly nodes: readonly (Fields & { readonly node: string; readonly next: number; readonly missed?: boolean })[]
+  readonly unreachable?: readonly string[]
 }
 
-/** Remembers the position of live data on each node, also while a node does not answer. */
-export class Positions {
+/** Reads the events or trace steps of all nodes. It keeps the position on each node, also while one does not answer. */
+export class LiveReader {
+  readonly #io: Io
+  readonly #itemsName: string
   readonly #next = new Map<string, number>()
+  #unreachable: readonly string[] = []
+
+  /** @param itemsName what the notes call the items */
+  constructor(io: Io, itemsName: string) {
+    this.#io = io
+    this.#itemsName = itemsName
+  }
 
   /** The value of `after`; undefined before the first answer. */
   get after(): string | undefined {
@@ -39,7 +50,25 @@ export class Positions {
     for (const { node, next } of nodes) if (!this.#next.has(node)) this.#next.set(node, next)
   }
 
-  update({ nodes }: LiveAnswer): void {
-    for (const { node, next } of nodes) this.#next.set(node, next)
+  /** Advances the positions, and prints notes about missing nodes and items. @returns the items in the order of time */
+  read<Fields, Item extends { readonly at: string; readonly number: number }>(
+    { nodes, unreachable = [] }: LiveAnswer<Fields>,
+    itemsOf: (node: Fields) => readonly Item[],
+  ): (Item & { readonly node: string })[] {
+    this.#noteUnreachable(unreachable)
+    for (const { node, next, missed } of nodes) {
+      this.#next.set(node, next)
+      if (missed)
+        note(this.#io, `node ${escapeControls(node)}: some ${this.#itemsName} came too fast and are missing here`)
+    }
+    const items = nodes.flatMap((part) => itemsOf(part).map((item) => ({ node: part.node, ...item })))
+    return items.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
+  }
+
+  #noteUnreachable(now: readonly string[]): void {
+    const before = this.#unreachable
+    this.#unreachable = now
+    for (const node of now) if (!before.includes(node)) note(this.#io, `node ${escapeControls(node)} does not answer`)
+    for (const node of before) if (!now.includes(node)) note(this.#io, `node ${escapeControls(node)} answers again`)
   }
 }

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command } from 'commander'
-import { withFileFaults } from './file-fault.ts'
+import { withFileFaults } from './errors.ts'
 import { usage } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { shellWord } from './terminal.ts'

@@ -82,6 +82,16 @@ export interface Interruption {
   stop(): void
 }
 
+/** The result of `work`. @throws CliError at Ctrl-C or SIGTERM; the work itself is not stopped */
+export async function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
+  const interrupted = interruption(io)
+  try {
+    return await Promise.race([work, interrupted.asked])
+  } finally {
+    interrupted.stop()
+  }
+}
+
 /** Listens for Ctrl-C and SIGTERM until `stop`. */
 export function interruption(io: Io): Interruption {
   let offs: (() => void)[] = []

@@ -1,38 +1,75 @@
-import { pino, type Logger } from 'pino'
-import { LogLevels } from '../admin/log-levels.ts'
-import type { LogLevel } from '../admin/log-level.ts'
-import { clock } from '../platform/host.ts'
-import type { Screen } from './io.ts'
+import { Argument, Command, Option } from 'commander'
+import { logComponents, logLevels } from '../admin/log-level.ts'
+import type { LevelReport } from '../admin/log-levels.ts'
+import { pathWith } from '../admin/requests.ts'
+import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { noAnswer } from './admin/list.ts'
+import { type Column, printRows, showFlags, type ShowFlags } from './output.ts'
+import { duration, usage } from './flags.ts'
+import { type Io, note } from './io.ts'
 import { escapeControls } from './terminal.ts'
 
-/** The log of a node: JSON lines, or short lines on a terminal. */
-export function createLog(level: LogLevel, stderr: Screen): Logger {
-  const settings = {
-    level,
-    base: null,
-    timestamp: pino.stdTimeFunctions.isoTime,
-    formatters: { level: (label: string) => ({ level: label }) },
-  }
-  return pino(settings, stderr.isTTY ? { write: (line: string) => void stderr.write(shortLine(line)) } : stderr)
+/** `godwit log`: shows and changes what a running node logs. */
+export function logCommand(io: Io): Command {
+  return new Command('log')
+    .description('show and change what a running node logs')
+    .helpCommand(false)
+    .addCommand(levelCommand(io))
 }
 
-/** Gives each component of the node a log with a level of its own. */
-export function createLogLevels(log: Logger, level: LogLevel): LogLevels {
-  return new LogLevels(clock, log, () => log.child({}), level)
+interface LevelFlags extends AdminFlags, ShowFlags {
+  readonly component?: string
+  readonly for?: number
+  readonly node?: string
 }
 
-/** `12:03:44 warn  client refused reason="not authorized"`. Control characters are escaped, because fields contain text from clients. */
-function shortLine(json: string): string {
-  const { level, time, msg, ...fields } = JSON.parse(json) as { level: string; time: string; msg?: string }
-  const clock = new Date(time).toTimeString().slice(0, 8)
-  const details = Object.entries(fields).map(([name, value]) => ` ${name}=${shortValue(value)}`)
-  return `${clock} ${level.padEnd(5)} ${escapeControls(`${msg ?? ''}${details.join('')}`)}\n`
+interface LogLevelResponse {
+  readonly nodes: readonly { readonly node: string; readonly levels: readonly LevelReport[] }[]
+  readonly unreachable?: readonly string[]
 }
 
-function shortValue(value: unknown): string {
-  if (typeof value === 'string') return /^[\w./:@#+-]+$/.test(value) ? value : JSON.stringify(value)
-  // An error's stack is for the JSON log.
-  if (typeof value === 'object' && value !== null && 'stack' in value && 'message' in value)
-    return JSON.stringify(value.message)
-  return JSON.stringify(value)
+const help = `
+Without a level, the command shows the current ones. A changed level holds until the node stops, or for the time that
+--for gives; configured returns to the level of the configuration at once. All nodes of a cluster are changed, unless
+--node names one.
+
+Examples:
+  godwit log level
+  godwit log level debug --component cluster --for 10m
+  godwit log level configured --component cluster`
+
+function levelCommand(io: Io): Command {
+  return showFlags(adminCommand('level', 'show or change the log level of the nodes, or of one component'))
+    .addArgument(new Argument('[level]', 'least severe messages to log').choices([...logLevels, 'configured']))
+    .addOption(new Option('--component <name>', 'only this part of the broker').choices(logComponents))
+    .option('--for <time>', 'time after which the configured level returns, such as 90s, 10m or 1h', duration(7))
+    .option('--node <name>', 'only this node of the cluster')
+    .addHelpText('after', help)
+    .action((level: string | undefined, flags: LevelFlags) => changeLevel(level, flags, io))
 }
+
+async function changeLevel(level: string | undefined, flags: LevelFlags, io: Io): Promise<void> {
+  const { component, for: seconds, node } = flags
+  if (level === undefined && seconds !== undefined) throw usage('--for needs a level')
+  const client = await AdminClient.of(flags, io.env)
+  const path = pathWith('/v1/log-level', { node })
+  const { nodes, unreachable = [] } = await (level === undefined
+    ? client.get<LogLevelResponse>(path)
+    : client.put<LogLevelResponse>(path, { level, component, seconds }))
+  if (node !== undefined && unreachable.includes(node)) throw noAnswer(node)
+  const rows = nodes.flatMap(({ node: name, levels }) =>
+    levels
+      .filter((one) => component === undefined || one.component === component)
+      .map((one) => ({ node: name, ...one })),
+  )
+  printRows(rows, columns, flags, io)
+  const unchanged = level === undefined ? '' : ': its level is unchanged'
+  for (const name of unreachable) note(io, `node ${escapeControls(name)} does not answer${unchanged}`)
+}
+
+const columns: readonly Column<LevelReport & { readonly node: string }>[] = [
+  { head: 'NODE', plain: ({ node }) => node },
+  { head: 'COMPONENT', plain: ({ component }) => component },
+  { head: 'LEVEL', plain: ({ level }) => level },
+  { head: 'UNTIL', plain: ({ until = '' }) => until },
+]

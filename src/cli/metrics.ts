@@ -1,18 +1,12 @@
 import { type Command, Option } from 'commander'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { jsonLines } from './admin/list.ts'
-import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
+import { type Sample, samplesOf } from './admin/samples.ts'
+import { type Column, numbers, printRows, showFlags, type ShowFlags } from './output.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { escapeControls, inertLines } from './terminal.ts'
 
 interface MetricsFlags extends AdminFlags, ShowFlags {
   readonly prometheus?: true
-}
-
-interface MetricRow {
-  readonly name: string
-  readonly labels: Readonly<Record<string, string>>
-  readonly value: number
 }
 
 /** `godwit metrics`: the metrics of one node. */
@@ -26,8 +20,8 @@ export function metricsCommand(io: Io): Command {
       if (lines.length === 0)
         throw new CliError(Exit.notFound, `no metric has ${escapeControls(texts.join(' or '))} in its name`)
       if (flags.prometheus) return void io.stdout.write(inertLines(`${lines.join('\n')}\n`))
-      const rows = lines.flatMap(rowOf)
-      io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+      const rows = samplesOf(lines.join('\n'))
+      printRows(rows, columns, flags, io)
     })
 }
 
@@ -36,16 +30,7 @@ function matches(line: string, texts: readonly string[]): boolean {
   return name !== undefined && (texts.length === 0 || texts.some((text) => name.includes(text.toLowerCase())))
 }
 
-function rowOf(line: string): MetricRow[] {
-  const [, name, labels = '', value] = /^(\w+)(?:\{(.*)\})? (\S+)$/.exec(line) ?? []
-  if (name === undefined) return []
-  const pairs = [...labels.matchAll(/(\w+)="((?:[^"\\]|\\.)*)"/g)].map(
-    ([, key, text]) => [key!, text!.replace(/\\(.)/g, (_, next: string) => (next === 'n' ? '\n' : next))] as const,
-  )
-  return [{ name, labels: Object.fromEntries(pairs), value: Number(value!.replace('Inf', 'Infinity')) }]
-}
-
-const columns: readonly Column<MetricRow>[] = [
+const columns: readonly Column<Sample>[] = [
   { head: 'METRIC', plain: ({ name }) => name },
   {
     head: 'LABELS',

@@ -1,8 +1,9 @@
 import { Command, CommanderError } from 'commander'
 import { ConfigError } from '../config/problem.ts'
 import { version } from '../version.ts'
+import { userFault } from './errors.ts'
 import { examplesOf } from './examples.ts'
-import { CliError, Exit, exitMeanings, note, type Io } from './io.ts'
+import { Exit, exitMeanings, note, type Io } from './io.ts'
 
 type CommandMaker = (io: Io) => Promise<Command>
 
@@ -47,7 +48,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     cluster: async (io) => (await import('./cluster.ts')).clusterCommand(io),
     config: async (io) => (await import('./config.ts')).configCommand(io),
     defs: async (io) => (await import('./defs.ts')).defsCommand(io),
-    log: async (io) => (await import('./log-level.ts')).logCommand(io),
+    log: async (io) => (await import('./log.ts')).logCommand(io),
     check: async (io) => (await import('./check.ts')).checkCommand(io),
     doctor: async (io) => (await import('./doctor.ts')).doctorCommand(io),
     store: async (io) => (await import('./store.ts')).storeCommand(io),
@@ -127,15 +128,14 @@ function reportFault(fault: unknown, io: Io): Exit {
   if (fault instanceof CommanderError) return fault.exitCode === 0 ? Exit.ok : Exit.usage
   if (fault instanceof ConfigError) {
     note(io, fault.message)
-    note(
-      io,
-      `error: ${fault.problems.length === 1 ? 'a mistake' : `${fault.problems.length} mistakes`} in the configuration`,
-    )
+    const { length } = fault.problems
+    note(io, `error: ${length === 1 ? 'a mistake' : `${length} mistakes`} in the configuration`)
     return Exit.config
   }
-  if (fault instanceof CliError) {
-    if (fault.message) note(io, `error: ${fault.message}`)
-    return fault.exit
+  const known = userFault(fault)
+  if (known) {
+    if (known.message) note(io, `error: ${known.message}`)
+    return known.exit
   }
   note(io, `error: this is a bug in godwit, please report it\n${(fault as Error).stack ?? String(fault)}`)
   return Exit.failure

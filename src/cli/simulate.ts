@@ -1,9 +1,8 @@
 import { Command } from 'commander'
 import type { QoS } from '../mqtt/topic.ts'
-import { showFlags, type ShowFlags } from './admin/table.ts'
-import { protocolVersion } from './bench/version.ts'
+import { showFlags, type ShowFlags } from './output.ts'
 import { loginFlags, type LoginFlags, loginSettings, topicPrefix } from './client/login.ts'
-import { decimal, qos, whole } from './flags.ts'
+import { decimal, protocolVersion, qos, whole } from './flags.ts'
 import type { Io } from './io.ts'
 
 export interface SimulateFlags extends LoginFlags, ShowFlags {

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { NodeOverview } from '../admin/status.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
+import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
-import { bytesText, countText } from './store/text.ts'
+import { bytesText, countText, durationText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 type Overview = NodeOverview & { readonly node: string }
@@ -30,7 +30,7 @@ Examples:
     .action(async (flags: AdminFlags & ShowFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const answer = await client.get<StatusAnswer>('/v1/status')
-      if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
+      if (flags.json) return printJson(io, answer)
       if (io.stdout.isTTY) io.stdout.write(screenOf(answer, flags, io))
       else
         io.stdout.write(
@@ -87,20 +87,4 @@ const alarms: Column<Overview> = {
 
 function replicaColumn(nodes: readonly Overview[]): readonly Column<Overview>[] {
   return nodes.some(({ replica }) => replica) ? [{ head: 'REPLICA', plain: ({ replica }) => replica ?? 'none' }] : []
-}
-
-/** `3 d 4 h`, `12 min 5 s`. */
-function durationText(seconds: number): string {
-  const units = [
-    [Math.floor(seconds / 86_400), 'd'],
-    [Math.floor(seconds / 3600) % 24, 'h'],
-    [Math.floor(seconds / 60) % 60, 'min'],
-    [seconds % 60, 's'],
-  ] as const
-  const first = units.findIndex(([count]) => count > 0)
-  if (first < 0) return '0 s'
-  return units
-    .slice(first, first + 2)
-    .map(([count, unit]) => `${count} ${unit}`)
-    .join(' ')
 }

@@ -1,5 +1,4 @@
 import { Option, type Command } from 'commander'
-import { parseFilter } from '../mqtt/topic.ts'
 import { ClientCommand } from './client/command.ts'
 import { connected } from './client/connected.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
@@ -10,7 +9,7 @@ import type { Printer } from './client/printer.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
 import { watchPrinter } from './client/watch.ts'
-import { decimal, qos, reading, usage, whole } from './flags.ts'
+import { decimal, gathered, qos, topicFilter, usage, whole } from './flags.ts'
 import type { Io } from './io.ts'
 
 interface SubFlags extends ClientFlags, OutputFlags {
@@ -36,10 +35,7 @@ const retainHandling = { always: 0, new: 1, never: 2 } as const
 
 /** `godwit sub`: shows the messages of any broker, with mosquitto_sub's flags. */
 export function subCommand(io: Io): Command {
-  const filters = (text: string, before?: readonly string[]): readonly string[] => {
-    reading(parseFilter)(text)
-    return [...(before ?? []), text]
-  }
+  const filters = (text: string, before?: readonly string[]): readonly string[] => gathered(topicFilter(text), before)
   const command = new ClientCommand('sub')
     .description('show messages, with the options of mosquitto_sub')
     .usage('-t FILTER [options]')
@@ -65,7 +61,10 @@ export function subCommand(io: Io): Command {
     .option('-w, --watch', 'on a terminal, keep the last message of each topic on a line of its own')
     .addOption(
       new Option('--message-rate', 'print the number of messages of each second in place of the messages').conflicts([
-        ...['format', 'json', 'verbose', 'watch'],
+        'format',
+        'json',
+        'verbose',
+        'watch',
       ]),
     )
     .optionsGroup('End:')

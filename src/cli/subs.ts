@@ -2,10 +2,9 @@ import { Command } from 'commander'
 import type { Recipient, SubscriptionSummary } from '../admin/subscriptions.ts'
 import { adminCommand } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
-import type { Column } from './admin/table.ts'
+import { type Column, shortened } from './output.ts'
 import type { Io } from './io.ts'
 import { optionsText } from './sessions/show.ts'
-import { cell } from './store/text.ts'
 
 const listHelp = `
 Examples:
@@ -63,7 +62,7 @@ function matchCommand(io: Io): Command {
 }
 
 const subscriptionColumns: readonly Column<SubscriptionSummary>[] = [
-  { head: 'CLIENT', plain: ({ client }) => client, shown: ({ client }) => cell(client) },
+  shortened('CLIENT', ({ client }) => client),
   { head: 'FILTER', plain: ({ filter }) => filter },
   { head: 'OPTIONS', plain: optionsText },
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
@@ -71,7 +70,7 @@ const subscriptionColumns: readonly Column<SubscriptionSummary>[] = [
 ]
 
 const recipientColumns: readonly Column<Recipient>[] = [
-  { head: 'CLIENT', plain: ({ client }) => client, shown: ({ client }) => cell(client) },
+  shortened('CLIENT', ({ client }) => client),
   { head: 'STATE', plain: ({ state }) => state },
   { head: 'QOS', plain: ({ qos }) => qos },
   { head: 'ALLOWED', plain: ({ allowed }) => (allowed ? 'yes' : 'no') },

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { TenantFigures, TenantReport } from '../broker/tenant-figures.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './admin/table.ts'
+import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
-import { bytesText, many } from './store/text.ts'
+import { bytesText, many } from './text.ts'
 
 /** `godwit tenants`: shows the figures of each tenant on a node. */
 export function tenantsCommand(io: Io): Command {

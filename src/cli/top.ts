@@ -2,12 +2,12 @@ import type { Command } from 'commander'
 import type { Busiest } from '../admin/busiest.ts'
 import type { SlowClient } from '../admin/slow.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { type Column, numbers, rowsText } from './admin/table.ts'
+import { type Column, numbers, rowsText, shortened } from './output.ts'
 import { decimal } from './flags.ts'
 import { follow } from './follow.ts'
 import type { Io } from './io.ts'
 import { screenOf, type StatusAnswer } from './status.ts'
-import { bytesText, cell } from './store/text.ts'
+import { bytesText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 interface TopFlags extends AdminFlags {
@@ -123,17 +123,17 @@ const clientColumns: readonly Column<{
   readonly client: string
   readonly tenant?: string | undefined
 }>[] = [
-  { head: 'BUSIEST CLIENT', plain: ({ client }) => client, shown: ({ client }) => cell(client) },
+  shortened('BUSIEST CLIENT', ({ client }) => client),
   { head: 'TENANT', plain: ({ tenant = '' }) => tenant },
   { head: 'NODE', plain: ({ node }) => node },
 ]
 
 const topicColumns: readonly Column<{ readonly filter: string }>[] = [
-  { head: 'BUSIEST TOPICS', plain: ({ filter }) => filter, shown: ({ filter }) => cell(filter) },
+  shortened('BUSIEST TOPICS', ({ filter }) => filter),
 ]
 
 const slowColumns: readonly Column<SlowClient>[] = [
-  { head: 'SLOW SUBSCRIBER', plain: ({ client }) => client, shown: ({ client }) => cell(client) },
+  shortened('SLOW SUBSCRIBER', ({ client }) => client),
   { head: 'ADDRESS', plain: ({ remote }) => remote },
   numbers(
     'NO ACK FOR',

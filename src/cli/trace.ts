@@ -1,11 +1,11 @@
 import { type Command, Argument } from 'commander'
+import { pathWith } from '../admin/requests.ts'
 import type { TraceStepRecord } from '../admin/routes/traces.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { jsonLines, queryText } from './admin/list.ts'
-import { tellSilent } from './events.ts'
 import { decimal, duration } from './flags.ts'
-import { follow, Positions } from './follow.ts'
+import { follow, type LiveAnswer, LiveReader } from './follow.ts'
 import { type Io, note } from './io.ts'
+import { jsonLines } from './output.ts'
 import { escapeControls } from './terminal.ts'
 
 interface TraceFlags extends AdminFlags {
@@ -15,16 +15,7 @@ interface TraceFlags extends AdminFlags {
   readonly json?: true
 }
 
-interface TraceResponse {
-  readonly nodes: readonly {
-    readonly node: string
-    readonly steps: readonly TraceStepRecord[]
-    readonly next: number
-    readonly missed: boolean
-    readonly running: boolean
-  }[]
-  readonly unreachable?: readonly string[]
-}
+type TraceResponse = LiveAnswer<{ readonly steps: readonly TraceStepRecord[]; readonly running: boolean }>
 
 type ShownStep = TraceStepRecord & { readonly node: string }
 
@@ -51,28 +42,19 @@ export function traceCommand(io: Io): Command {
 
 async function trace(target: { kind: string; value: string }, flags: TraceFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const positions = new Positions()
-  const silent = new Set<string>()
+  const reader = new LiveReader(io, 'steps')
   const endMs = Date.now() + flags.for * 1000
   const start = async (): Promise<void> => {
     const seconds = Math.max(1, Math.ceil((endMs - Date.now()) / 1000))
-    const started = await client.post<TraceResponse>('/v1/trace', {
-      ...target,
-      seconds,
-      payloads: flags.payload === true,
-    })
-    positions.begin(started)
+    reader.begin(
+      await client.post<TraceResponse>('/v1/trace', { ...target, seconds, payloads: flags.payload === true }),
+    )
   }
   await start()
   note(io, `following ${target.kind} ${escapeControls(target.value)} for ${flags.for} s; Ctrl-C ends it`)
   await follow(io, flags.interval * 1000, async () => {
-    const answer = await client.get<TraceResponse>(`/v1/trace?${queryText({ ...target, after: positions.after })}`)
-    positions.update(answer)
-    tellSilent(answer.unreachable ?? [], silent, io)
-    for (const { node, missed } of answer.nodes)
-      if (missed) note(io, `node ${escapeControls(node)}: some steps came too fast and are missing here`)
-    const steps = answer.nodes.flatMap(({ node, steps: own }) => own.map((step) => ({ node, ...step })))
-    steps.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
+    const answer = await client.get<TraceResponse>(pathWith('/v1/trace', { ...target, after: reader.after }))
+    const steps = reader.read(answer, (part) => part.steps)
     io.stdout.write(flags.json ? jsonLines(steps) : steps.map(lineOf).join(''))
     if (Date.now() >= endMs) return true
     // A node has joined or was started again.

@@ -1,6 +1,7 @@
 import { Command } from 'commander'
 import { gathered } from './flags.ts'
 import type { Io } from './io.ts'
+import { type ShowFlags, showFlags } from './output.ts'
 
 /** `godwit users`: manages the users file of a broker. */
 export function usersCommand(io: Io): Command {
@@ -79,12 +80,9 @@ function removeCommand(io: Io): Command {
 }
 
 function listCommand(io: Io): Command {
-  return command('ls', 'list the users')
-    .option('--json', 'print JSON')
-    .option('--no-headers', 'print no column names')
-    .action(async (flags: FileFlags & { readonly json?: true; readonly headers: boolean }) =>
-      (await import('./users/list.ts')).list(flags, io),
-    )
+  return showFlags(command('ls', 'list the users')).action(async (flags: FileFlags & ShowFlags) =>
+    (await import('./users/list.ts')).list(flags, io),
+  )
 }
 
 const importHelp = `

@@ -1,13 +1,12 @@
 import type { Command } from 'commander'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { jsonLines } from './admin/list.ts'
-import { showFlags, type ShowFlags } from './admin/table.ts'
+import { jsonLines, showFlags, type ShowFlags } from './output.ts'
 import { decimal, whole } from './flags.ts'
 import { follow } from './follow.ts'
 import { type Io, note } from './io.ts'
 import type { StatusAnswer } from './status.ts'
-import { sum } from './store/figures.ts'
 import { escapeControls } from './terminal.ts'
+import { clockText, sum } from './text.ts'
 
 interface WatchFlags extends AdminFlags, ShowFlags {
   readonly interval: number
@@ -87,5 +86,5 @@ function print(figures: WatchFigures, index: number, { json, headers }: ShowFlag
     `${stdout.isTTY ? cells.map(padded).join(' ') : cells.join('\t')}\n`
   if (headers && (stdout.isTTY ? index % linesPerHeader : index) === 0) stdout.write(line(names))
   const values = Object.keys(heads).map((key) => String(figures[key as keyof WatchFigures]))
-  stdout.write(line([stdout.isTTY ? now.toTimeString().slice(0, 8) : now.toISOString(), ...values]))
+  stdout.write(line([stdout.isTTY ? clockText(now) : now.toISOString(), ...values]))
 }

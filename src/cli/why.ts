@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
+import { pathWith } from '../admin/requests.ts'
 import type { RecentMessageRecord } from '../admin/routes/messages.ts'
 import { type Check, type Verdict, verdictOf } from '../admin/verdict.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from './admin/client.ts'
-import { queryText } from './admin/list.ts'
 import { qos, topicName, whole } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
-import { table } from './store/text.ts'
+import { clockText, table } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 interface WhyFlags extends AdminFlags {
@@ -62,15 +62,10 @@ export function whyCommand(io: Io): Command {
 }
 
 /** A client without a session is an answer, too. */
-async function found(
-  admin: AdminClient,
-  path: string,
-  query: Parameters<typeof queryText>[0],
-  client: string,
-): Promise<NodeExplanation> {
+async function found(admin: AdminClient, path: string, query: object, client: string): Promise<NodeExplanation> {
   try {
     const { recent = [], ...answer } = await admin.get<Omit<NodeExplanation, 'recent'> & Partial<NodeExplanation>>(
-      `${path}?${queryText(query)}`,
+      pathWith(path, query),
     )
     return { ...answer, recent }
   } catch (fault) {
@@ -96,7 +91,7 @@ function textOf({ node, checks, recent }: NodeExplanation, { answer, text }: Ver
     escapeControls(what),
   ])
   const earlier = recent.map(({ state, text: what, at }) => {
-    return ['', at === undefined ? '' : new Date(at).toTimeString().slice(0, 8), state, escapeControls(what)]
+    return ['', at === undefined ? '' : clockText(at), state, escapeControls(what)]
   })
   const where = node === undefined ? '' : `on node ${escapeControls(node)}\n`
   const past = earlier.length === 0 ? '' : `\nrecent messages on this topic:\n${table(earlier)}`

@@ -1,6 +1,6 @@
 import { PassThrough } from 'node:stream'
 import { describe, expect, test } from 'vitest'
-import { createLog } from '../../src/cli/log.ts'
+import { createLog } from '../../src/cli/logger.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { eachRow, join } from '../standard/kit.ts'
 import { block, bytes, connect, hex, only5, packet, text, u16, versions, type Version } from '../standard/wire.ts'

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { performanceData, stateOf } from '../../src/cli/check/result.ts'
-import { samplesOf } from '../../src/cli/check/samples.ts'
+import { samplesOf } from '../../src/cli/admin/samples.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { listenerTls, makeCertificates } from '../support/certificates.ts'
 import { freePort } from '../support/program.ts'
@@ -24,8 +24,8 @@ test.each([
 
 test('reads the samples of Prometheus', () => {
   expect(samplesOf('# HELP a b\na 1\nb{x="c\\"d"} 2.5e3\n')).toEqual([
-    { name: 'a', label: undefined, value: 1 },
-    { name: 'b', label: 'c"d', value: 2500 },
+    { name: 'a', labels: {}, value: 1 },
+    { name: 'b', labels: { x: 'c"d' }, value: 2500 },
   ])
 })
 

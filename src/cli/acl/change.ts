@@ -1,21 +1,18 @@
 import { chmodSync, readFileSync, statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { type Rule, ruleText } from '../../access/rules.ts'
-import { issueText, type ParsedFile, parseFile } from '../../config/file.ts'
-import { faultText } from '../../config/files.ts'
+import { issueText, parseFile } from '../../config/file.ts'
 import { permissionsSchema } from '../../config/permissions.ts'
-import { ConfigError, type Problem } from '../../config/problem.ts'
-import { changeOwned, OwnedFileError } from '../../platform/files/owned-file.ts'
+import { changeOwned } from '../../platform/files/owned-file.ts'
 import type { AclChangeFlags, AclSetFlags } from '../acl.ts'
+import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { confirm } from '../confirm.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { readTextFile } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { withRule } from './rules-text.ts'
 
-interface RulesFile extends ParsedFile {
-  readonly text: string
+interface RulesFile extends ConfigFile {
   readonly rules: readonly Rule[]
 }
 
@@ -35,7 +32,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const old = flags.rule === undefined ? undefined : described(file, flags.rule)
   const at = flags.rule === undefined ? file.rules.length : flags.rule - 1
   const text = withRule(file.text, at, written)
-  verify(file, text, [...file.rules.slice(0, at), rule, ...file.rules.slice(at + 1)])
+  verify(file, text, file.rules.toSpliced(at, 1, rule))
   if (file.rules.length === 0 && !hasAclFile(file))
     note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
   if (flags.dryRun) return void io.stdout.write(text)
@@ -54,13 +51,9 @@ export async function removeRule(number: number, flags: AclChangeFlags, io: Io):
       'this is the last rule, and without rules everything is allowed: add another one first',
     )
   const text = withRule(file.text, number - 1, undefined)
-  verify(
-    file,
-    text,
-    file.rules.filter((_, at) => at !== number - 1),
-  )
+  verify(file, text, file.rules.toSpliced(number - 1, 1))
   if (flags.dryRun) return void io.stdout.write(text)
-  await confirm(io, `Remove ${old}?`, flags.yes ?? false)
+  await confirm(io, `Remove ${old}?`, flags.yes)
   await save(file, text)
   note(io, `removed ${old}\n${reminder}`)
 }
@@ -87,20 +80,11 @@ function checked(written: object): Rule {
   throw usage(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
 }
 
-/** The files that the configuration names are not read: rules can be written before they exist. */
 function open({ config }: AclChangeFlags, { env }: Io): RulesFile {
   const source = config ?? env['GODWIT_CONFIG']
   if (!source) throw usage('name the configuration: --config FILE')
-  let text: string
-  try {
-    text = readTextFile(source)
-  } catch (fault) {
-    throw new CliError(Exit.config, `cannot read ${source}: ${faultText(fault)}`)
-  }
-  const problems: Problem[] = []
-  const file = parseFile(source, text, problems)
-  if (!file) throw new ConfigError(problems)
-  return { ...file, text, rules: (file.values.permissions ?? []) as Rule[] }
+  const file = readConfigFile(source)
+  return { ...file, rules: (file.values.permissions ?? []) as Rule[] }
 }
 
 function hasAclFile({ values }: RulesFile): boolean {
@@ -126,14 +110,11 @@ function verify({ source, written }: RulesFile, text: string, rules: readonly Ru
 
 async function save({ source, text: before }: RulesFile, text: string): Promise<void> {
   const { mode } = statSync(source)
-  try {
-    await changeOwned(source, (current) => {
-      if (current !== before) throw new CliError(Exit.failure, `another program has changed ${source}: try again`)
-      return readFileSync(source).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text
-    })
-  } catch (fault) {
-    throw fault instanceof OwnedFileError ? new CliError(Exit.config, fault.message) : fault
-  }
+  await changeOwned(source, (current) => {
+    if (current !== before) throw new CliError(Exit.failure, `another program has changed ${source}: try again`)
+    return readFileSync(source).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text
+  })
+
   // `changeOwned` makes the file unreadable for other users, and the broker may be one of them.
   if (statSync(source).mode !== mode) chmodSync(source, mode)
 }

@@ -1,6 +1,6 @@
 import { actionsOf, type Statement, whoText } from '../../access/rules.ts'
 import type { AclSourceFlags } from '../acl.ts'
-import { type Column, rowsText, type ShowFlags } from '../admin/table.ts'
+import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
 import { type Io, note } from '../io.ts'
 import { readRules } from './source.ts'
 
@@ -12,7 +12,7 @@ export function listRules(flags: AclSourceFlags & ShowFlags, io: Io): void {
     .flatMap(({ stages }) => stages)
     .flatMap(({ statements }) => statements)
     .map((statement, at) => rowOf(statement, at < numbered ? at + 1 : null))
-  io.stdout.write(flags.json ? `${JSON.stringify({ schemaVersion: 1, rules })}\n` : rowsText(rules, columns, flags, io))
+  io.stdout.write(flags.json ? jsonLines([{ rules }]) : rowsText(rules, columns, flags, io))
   if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
 }
 

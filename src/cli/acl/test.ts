@@ -2,6 +2,7 @@ import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../ac
 import type { AclTestFlags } from '../acl.ts'
 import { usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
 import { readRules } from './source.ts'
 
@@ -13,8 +14,7 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usage('--retain and --will need pub')
   const answer = checked(() => answerOf(policies, subject, { ...question, retain, will }))
-  if (flags.json)
-    io.stdout.write(`${JSON.stringify({ schemaVersion: 1, ...answerRecord(question, subject, answer) })}\n`)
+  if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
   else {
     io.stdout.write(text(question, answer))
     for (const line of answer.unusable) note(io, `note: ${escapeControls(line)}`)

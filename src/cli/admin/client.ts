@@ -1,9 +1,10 @@
 import { request } from 'node:http'
 import { Command } from 'commander'
-import { hostPortText, parseHostPort } from '../../config/host-port.ts'
 import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin-files.ts'
-import { withContext } from '../contexts.ts'
-import { usage } from '../flags.ts'
+import { withoutBrackets } from '../client/endpoint.ts'
+import { adminAddress, withContext } from '../context/file.ts'
+import { userFault } from '../errors.ts'
+import { dataDirectory, dataHelp } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 
@@ -19,7 +20,7 @@ export interface AdminFlags {
 export function adminCommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
-    .option('--data <directory>', 'data directory of the node (default: GODWIT_DATA, or else ./godwit-data)')
+    .option('--data <directory>', dataHelp)
     .option('--admin <host:port>', 'admin listener of the node, if its data directory is not on this machine')
     .option(
       '--token-file <file>',
@@ -58,14 +59,13 @@ export class AdminClient {
   /** @throws CliError when the node or its token cannot be found */
   static async of(given: AdminFlags, env: Io['env']): Promise<AdminClient> {
     const flags = withContext(given, env)
-    const data = flags.data ?? (env['GODWIT_DATA'] || './godwit-data')
+    const data = dataDirectory(flags.data, env)
     const tokenFile = flags.tokenFile ?? (env['GODWIT_ADMIN_TOKEN_FILE'] || tokenFileOf(data))
-    const url = flags.admin === undefined ? await announced(data) : named(flags.admin)
+    const url = flags.admin === undefined ? await announced(data) : new URL(`http://${adminAddress(flags.admin)}`)
     try {
       return new AdminClient(url, readToken(tokenFile))
     } catch (fault) {
-      if ((fault as Error).name !== 'AdminTokenError') throw fault
-      throw new CliError(Exit.data, (fault as Error).message)
+      throw userFault(fault) ?? fault
     }
   }
 
@@ -129,7 +129,7 @@ export class AdminClient {
       const { hostname, port, origin } = this.#url
       const json = body && JSON.stringify(body)
       const asked = request({
-        host: hostname.replace(/^\[|\]$/g, ''),
+        host: withoutBrackets(hostname),
         port,
         method,
         path,
@@ -142,10 +142,11 @@ export class AdminClient {
       })
       const late = () => asked.destroy(new CliError(Exit.timeout, `no answer from ${origin} in time`))
       const timer = Number.isFinite(mostMs) ? setTimeout(late, mostMs) : undefined
-      asked.on('error', (fault: Error & { code?: string }) => {
+      const fail = (fault: Error): void => {
         clearTimeout(timer)
         reject(fault instanceof CliError ? fault : new CliError(Exit.failure, failure(origin, fault)))
-      })
+      }
+      asked.on('error', fail)
       asked.on('response', (response) => {
         const chunks: Buffer[] = []
         let bytes = 0
@@ -158,7 +159,7 @@ export class AdminClient {
           clearTimeout(timer)
           resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() })
         })
-        response.on('error', (fault) => reject(new CliError(Exit.failure, failure(origin, fault))))
+        response.on('error', fail)
       })
       asked.end(json)
     })
@@ -183,12 +184,6 @@ async function announced(data: string): Promise<URL> {
   if (url.hostname === '0.0.0.0') url.hostname = '127.0.0.1'
   if (url.hostname === '[::]') url.hostname = '[::1]'
   return url
-}
-
-function named(text: string): URL {
-  const address = parseHostPort(text)
-  if (typeof address === 'string') throw usage(`--admin: ${JSON.stringify(text)}: ${address}`)
-  return new URL(`http://${hostPortText(address)}`)
 }
 
 function exitOf(status: number): Exit {

@@ -1,10 +1,11 @@
 import type { Command } from 'commander'
+import { pathWith } from '../../admin/requests.ts'
 import { whole } from '../flags.ts'
 import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
-import { countText } from '../store/text.ts'
+import { countText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
-import { type Column, rowsText, type ShowFlags } from './table.ts'
+import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
 
 /** Flags of commands that show a list. */
 export interface ListFlags extends AdminFlags, ShowFlags {
@@ -37,7 +38,7 @@ export function listFlags(command: Command): Command {
  */
 export async function showList<Row extends object>(
   path: string,
-  query: Readonly<Record<string, string | number | boolean | undefined>>,
+  query: object,
   columns: readonly Column<Row>[],
   flags: ListFlags,
   io: Io,
@@ -51,7 +52,7 @@ export async function showList<Row extends object>(
   let total = 0
   do {
     const asked = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
-    const page = await client.get<PageAnswer<Row>>(`${path}?${queryText(asked)}`)
+    const page = await client.get<PageAnswer<Row>>(pathWith(path, asked))
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0
     const lines = flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
@@ -69,18 +70,6 @@ export async function showList<Row extends object>(
 /** The only node that was asked did not answer. */
 export function noAnswer(node: string): CliError {
   return new CliError(Exit.failure, `node ${escapeControls(node)} did not answer`)
-}
-
-/** Items as NDJSON, each with the version of the format. */
-export function jsonLines(items: readonly object[]): string {
-  return items.map((item) => `${JSON.stringify({ schemaVersion: 1, ...item })}\n`).join('')
-}
-
-export function queryText(values: Readonly<Record<string, string | number | boolean | undefined>>): string {
-  const given = Object.entries(values).flatMap(([name, value]) =>
-    value === undefined ? [] : [[name, String(value)] as [string, string]],
-  )
-  return new URLSearchParams(given).toString()
 }
 
 function drained({ stdout }: Io): Promise<void> {

@@ -5,11 +5,12 @@ import { DataSnapshot } from '../../platform/files/data-snapshot.ts'
 import { createFolder, sync } from '../../platform/files/file-system.ts'
 import { version } from '../../version.ts'
 import type { BackupFlags } from '../backup.ts'
-import { withFileFaults } from '../file-fault.ts'
-import { usage } from '../flags.ts'
+import { withFileFaults } from '../errors.ts'
+import { dataDirectory, usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
+import { jsonLines } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
-import { dataDirectory, type FileCopier, timeName, withCopier } from './files.ts'
+import { type FileCopier, timeName, withCopier } from './files.ts'
 import { type BackupFile, contentText, type Manifest, summaryOf, writeManifest } from './manifest.ts'
 import { inspectStore, type StoreContent } from './verify.ts'
 
@@ -17,7 +18,7 @@ const maxCopies = 4
 
 /** `godwit backup create`. */
 export function create(directory: string, flags: BackupFlags, io: Io): Promise<void> {
-  const source = dataDirectory(flags.data, io)
+  const source = resolve(dataDirectory(flags.data, io.env))
   if ((resolve(directory) + sep).startsWith(source + sep))
     throw usage(`${directory} is inside the data directory: name a directory outside of it`)
   return withFileFaults(`create a backup in ${directory}`, async () => {
@@ -43,7 +44,7 @@ export function create(directory: string, flags: BackupFlags, io: Io): Promise<v
 }
 
 function report(backup: string, manifest: Manifest, { json }: BackupFlags, io: Io): void {
-  io.stdout.write(`${json ? JSON.stringify({ schemaVersion: 1, ...summaryOf(backup, manifest) }) : backup}\n`)
+  io.stdout.write(json ? jsonLines([summaryOf(backup, manifest)]) : `${backup}\n`)
   note(io, `backed up ${contentText(manifest)}`)
   if (!manifest.sound) throw new CliError(Exit.failure, `${manifest.source} is damaged; the backup has the same damage`)
 }

@@ -5,9 +5,9 @@ import { dirname, join, resolve } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { filesBelow, type SnapshotFile, stateEntries } from '../../platform/files/data-snapshot.ts'
 import { createFolder, sync } from '../../platform/files/file-system.ts'
-import { showProgress } from '../bench/report.ts'
 import { CliError, Exit, interruption, type Io } from '../io.ts'
-import { bytesText } from '../store/text.ts'
+import { Progress } from '../progress.ts'
+import { bytesText } from '../text.ts'
 import type { BackupFile, Manifest } from './manifest.ts'
 
 /** Each piece is synced, so that a sync of the broker on the same disk never waits for a whole file. */
@@ -81,18 +81,14 @@ export async function withCopier<T>(io: Io, work: (copier: FileCopier) => Promis
   const copier = new FileCopier()
   const interrupted = interruption(io)
   interrupted.asked.catch(() => (copier.interrupted = true))
-  const progress = showProgress(io.stderr)
-  progress.begin(() => `${bytesText(copier.bytesRead)} read`)
+  const progress = new Progress(io)
+  progress.poll(() => `${bytesText(copier.bytesRead)} read`)
   try {
     return await work(copier)
   } finally {
     progress.end()
     interrupted.stop()
   }
-}
-
-export function dataDirectory(given: string | undefined, { env }: Io): string {
-  return resolve(given ?? (env['GODWIT_DATA'] || './godwit-data'))
 }
 
 /** A time for names of files: `20260131T120000.000Z`. */

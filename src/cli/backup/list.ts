@@ -1,10 +1,9 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { jsonLines } from '../admin/list.ts'
-import { type Column, numbers, rowsText, type ShowFlags } from '../admin/table.ts'
-import { withFileFaults } from '../file-fault.ts'
+import { withFileFaults } from '../errors.ts'
+import { type Column, numbers, printRows, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { bytesText } from '../store/text.ts'
+import { bytesText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { type BackupSummary, manifestName, readManifest, summaryOf } from './manifest.ts'
 
@@ -23,7 +22,7 @@ export async function list(directory: string, flags: ShowFlags, io: Io): Promise
       note(io, escapeControls((fault as Error).message))
     }
   rows.sort((a, b) => Date.parse(a.created) - Date.parse(b.created))
-  io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+  printRows(rows, columns, flags, io)
   if (unreadable > 0) throw new CliError(Exit.failure, '')
 }
 

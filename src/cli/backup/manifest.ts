@@ -5,8 +5,7 @@ import { z } from 'zod'
 import { stateEntries } from '../../platform/files/data-snapshot.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { CliError, Exit } from '../io.ts'
-import { sum } from '../store/figures.ts'
-import { bytesText, many } from '../store/text.ts'
+import { bytesText, many, sum } from '../text.ts'
 
 // A backup is a directory:
 //

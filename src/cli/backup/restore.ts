@@ -7,11 +7,11 @@ import { createFolder, namesIn, sync } from '../../platform/files/file-system.ts
 import { FolderLock, LockedError } from '../../platform/files/folder-lock.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../confirm.ts'
-import { withFileFaults } from '../file-fault.ts'
-import { usage } from '../flags.ts'
+import { withFileFaults } from '../errors.ts'
+import { dataDirectory, usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
-import { dataDirectory, timeName, withCopier } from './files.ts'
+import { timeName, withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest } from './manifest.ts'
 
 /** Inside the data directory, which may be a mount point and so cannot be renamed. */
@@ -19,7 +19,7 @@ const draftName = 'restore.partial'
 
 /** `godwit restore`. */
 export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<void> {
-  const data = dataDirectory(flags.data, io)
+  const data = resolve(dataDirectory(flags.data, io.env))
   const inUse = (fault: unknown): never => {
     throw fault instanceof LockedError
       ? new CliError(Exit.data, `${data} is ${fault.message}: stop the broker first`)
@@ -36,7 +36,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
       await readBackup(backup, manifest, undefined, io)
       return note(io, `would restore ${content}`)
     }
-    if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes ?? false)
+    if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes)
     createFolder(data)
     const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)
     // Checked again, because a broker may have run before the lock was taken.

@@ -1,8 +1,9 @@
 import { join } from 'node:path'
 import { verifyStore } from '../../store/inspect/verify.ts'
 import type { BackupFlags } from '../backup.ts'
-import { withFileFaults } from '../file-fault.ts'
+import { withFileFaults } from '../errors.ts'
 import { CliError, Exit, type Io } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { figuresOf } from '../store/figures.ts'
 import { withStore } from '../store/open.ts'
 import { escapeControls } from '../terminal.ts'
@@ -18,8 +19,7 @@ export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<v
     const changed = await withCopier(io, (copier) => copier.check(backup, manifest))
     const damage = changed.length > 0 ? changed : (await inspectStore(backup)).damage
     const sound = damage.length === 0
-    if (json)
-      io.stdout.write(`${JSON.stringify({ schemaVersion: 1, ...summaryOf(backup, manifest), sound, damage })}\n`)
+    if (json) printRecord(io, { ...summaryOf(backup, manifest), sound, damage })
     else if (sound) io.stdout.write(`nothing is damaged: ${contentText(manifest)}\n`)
     else io.stdout.write(damage.map((line) => `${escapeControls(line)}\n`).join(''))
     if (!sound) throw new CliError(Exit.failure, `${backup} is damaged`)

@@ -1,4 +1,4 @@
-import type { BenchClient, ClientRole } from './client.ts'
+import type { ClientRole } from './client.ts'
 import { Fleet } from './fleet.ts'
 import { connectFrame } from './frames.ts'
 import type { CommonOptions } from './options.ts'
@@ -32,7 +32,6 @@ export class Bench {
   readonly problems: string[] = []
   readonly #startUs: number
   readonly #keepAliveSeconds: number
-  moved: (client?: BenchClient) => void = () => {}
 
   constructor(
     readonly options: CommonOptions,
@@ -49,13 +48,13 @@ export class Bench {
       ...(pw === undefined ? {} : { password: pw }),
     }
     this.fleet = new Fleet(login, this.dial(options.port), this.tally, this.watch)
-    this.fleet.moved = (client) => this.moved(client)
+
     host.begun(() => `${this.fleet.connected} connected, ${this.tally.sent} sent, ${this.tally.received} received`)
   }
 
   /** To another port of the same host. */
   dial(port: number): Dial {
-    return this.host.dial({ host: this.options.host, port }, (client?: BenchClient) => this.moved(client))
+    return this.host.dial({ host: this.options.host, port }, () => this.fleet.moved())
   }
 
   role(name: string, persistent = false): ClientRole {

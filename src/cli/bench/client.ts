@@ -1,12 +1,16 @@
 import { parser } from 'mqtt-packet'
-import { disconnectFrame, type Login } from './frames.ts'
-import type { Inspector, BenchSender, Wire } from './sender.ts'
+import { type BenchVersion, disconnectFrame, type Login } from './frames.ts'
+import { Inspector } from './payload-checker.ts'
+import type { BenchSender, Wire } from './sender.ts'
 import type { Tally } from './tally.ts'
 
-export interface ClientEvents {
-  ready(client: BenchClient): void
-  /** The client has disconnected in order. */
-  left(client: BenchClient): void
+/** What the clients of a run share, and their events. */
+export interface ClientContext {
+  readonly login: Login
+  readonly tally: Tally
+  nowUs(): number
+  /** The client is connected and subscribed, or has disconnected if that is its role. */
+  ready(): void
   /** The client could not connect, or lost its connection. */
   lost(client: BenchClient, why: string): void
   /** The client has received data, so more messages may be allowed in flight. */
@@ -21,7 +25,7 @@ export interface ClientRole {
   readonly resumes?: boolean
   /** Disconnects when it is ready, without reading messages, so that they stay in the queue of its session. */
   readonly leaves?: boolean
-  readonly inspector?: Inspector
+  readonly inspector?: Inspector | undefined
 }
 
 let acks = Buffer.allocUnsafeSlow(1 << 18)
@@ -36,16 +40,18 @@ export class BenchClient {
   sender: BenchSender | undefined = undefined
   /** Receive maximum of the broker, from CONNACK (5.0). */
   receiveMaximum = 65_535
+  readonly #tally: Tally
+  readonly #version: BenchVersion
   #acked = 0
 
   constructor(
     readonly role: ClientRole,
-    readonly login: Login,
     readonly wire: Wire,
-    readonly tally: Tally,
-    readonly events: ClientEvents,
-    readonly nowUs: () => number,
-  ) {}
+    readonly context: ClientContext,
+  ) {
+    this.#tally = context.tally
+    this.#version = context.login.version
+  }
 
   /** The socket is open. */
   open(): void {
@@ -55,8 +61,8 @@ export class BenchClient {
   /** The socket was closed, or could not be opened. */
   closed(why: string): void {
     if (this.phase === 'closed') return
-    if (this.phase === 'leaving') this.events.left(this)
-    else this.events.lost(this, why)
+    if (this.phase === 'leaving') this.context.ready()
+    else this.context.lost(this, why)
     this.phase = 'closed'
   }
 
@@ -68,7 +74,7 @@ export class BenchClient {
 
   /** Processes the complete frames in bytes[from … to). @returns the position of the first incomplete one */
   receive(bytes: Buffer, from: number, to: number): number {
-    this.tally.lastUs = this.nowUs()
+    this.#tally.lastUs = this.context.nowUs()
     if (acks.length < to - from) acks = Buffer.allocUnsafeSlow(to - from)
     let at = from
     while (to - at >= 2) {
@@ -94,14 +100,14 @@ export class BenchClient {
       this.wire.write(Buffer.from(acks.subarray(0, this.#acked)))
       this.#acked = 0
     }
-    this.events.moved(this)
+    this.context.moved(this)
     return at
   }
 
   #published(bytes: Buffer, head: number, body: number, end: number): void {
     if (this.role.leaves) return
-    this.tally.received++
-    if (head & 8) this.tally.duplicates++
+    this.#tally.received++
+    if (head & 8) this.#tally.duplicates++
     const qos = (head >> 1) & 3
     const inspector = this.role.inspector
     if (qos === 0 && !inspector) return
@@ -111,7 +117,7 @@ export class BenchClient {
       at += 2
     }
     if (!inspector) return
-    if (this.login.version === 5) at = afterProperties(bytes, at)
+    if (this.#version === 5) at = afterProperties(bytes, at)
     inspector.see(bytes, at, end)
   }
 
@@ -138,7 +144,7 @@ export class BenchClient {
       case 6:
         return this.#acknowledge(0x70, bytes, body)
       case 13:
-        this.tally.pongs++
+        this.#tally.pongs++
         return
       default:
         return this.#onConnack(bytes.subarray(at, end))
@@ -147,11 +153,11 @@ export class BenchClient {
 
   /** Decodes the rare packets CONNACK, SUBACK and DISCONNECT with mqtt-packet. */
   #onConnack(frame: Buffer): void {
-    const reader = parser({ protocolVersion: this.login.version })
+    const reader = parser({ protocolVersion: this.#version })
     reader.on('error', (error: Error) => this.#leave(`it sent invalid MQTT: ${error.message}`))
     reader.on('packet', (packet) => {
       if (packet.cmd === 'connack') {
-        const code = (this.login.version === 5 ? packet.reasonCode : packet.returnCode) ?? 0
+        const code = (this.#version === 5 ? packet.reasonCode : packet.returnCode) ?? 0
         if (code !== 0) return this.#leave(`it refused the connection with code ${code}`)
         this.receiveMaximum = packet.properties?.receiveMaximum ?? 65_535
         if (!this.role.subscribe || (this.role.resumes && packet.sessionPresent)) return this.#ready()
@@ -170,10 +176,10 @@ export class BenchClient {
   #ready(): void {
     if (this.role.leaves) {
       this.phase = 'leaving'
-      return this.wire.end(disconnectFrame(this.login.version))
+      return this.wire.end(disconnectFrame(this.#version))
     }
     this.phase = 'ready'
-    this.events.ready(this)
+    this.context.ready()
   }
 
   #leave(why: string): void {

@@ -1,13 +1,13 @@
 import { Command, Option } from 'commander'
-import { decimal, qos, usage, whole } from '../flags.ts'
+import { decimal, protocolVersion, qos, usage, whole } from '../flags.ts'
 import { CliError, Exit, note, type Io, silenced } from '../io.ts'
+import { Progress } from '../progress.ts'
 import type { BenchHost, BenchOutcome } from './bench.ts'
 import type { BenchVersion } from './frames.ts'
 import { type CommonOptions, type ConnectOptions, faultOf, modes, type BenchPublishOptions } from './options.ts'
 import type { SubscribeOptions } from './options.ts'
-import { exitOf, render, showProgress } from './report.ts'
+import { exitOf, render } from './report.ts'
 import { tcpDial } from './socket.ts'
-import { protocolVersion } from './version.ts'
 
 const mostClients = 1_000_000
 const mostMessages = 1e12
@@ -132,7 +132,7 @@ async function publish(name: string, io: Io, flags: PublishFlags): Promise<void>
   const options = { ...flags, subscribers, subQos }
   const fault = faultOf(options)
   if (fault !== undefined) throw usage(fault)
-  await conclude(name, io, options, async (host) => (await import('./run.ts')).runPublish(options, host))
+  await conclude(name, io, options, async (host) => new (await import('./run.ts')).PublishRun(options, host).run())
 }
 
 async function conclude(
@@ -142,7 +142,7 @@ async function conclude(
   run: (host: BenchHost) => Promise<BenchOutcome>,
 ): Promise<void> {
   const io = options.quiet ? silenced(given) : given
-  const progress = showProgress(io.stderr)
+  const progress = new Progress(io)
   const outcome = await run({
     dial: tcpDial,
     nowUs: () => performance.now() * 1000,
@@ -150,8 +150,8 @@ async function conclude(
       const { user, system } = process.cpuUsage()
       return user + system
     },
-    begun: progress.begin,
-  }).finally(progress.end)
+    begun: (status) => progress.poll(status),
+  }).finally(() => progress.end())
   io.stdout.write(render(name, outcome, options, io.stdout.isTTY ?? false))
   for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)
   const exit = exitOf(outcome)

@@ -1,4 +1,4 @@
-import { BenchClient, type ClientEvents, type ClientRole } from './client.ts'
+import { BenchClient, type ClientContext, type ClientRole } from './client.ts'
 import type { Login } from './frames.ts'
 import type { Dial } from './socket.ts'
 import type { Tally } from './tally.ts'
@@ -8,7 +8,7 @@ import type { Ending, Watch } from './watch.ts'
 const connectSettleSeconds = 10
 
 /** The clients of a run. Counts refused and lost ones. */
-export class Fleet implements ClientEvents {
+export class Fleet implements ClientContext {
   /** Connected clients, without those that leave at once. */
   readonly #clients: BenchClient[] = []
   connected = 0
@@ -18,7 +18,8 @@ export class Fleet implements ClientEvents {
   ending: Ending = 'done'
   /** Why clients were lost, and how many for each reason. */
   readonly reasons = new Map<string, number>()
-  moved: (client: BenchClient) => void = () => {}
+  /** Called when a client has received data, and without a client when a socket has sent all of its data. */
+  moved: (client?: BenchClient) => void = () => {}
   #dialed = 0
   #dialNext: () => void = () => {}
 
@@ -31,7 +32,7 @@ export class Fleet implements ClientEvents {
 
   /**
    * Connects `count` more, `atOnce` at a time, and waits until each is ready, has left if that is its role, or is refused.
-   * @param dial how: default as all
+   * @param dial for clients that connect to another port
    */
   async connect(
     count: number,
@@ -65,14 +66,14 @@ export class Fleet implements ClientEvents {
     for (const client of this.#clients) client.end()
   }
 
-  ready(_client: BenchClient): void {
+  nowUs(): number {
+    return this.watch.nowUs()
+  }
+
+  ready(): void {
     this.connected++
     this.#dialNext()
     this.watch.poke()
-  }
-
-  left(client: BenchClient): void {
-    this.ready(client)
   }
 
   lost(client: BenchClient, why: string): void {
@@ -89,7 +90,7 @@ export class Fleet implements ClientEvents {
 
   #open(role: ClientRole, clients: BenchClient[], dial: Dial): void {
     dial(this.#dialed++, (wire) => {
-      const client = new BenchClient(role, this.login, wire, this.tally, this, this.watch.nowUs)
+      const client = new BenchClient(role, wire, this)
       clients.push(client)
       if (!role.leaves) this.#clients.push(client)
       return client

@@ -56,8 +56,18 @@ export const sequenceAt = 12 // uint32, from 1
 export const stampBytes = 8
 export const orderBytes = 16
 
+interface BatchOptions {
+  readonly topic: string
+  readonly qos: QoS
+  readonly version: BenchVersion
+  readonly payloadBytes: number
+  /** Size of the batch, unless a single frame is larger. */
+  readonly mostBytes: number
+}
+
 /** A batch of identical PUBLISH frames. Publishers write it at once, or copy it and set packet ids. */
 export class FrameBatch {
+  readonly qos: QoS
   readonly bytes: Buffer
   readonly frameBytes: number
   readonly frames: number
@@ -65,13 +75,8 @@ export class FrameBatch {
   readonly idAt: number
   readonly payloadAt: number
 
-  constructor(
-    topic: string,
-    readonly qos: QoS,
-    version: BenchVersion,
-    payloadBytes: number,
-    mostBytes: number,
-  ) {
+  constructor({ topic, qos, version, payloadBytes, mostBytes }: BatchOptions) {
+    this.qos = qos
     const payload = Buffer.alloc(payloadBytes, 'x')
     const frame = generate(
       { cmd: 'publish', topic, qos, payload, dup: false, retain: false, ...(qos > 0 ? { messageId: 1 } : {}) },

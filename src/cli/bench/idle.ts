@@ -18,7 +18,7 @@ export async function runSubscribe(options: SubscribeOptions, host: BenchHost): 
   if (!persistent) [startUs, startCpuUs] = [host.nowUs(), host.cpuUs()]
   const isDone = (): boolean =>
     count === undefined ? host.nowUs() - startUs >= seconds * 1e6 : tally.received >= count
-  bench.moved = () => watch.poke()
+  fleet.moved = () => watch.poke()
   const ending = await watch.until(isDone, () => tally.received, Number.POSITIVE_INFINITY)
   const took = (host.nowUs() - startUs) / 1e6
   const generatorCpu = (host.cpuUs() - startCpuUs) / 1e6 / took

@@ -1,4 +1,5 @@
-import { type FrameBatch, orderBytes, publisherAt, sequenceAt, stampAt, stampBytes } from './frames.ts'
+import { type FrameBatch, publisherAt, sequenceAt, stampAt } from './frames.ts'
+import { Histogram } from './histogram.ts'
 import type { Tally } from './tally.ts'
 
 export interface Wire {
@@ -20,31 +21,46 @@ const lastId = 65_535
 /** Above this number of unsent bytes, no further batch is written. */
 const fullBytes = 65_536
 
+export interface SenderOptions {
+  /** Number of the publisher. */
+  readonly index: number
+  readonly batch: FrameBatch
+  readonly wire: Wire
+  readonly tally: Tally
+  /** QoS 1 and 2: how many messages may wait for their acknowledgement. */
+  readonly window: number
+  /** Writes the publisher and a sequence number into each payload. */
+  readonly numbered: boolean
+  /** Records the time from the due time of a message to its acknowledgement. Each `send` then needs that due time. */
+  readonly ackLatency: Histogram | undefined
+}
+
 /** Sends the messages of one publisher: assigns packet ids, limits messages in flight, and matches acknowledgements. */
 export class BenchSender {
+  readonly index: number
+  readonly batch: FrameBatch
+  readonly wire: Wire
+  readonly window: number
   sent = 0
   inFlight = 0
+  readonly #tally: Tally
+  readonly #ackLatency: Histogram | undefined
   readonly #states: Uint8Array
   /** When the message of a packet id was due, where that is measured. */
   readonly #dueUs: Float64Array
   readonly #numbered: boolean
   #packetId = 0
 
-  constructor(
-    readonly index: number,
-    readonly batch: FrameBatch,
-    readonly wire: Wire,
-    readonly tally: Tally,
-    /** QoS 1 and 2: how many may wait for their acknowledgement. */
-    public window: number,
-    payloadBytes: number,
-    order: boolean,
-    /** Gets the time from a message's due time to its acknowledgement. All messages need a stamp then. */
-    readonly latency?: (us: number) => void,
-  ) {
+  constructor({ index, batch, wire, tally, window, numbered, ackLatency }: SenderOptions) {
+    this.index = index
+    this.batch = batch
+    this.wire = wire
+    this.window = window
+    this.#tally = tally
+    this.#ackLatency = ackLatency
     this.#states = new Uint8Array(batch.qos > 0 ? lastId + 1 : 0)
-    this.#dueUs = new Float64Array(latency && batch.qos > 0 ? lastId + 1 : 0)
-    this.#numbered = order && payloadBytes >= orderBytes
+    this.#dueUs = new Float64Array(ackLatency && batch.qos > 0 ? lastId + 1 : 0)
+    this.#numbered = numbered
   }
 
   /**
@@ -56,7 +72,7 @@ export class BenchSender {
     const { batch } = this
     let left = most
     while (left > 0 && this.wire.pendingBytes < fullBytes) {
-      const frames = Math.min(left, batch.frames, this.#room(Math.min(left, batch.frames)))
+      const frames = this.#room(Math.min(left, batch.frames))
       if (frames === 0) break
       const plain = batch.bytes.subarray(0, frames * batch.frameBytes)
       const same = batch.qos === 0 && !this.#numbered && stampUs === undefined
@@ -64,23 +80,23 @@ export class BenchSender {
       this.sent += frames
       left -= frames
     }
-    this.tally.sent += most - left
+    this.#tally.sent += most - left
     return most - left
   }
 
   /** @param type the packet's: 4 PUBACK, 5 PUBREC, 7 PUBCOMP. @returns whether a PUBREL is due. */
   acknowledged(type: number, id: number, reason: number): boolean {
     if (this.#states[id] !== type) {
-      this.tally.strayAcks++
+      this.#tally.strayAcks++
       return false
     }
-    if (reason >= 0x80) this.tally.rejected++
+    if (reason >= 0x80) this.#tally.rejected++
     else if (type === pubrec) {
       this.#states[id] = pubcomp
       return true
     } else {
-      this.tally.acked++
-      this.latency?.(this.tally.lastUs - this.#dueUs[id]!)
+      this.#tally.acked++
+      this.#ackLatency?.record(this.#tally.lastUs - this.#dueUs[id]!)
     }
     this.#states[id] = free
     this.inFlight--
@@ -103,7 +119,7 @@ export class BenchSender {
         bytes[at + idAt] = id >> 8
         bytes[at + idAt + 1] = id
         this.#states[id] = qos === 1 ? puback : pubrec
-        if (this.latency) this.#dueUs[id] = stampUs!
+        if (this.#ackLatency) this.#dueUs[id] = stampUs!
       }
       if (stampUs !== undefined) bytes.writeDoubleLE(stampUs, at + payloadAt + stampAt)
       if (this.#numbered) {
@@ -113,32 +129,5 @@ export class BenchSender {
     }
     if (qos > 0) this.inFlight += frames
     return bytes
-  }
-}
-
-/** Reads the payloads that one subscriber gets. */
-export class Inspector {
-  readonly #latest: Uint32Array
-
-  constructor(
-    readonly tally: Tally,
-    /** 0: the order is not looked at. */
-    publishers: number,
-    /** Each subscriber gets all messages, unlike the members of a shared subscription. */
-    readonly whole: boolean,
-    readonly latency?: (us: number) => void,
-  ) {
-    this.#latest = new Uint32Array(publishers)
-  }
-
-  see(bytes: Buffer, from: number, to: number): void {
-    if (this.latency && to - from >= stampBytes) this.latency(this.tally.lastUs - bytes.readDoubleLE(from + stampAt))
-    if (this.#latest.length === 0 || to - from < orderBytes) return
-    const publisher = bytes.readUInt32LE(from + publisherAt)
-    const sequence = bytes.readUInt32LE(from + sequenceAt)
-    const latest = this.#latest[publisher]
-    if (latest === undefined || sequence <= latest) return void this.tally.outOfOrder++
-    if (this.whole) this.tally.gaps += sequence - latest - 1
-    this.#latest[publisher] = sequence
   }
 }

@@ -1,11 +1,11 @@
 import type { ClusterStatus } from '../../admin/control.ts'
+import { pathWith } from '../../admin/requests.ts'
 import { parseEndpoint } from '../client/endpoint.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
-import { queryText } from '../admin/list.ts'
 import { CliError, Exit, type Io } from '../io.ts'
-import { bytesText, many } from '../store/text.ts'
+import { bytesText, many, sum } from '../text.ts'
 import type { CheckMeasurement } from './result.ts'
-import { type Sample, samplesOf } from './samples.ts'
+import { type Sample, samplesOf } from '../admin/samples.ts'
 
 export interface NodeFlags extends AdminFlags {
   readonly node?: string
@@ -43,7 +43,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
 
 export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
-  const { nodes, state } = await client.get<ClusterStatus>(`/v1/cluster?${queryText({ node: flags.node })}`)
+  const { nodes, state } = await client.get<ClusterStatus>(pathWith('/v1/cluster', { node: flags.node }))
   const members = nodes.filter((node) => !['left', 'evicted'].includes(node.state))
   const lost = nodes.filter(isUnreachable)
   const names = lost.length === 0 ? '' : `: ${lost.map(({ node }) => node).join(', ')}`
@@ -80,7 +80,7 @@ export async function queue(flags: NodeFlags & { readonly client?: string }, io:
     return { text: `${many(value, 'message')} queued`, name: 'queued', value, unit: '' }
   }
   const admin = await AdminClient.of(flags, io.env)
-  const path = `/v1/sessions/${encodeURIComponent(id)}?${queryText({ node: flags.node })}`
+  const path = pathWith(`/v1/sessions/${encodeURIComponent(id)}`, { node: flags.node })
   const { queued } = await admin.get<{ readonly queued: number }>(path)
   return { text: `${many(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
 }
@@ -94,7 +94,7 @@ export async function certificate(flags: NodeFlags, io: Io): Promise<CheckMeasur
   if (!first) throw new CliError(Exit.notFound, 'this node has no certificates')
   const value = Math.floor((first.value * 1000 - Date.now()) / dayMs)
   const when = new Date(first.value * 1000).toISOString().slice(0, 10)
-  const text = `the certificate of ${first.label ?? 'a listener'} ${value < 0 ? 'has expired' : 'expires'} on ${when}`
+  const text = `the certificate of ${first.labels['listener'] ?? 'a listener'} ${value < 0 ? 'has expired' : 'expires'} on ${when}`
   return { text, name: 'days', value, unit: 'd' }
 }
 
@@ -106,12 +106,12 @@ export async function lag(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
 
 async function scraped(flags: NodeFlags, io: Io): Promise<readonly Sample[]> {
   const client = await AdminClient.of(flags, io.env)
-  return samplesOf(await client.text(`/metrics?${queryText({ node: flags.node })}`))
+  return samplesOf(await client.text(pathWith('/metrics', { node: flags.node })))
 }
 
 /** The sum over all labels. */
 function valueOf(samples: readonly Sample[], name: string, missing: string): number {
   const found = samples.filter((sample) => sample.name === name)
   if (found.length === 0) throw new CliError(Exit.notFound, missing)
-  return found.reduce((sum, { value }) => sum + value, 0)
+  return sum(found, ({ value }) => value)
 }

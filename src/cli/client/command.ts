@@ -1,5 +1,5 @@
 import { Command, type Option } from 'commander'
-import { readFile } from './tls.ts'
+import { readFile } from '../read-file.ts'
 
 /** A command that also takes its options from a file (`-o`), as Mosquitto's clients do. */
 export class ClientCommand extends Command {

@@ -55,7 +55,12 @@ export function clientFlags(command: Command, defaultVersion = 'mqttv311'): Comm
     .addOption(new Option('--ws', 'connect by WebSocket, with the path /mqtt').conflicts('url'))
     .addOption(
       new Option('--unix <path>', 'connect to a Unix domain socket, such as /run/mosquitto.sock').conflicts([
-        ...['host', 'port', 'url', 'ws', 'proxy', 'bindAddress'],
+        'host',
+        'port',
+        'url',
+        'ws',
+        'proxy',
+        'bindAddress',
       ]),
     )
     .option(

@@ -63,8 +63,8 @@ const fields: Record<string, Make> = {
       .join(' '),
   R: property('responseTopic'),
   S: property('subscriptionIdentifier'),
-  f: ({ payload }) => (payload.length === 4 ? payload.readFloatLE().toFixed(6) : undefined),
-  d: ({ payload }) => (payload.length === 8 ? payload.readDoubleLE().toFixed(6) : undefined),
+  f: float(4, 6),
+  d: float(8, 6),
 }
 const chosenByClient = new Set('tpjJCDPR')
 // What mosquitto_sub pads with zeros, pads at all, and cuts.
@@ -120,10 +120,7 @@ export function parseFormat(text: string): Format {
 /** A field with a precision, which is a number of decimals, or the length of groups of hexadecimal digits. */
 function precise(field: string, precision: number, separator = ' ', whole: string): Make {
   const make = found(fields, field, whole)
-  if (field === 'f')
-    return ({ payload }) => (payload.length === 4 ? payload.readFloatLE().toFixed(precision) : undefined)
-  if (field === 'd')
-    return ({ payload }) => (payload.length === 8 ? payload.readDoubleLE().toFixed(precision) : undefined)
+  if (field === 'f' || field === 'd') return float(field === 'f' ? 4 : 8, precision)
   if ((field !== 'x' && field !== 'X') || precision === 0) return make
   return (message) => {
     const digits = make(message) as string
@@ -131,6 +128,13 @@ function precise(field: string, precision: number, separator = ' ', whole: strin
       digits.slice(at * precision, (at + 1) * precision),
     )
     return groups.join(separator)
+  }
+}
+
+function float(bytes: 4 | 8, decimals: number): Make {
+  return ({ payload }) => {
+    if (payload.length !== bytes) return undefined
+    return (bytes === 4 ? payload.readFloatLE() : payload.readDoubleLE()).toFixed(decimals)
   }
 }
 

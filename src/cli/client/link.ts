@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream'
-import { MqttClient, UniqueMessageIdProvider, type IPublishPacket } from 'mqtt'
+import { MqttClient, UniqueMessageIdProvider, type IClientOptions, type IPublishPacket } from 'mqtt'
 import { Reason } from '../../mqtt/reason.ts'
 import { CliError, Exit, note, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
@@ -11,6 +11,26 @@ import { openStream } from './stream.ts'
 
 /** Handles a message. It is acknowledged, and the next one read, when the promise resolves. False: not acknowledged. */
 export type Receive = (topic: string, packet: IPublishPacket, client: MqttClient) => Promise<boolean> | boolean
+
+class ReceivingClient extends MqttClient {
+  readonly #receive: Receive | undefined
+  /** The topic of the current message. Its packet may have only a topic alias. */
+  #topic = ''
+
+  constructor(open: () => Duplex, options: IClientOptions, receive: Receive | undefined) {
+    super(open, options)
+    this.#receive = receive
+    this.on('message', (topic) => (this.#topic = topic))
+  }
+
+  /** mqtt.js reads the next packet when `done` is called, and acknowledges this one unless it got an error. */
+  override handleMessage(packet: IPublishPacket, done: (fault?: Error) => void): void {
+    const settle = (taken: boolean): void => done(taken ? undefined : new Error('not taken'))
+    const taken = this.#receive?.(this.#topic, packet, this) ?? false
+    if (typeof taken === 'boolean') settle(taken)
+    else taken.then(settle, () => settle(false))
+  }
+}
 
 /** A connection to a broker, with clear error messages. The constructor connects. */
 export class ClientLink {
@@ -33,15 +53,15 @@ export class ClientLink {
       // mqtt.js does not report errors without a code, such as those of web servers that are not brokers.
       return stream.on('error', (fault) => (this.#fault ??= fault))
     }
-    this.client = new MqttClient(open, {
+    const options = {
       ...settings.options,
       reconnectPeriod: reconnect ? 1000 : 0,
       connectTimeout: 15_000,
       // A busy broker may accept a later attempt; `#untilLost` knows which refusals are final.
       reconnectOnConnackError: reconnect,
       messageIdProvider: new UniqueMessageIdProvider(),
-    })
-    this.#deliver(receive)
+    }
+    this.client = new ReceivingClient(open, options, receive)
     this.#watch(io)
     this.ready = new Promise((resolve, reject) => {
       this.client.once('connect', () => resolve())
@@ -89,18 +109,6 @@ export class ClientLink {
       })
     })
     return this.#fault
-  }
-
-  // mqtt.js reads the next packet when the callback runs, and acknowledges this one unless it got an error.
-  #deliver(receive: Receive | undefined): void {
-    let topic = ''
-    this.client.on('message', (name) => (topic = name))
-    this.client.handleMessage = (packet, done) => {
-      const settle = (taken: boolean): void => done(taken ? undefined : new Error('not taken'))
-      const taken = receive ? receive(topic, packet, this.client) : false
-      if (typeof taken === 'boolean') settle(taken)
-      else taken.then(settle, () => settle(false))
-    }
   }
 
   #watch(io: Io): void {

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import type { IPublishPacket } from 'mqtt'
 
 /** A message as it arrived. */
@@ -18,7 +19,7 @@ export function userProperties({ packet }: ReceivedMessage): readonly (readonly 
 /** One line of `sub --json`. Payloads that are not UTF-8 are encoded in base64. */
 export function jsonLine(message: ReceivedMessage): string {
   const { topic, payload, packet, at } = message
-  const text = asText(payload)
+  const encoding = isUtf8(payload) ? 'utf8' : 'base64'
   const { userProperties: _grouped, correlationData, ...properties } = packet.properties ?? {}
   const user = userProperties(message)
   const record = {
@@ -29,8 +30,8 @@ export function jsonLine(message: ReceivedMessage): string {
     retain: packet.retain,
     ...(packet.dup && { dup: true }),
     ...(packet.messageId && { messageId: packet.messageId }),
-    payload: text ?? payload.toString('base64'),
-    encoding: text === undefined ? 'base64' : 'utf8',
+    payload: payload.toString(encoding),
+    encoding,
     ...(packet.properties && {
       properties: {
         ...properties,
@@ -40,14 +41,4 @@ export function jsonLine(message: ReceivedMessage): string {
     }),
   }
   return JSON.stringify(record)
-}
-
-const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-
-function asText(bytes: Buffer): string | undefined {
-  try {
-    return utf8.decode(bytes)
-  } catch {
-    return undefined
-  }
 }

@@ -1,9 +1,9 @@
 import { readFileSync, statSync } from 'node:fs'
 import { Option, type Command } from 'commander'
-import { faultText } from '../../config/files.ts'
 import { usage } from '../flags.ts'
 import { lineBatches, wholeInput } from '../input.ts'
-import { CliError, Exit, type Io } from '../io.ts'
+import type { Io } from '../io.ts'
+import { readWith } from '../read-file.ts'
 import { mostBytes } from './publisher.ts'
 
 /** The values of `payloadFlags`, by commander's names. */
@@ -39,18 +39,18 @@ export async function singlePayload(flags: PayloadFlags, io: Io): Promise<Buffer
   if (flags.stdinLine) return undefined
   if (flags.file === undefined)
     throw usage('name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)')
-  try {
-    // Checked before reading, because Node cannot read files of 2 GiB.
-    const { size } = statSync(flags.file)
-    if (size > mostBytes) throw new Error(`it has ${size} bytes, and an MQTT packet ${mostBytes} at most`)
-    return readFileSync(flags.file)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot read ${flags.file}: ${faultText(fault)}`)
-  }
+  return readWith(flags.file, readPayload)
 }
 
 /** The lines of stdin, in batches. `over` closes stdin, which would keep the process running. */
 export function stdinLines(io: Io, over: AbortSignal): AsyncGenerator<readonly Buffer[]> {
   over.addEventListener('abort', () => io.stdin.destroy())
   return lineBatches(io.stdin)
+}
+
+function readPayload(file: string): Buffer {
+  // Checked before reading, because Node cannot read files of 2 GiB.
+  const { size } = statSync(file)
+  if (size > mostBytes) throw new Error(`it has ${size} bytes, and an MQTT packet ${mostBytes} at most`)
+  return readFileSync(file)
 }

@@ -1,11 +1,13 @@
+import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
-import { usage } from '../flags.ts'
+import { topicName, usage } from '../flags.ts'
 import { CliError, Exit, silenced, type Io } from '../io.ts'
+import { readFile } from '../read-file.ts'
 import { defaultPort, webSocketPath, withoutBrackets, type Endpoint } from './endpoint.ts'
 import { forever, type ClientFlags } from './flags.ts'
 import { parseProperties, type PropertyCommand, type PropertySets } from './properties.ts'
 import type { ConnectionRoute } from './stream.ts'
-import { readFile, tlsFlagOf, tlsOptions, wantsTls } from './tls.ts'
+import { tlsFlagOf, tlsOptions, wantsTls } from './tls.ts'
 
 /** Connection settings of `pub`, `sub` and `rr`. */
 export interface ClientSettings {
@@ -46,9 +48,7 @@ export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientK
   const expiry = flags.sessionExpiryInterval ?? (flags.disableCleanSession ? forever : undefined)
   if (expiry !== undefined) connect['sessionExpiryInterval'] ??= expiry
   if (kind.receiveMaximum !== undefined) connect['receiveMaximum'] ??= kind.receiveMaximum
-  const random = Math.floor(Math.random() * 2 ** 32)
-    .toString(16)
-    .padStart(8, '0')
+  const random = randomBytes(4).toString('hex')
   return {
     route,
     version,
@@ -130,4 +130,16 @@ function readProperties(words: readonly string[], allowed: readonly PropertyComm
 
 function firstLine(file: string): string {
   return readFile(file).split(/\r?\n/, 1)[0]!
+}
+
+/** The topic to publish to: that of -t, or else of the URL. @throws CliError when there is none */
+export function publishTopic(flag: string | undefined, { route }: ClientSettings): string {
+  const fromUrl = route.endpoint.topic
+  if (flag !== undefined) return flag
+  if (fromUrl === undefined) throw usage('name a topic: -t TOPIC')
+  try {
+    return topicName(fromUrl)
+  } catch (fault) {
+    throw usage(`-L: ${(fault as Error).message}`)
+  }
 }

@@ -8,6 +8,7 @@ import { isEncrypted } from '../../platform/tls/contexts.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
+import { readFile, readWith } from '../read-file.ts'
 
 /** The values of `tlsFlags`, by commander's names. */
 export interface TlsFlags {
@@ -88,15 +89,6 @@ export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptio
   }
 }
 
-/** Reads a text file. @throws CliError that names it */
-export function readFile(file: string): string {
-  try {
-    return readText(file)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot read ${file}: ${faultText(fault)}`)
-  }
-}
-
 function tlsVersion(text: string): tls.SecureVersion {
   const version = versions.get(text.toLowerCase())
   if (!version) throw new InvalidArgumentError('It is tlsv1.3, tlsv1.2 or tlsv1.1.')
@@ -135,18 +127,10 @@ function readKey(file: string): string {
 /** The certificates in a folder. OpenSSL links each file a second time, by the hash of its name. */
 function certificatesIn(folder: string): readonly string[] {
   const found = new Set<string>()
-  for (const name of listFolder(folder))
+  for (const name of readWith(folder, (path) => readdirSync(path)))
     for (const [certificate] of textOf(join(folder, name)).matchAll(certificates)) found.add(certificate)
   if (found.size === 0) throw new CliError(Exit.failure, `there are no certificates in PEM format in ${folder}`)
   return [...found]
-}
-
-function listFolder(folder: string): readonly string[] {
-  try {
-    return readdirSync(folder)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot read ${folder}: ${faultText(fault)}`)
-  }
 }
 
 /** Empty for what cannot hold certificates for us: binary and unreadable files, folders, pipes and dangling links. */

@@ -1,8 +1,8 @@
 import { Command } from 'commander'
 import { initCluster } from '../../platform/identity/cluster-directory.ts'
 import { type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
-import { withIdentityFault } from './identity-fault.ts'
 
 const help = `
 Keep the directory secret: anyone who can read it can pose as any node of the cluster. Start nodes on this machine
@@ -17,8 +17,8 @@ export function initCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (directory: string, { json }: { json?: true }) => {
-      const clusterId = await withIdentityFault(() => initCluster(directory))
-      if (json) return void io.stdout.write(`${JSON.stringify({ schemaVersion: 1, clusterId, directory })}\n`)
+      const clusterId = await initCluster(directory)
+      if (json) return printRecord(io, { clusterId, directory })
       const word = shellWord(directory)
       note(io, `cluster ${clusterId} is in ${directory}; keep it secret. Start the first node:`)
       note(io, `  ${io.invocation} start --cluster ${word} --node a --cluster-listen 127.0.0.1:7001 --data ./a`)

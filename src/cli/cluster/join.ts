@@ -4,8 +4,8 @@ import { openDataFolder } from '../../platform/files/data-folder.ts'
 import { expiryOf, joinCluster } from '../../platform/identity/node-identity.ts'
 import { reading, usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
-import { withIdentityFault } from './identity-fault.ts'
 import { nodeName } from './identity-flags.ts'
 
 const help = `
@@ -34,7 +34,7 @@ export function joinCommand(io: Io): Command {
     .option('--data <directory>', 'data directory of this node (default: GODWIT_DATA)')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action((address: string, flags: JoinFlags) => withIdentityFault(() => join(address, flags, io)))
+    .action((address: string, flags: JoinFlags) => join(address, flags, io))
 }
 
 async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
@@ -46,7 +46,7 @@ async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
   const identity = await joinCluster({ address, joinToken, node: flags.node, data }).finally(() => folder.close())
   const { clusterId, node } = identity
   const expiresAt = new Date(expiryOf(identity)).toISOString()
-  if (flags.json) return void io.stdout.write(`${JSON.stringify({ schemaVersion: 1, clusterId, node, expiresAt })}\n`)
+  if (flags.json) return printRecord(io, { clusterId, node, expiresAt })
   note(io, `node ${node} has a certificate of cluster ${clusterId}, valid until ${expiresAt}. Start it:`)
   const words = `--node ${node} --join ${shellWord(address)} --cluster-listen HOST:PORT --data ${shellWord(data)}`
   note(io, `  ${io.invocation} start ${words}`)

@@ -1,18 +1,21 @@
 import type { Command } from 'commander'
 import type { LeftBehind } from '../../admin/control.ts'
+import { pathWith } from '../../admin/requests.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { printJson } from '../output.ts'
+import { many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../admin/client.ts'
-import { noteStaying, type Staying } from './staying.ts'
 
 const help = `
 The other nodes forget this node, and it ends. Its remaining sessions are not available until it is started again, and
 messages that it has stored for unreachable nodes may never be delivered. To move sessions first, use drain. To stop a
 node for a while, end its process instead: the other nodes then keep messages for it.`
 
-interface Left extends Staying {
+interface LeaveAnswer {
+  /** Addresses of the queues and streams that stay on the node. */
+  readonly sources?: readonly string[]
   readonly lost: LeftBehind
 }
 
@@ -25,17 +28,21 @@ export function leaveCommand(io: Io): Command {
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & { node?: string; yes?: true; json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const query = flags.node === undefined ? '' : `?node=${encodeURIComponent(flags.node)}`
-      const leave = (force: boolean) => client.post<Left>(`/v1/cluster/leave${query}`, { force })
+      const path = pathWith('/v1/cluster/leave', { node: flags.node })
+      const leave = (force: boolean) => client.post<LeaveAnswer>(path, { force })
       const answer = await leave(flags.yes ?? false).catch(async (fault: unknown) => {
         if (!(fault instanceof AdminRefusal) || fault.error !== 'would-lose') throw fault
-        await confirm(io, `${fault.message}. Leave anyway?`, false)
+        await confirm(io, `${fault.message}. Leave anyway?`)
         return leave(true)
       })
-      if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
+      if (flags.json) return printJson(io, answer)
       const { sessions, messages, waiting } = answer.lost
       note(io, 'the node has left the cluster, and stops')
-      noteStaying(answer, io)
+      for (const address of answer.sources ?? [])
+        note(
+          io,
+          `${escapeControls(address)} stays on the node: its messages are not available until the node is started again`,
+        )
       if (sessions > 0) note(io, `${many(sessions, 'session')} with ${many(messages, 'message')} remain on it`)
       for (const { node, messages } of waiting)
         note(io, `${many(messages, 'message')} for ${escapeControls(node)} remain on it`)

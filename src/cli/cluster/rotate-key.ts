@@ -3,8 +3,8 @@ import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../platform/identity/key-rotation.ts'
 import { usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
-import { withIdentityFault } from './identity-fault.ts'
 import { directoryOf, directoryOption, nodeName } from './identity-flags.ts'
 
 const help = `
@@ -43,7 +43,7 @@ export function rotateKeyCommand(io: Io): Command {
     )
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action((step: RotationStep | 'status', flags: RotateFlags) => withIdentityFault(() => rotate(step, flags, io)))
+    .action((step: RotationStep | 'status', flags: RotateFlags) => rotate(step, flags, io))
 }
 
 async function rotate(step: RotationStep | 'status', { cluster, without, json }: RotateFlags, io: Io): Promise<void> {
@@ -53,7 +53,7 @@ async function rotate(step: RotationStep | 'status', { cluster, without, json }:
   const directory = new ClusterDirectory(path)
   const nodes = directory.nodes()
   const next = nextStep(directory)
-  if (json) return void io.stdout.write(`${JSON.stringify({ schemaVersion: 1, next, nodes })}\n`)
+  if (json) return printRecord(io, { next, nodes })
   for (const { node, updated } of nodes) io.stdout.write(`${node}\t${updated ? 'up to date' : 'needs a restart'}\n`)
   const isApplied = nodes.every(({ updated }) => updated)
   if (!isApplied) {

@@ -2,10 +2,10 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
 import type { TableReport, Verified } from '../../admin/control.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { type Column, numbers, rowsText, type ShowFlags } from '../admin/table.ts'
+import { type Column, numbers, rowsText, type ShowFlags, showFlags } from '../output.ts'
 
 const help = `
 verify compares hashes of the tables with every node that this one has a link to. The exit code is 1 when tables
@@ -18,10 +18,10 @@ interface Routes {
 
 /** `godwit cluster routes [verify]`: shows and compares the subscription tables. */
 export function routesCommand(io: Io): Command {
-  return adminCommand('routes', 'show the subscription table of each node, and whether all nodes have the same')
+  return showFlags(
+    adminCommand('routes', 'show the subscription table of each node, and whether all nodes have the same'),
+  )
     .addArgument(new Argument('[verify]', 'compare the tables with those of the other nodes').choices(['verify']))
-    .option('--json', 'print JSON')
-    .option('--no-headers', 'print no column names')
     .addHelpText('after', help)
     .action(async (verify: string | undefined, flags: AdminFlags & ShowFlags) => {
       const client = await AdminClient.of(flags, io.env)

@@ -2,10 +2,10 @@ import type { Command } from 'commander'
 import type { ClusterStatus } from '../../admin/control.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Io } from '../io.ts'
-import { bytesText, many } from '../store/text.ts'
+import { bytesText, many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { type Column, numbers, rowsText, showFlags, type ShowFlags } from '../admin/table.ts'
+import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../output.ts'
 
 /** `godwit cluster status`: shows the nodes, and the messages queued for each. */
 export function statusCommand(io: Io): Command {
@@ -13,7 +13,7 @@ export function statusCommand(io: Io): Command {
   return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
     const client = await AdminClient.of(flags, io.env)
     const status = await client.get<ClusterStatus>('/v1/cluster')
-    if (flags.json) return void io.stdout.write(`${JSON.stringify(status)}\n`)
+    if (flags.json) return printJson(io, status)
     if (io.stdout.isTTY) io.stdout.write(summary(status))
     io.stdout.write(rowsText(status.nodes, columns, flags, io))
   })

@@ -2,7 +2,7 @@ import { Command } from 'commander'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { duration } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { withIdentityFault } from './identity-fault.ts'
+import { printRecord } from '../output.ts'
 import { directoryOf, directoryOption } from './identity-flags.ts'
 
 const help = `
@@ -27,12 +27,12 @@ export function tokenCommand(io: Io): Command {
     .option('--expires <time>', 'time for which the token is valid, such as 90s, 10m or 7d (default: 1h)', duration(30))
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async ({ cluster, expires = 3600, json }: TokenFlags) => {
+    .action(({ cluster, expires = 3600, json }: TokenFlags) => {
       const path = directoryOf(cluster, io)
       const expiresMs = Date.now() + expires * 1000
-      const token = await withIdentityFault(() => new ClusterDirectory(path).token(expiresMs))
+      const token = new ClusterDirectory(path).token(expiresMs)
       const expiresAt = new Date(expiresMs).toISOString()
-      if (json) return void io.stdout.write(`${JSON.stringify({ schemaVersion: 1, token, expiresAt })}\n`)
+      if (json) return printRecord(io, { token, expiresAt })
       io.stdout.write(`${token}\n`)
       note(io, `valid for one node, until ${expiresAt}`)
     })

@@ -8,6 +8,7 @@ import { readToken } from '../../platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { TlsContexts } from '../../platform/tls/contexts.ts'
 import { Exit, CliError, type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { load } from './load.ts'
 
 /** `godwit config check`. @throws ConfigError; with `--json` a CliError with the same exit code */
@@ -23,7 +24,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
     problems = fault.problems
   }
   if (flags.json) {
-    io.stdout.write(`${JSON.stringify({ schemaVersion: 1, valid: problems.length === 0, problems, warnings })}\n`)
+    printRecord(io, { valid: problems.length === 0, problems, warnings })
     if (problems.length > 0) throw new CliError(Exit.config, '')
     return
   }

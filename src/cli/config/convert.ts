@@ -3,6 +3,7 @@ import { loadConfig } from '../../config/config.ts'
 import { faultText, type ReadFile } from '../../config/files.ts'
 import { ConfigError, firstProblems, type Problem } from '../../config/problem.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { readTextFile } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { checkNamedFiles } from './check.ts'
@@ -21,8 +22,7 @@ export async function convert(file: string, { output, json }: ConvertFlags, io: 
   const { config } = conversion
   const problems = config === undefined ? [] : await problemsOf(config)
   if (config !== undefined && output !== undefined) create(output, config)
-  if (json)
-    io.stdout.write(`${JSON.stringify({ schemaVersion: 1, ...conversion, lines: lines.map(recordOf), problems })}\n`)
+  if (json) printRecord(io, { ...conversion, lines: lines.map(recordOf), problems })
   else {
     report(lines, conversion, io)
     if (output === undefined) io.stdout.write(config ?? '')

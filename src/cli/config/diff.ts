@@ -1,8 +1,7 @@
 import type { ConfigChange, Setting } from '../../admin/configuration.ts'
 import { changesOf, needsRestart, settingsOf } from '../../config/settings.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
-import { jsonLines } from '../admin/list.ts'
-import { type Column, rowsText, type ShowFlags } from '../admin/table.ts'
+import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { load } from './load.ts'
 import { valueText } from './show.ts'
@@ -21,7 +20,7 @@ export async function diff(
   const changes = changesOf(settingsIn(before), after === undefined ? await running(flags, io) : settingsIn(after))
   if (changes.length === 0) return note(io, 'no differences')
   const rows = changes.map((change) => ({ ...change, restart: needsRestart(change.key) }))
-  io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, changeColumns, flags, io))
+  printRows(rows, changeColumns, flags, io)
   throw new CliError(Exit.failure, '')
 }
 

@@ -1,9 +1,9 @@
 import type { ReloadReport } from '../../admin/configuration.ts'
+import { pathWith } from '../../admin/requests.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
-import { queryText } from '../admin/list.ts'
-import { rowsText, type ShowFlags } from '../admin/table.ts'
+import { printJson, rowsText, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { changeColumns } from './diff.ts'
 
@@ -17,12 +17,12 @@ export async function reload(flags: ReloadFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { dryRun = false, node } = flags
   const report = await client
-    .post<ReloadReport>(`/v1/config/reload?${queryText({ node })}`, { dryRun }, Infinity)
+    .post<ReloadReport>(pathWith('/v1/config/reload', { node }), { dryRun }, Infinity)
     .catch((fault: unknown) => {
       if (!(fault instanceof AdminRefusal) || fault.error !== 'invalid-configuration') throw fault
       throw new CliError(Exit.config, fault.message)
     })
-  if (flags.json) return void io.stdout.write(`${JSON.stringify(report)}\n`)
+  if (flags.json) return printJson(io, report)
   const { changes, restart, disconnected, clients, subscriptions } = report
   const rows = [
     ...changes.map((change) => ({ ...change, restart: false })),

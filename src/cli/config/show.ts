@@ -1,15 +1,14 @@
 import type { Setting } from '../../admin/configuration.ts'
 import type { Flags } from '../../config/overrides.ts'
 import { settingsOf } from '../../config/settings.ts'
-import { jsonLines } from '../admin/list.ts'
-import { type Column, rowsText, type ShowFlags } from '../admin/table.ts'
+import { type Column, printRows, type ShowFlags } from '../output.ts'
 import type { Io } from '../io.ts'
 import { load } from './load.ts'
 
 /** `godwit config show`. @throws ConfigError */
 export function show(flags: Flags & ShowFlags, io: Io): void {
   const settings = settingsOf(load(flags, io.env), { flags, env: io.env })
-  io.stdout.write(flags.json ? jsonLines(settings) : rowsText(settings, columns, flags, io))
+  printRows(settings, columns, flags, io)
 }
 
 const columns: readonly Column<Setting>[] = [

@@ -1,11 +1,10 @@
-import { jsonLines } from '../admin/list.ts'
-import { type Column, rowsText } from '../admin/table.ts'
-import { showProgress } from '../bench/report.ts'
+import { type Column, printRows } from '../output.ts'
 import { endpointUrl } from '../client/endpoint.ts'
 import type { ClientSettings } from '../client/settings.ts'
 import type { ConformanceFlags } from '../conformance.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
+import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
 import { UnsupportedFeature } from './client.ts'
 import { connectionChecks } from './connection-checks.ts'
@@ -42,8 +41,8 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
     interrupted.stop()
     stop.abort(fault)
   })
-  const progress = showProgress(io.stderr)
-  progress.begin(() => `${rows.length} of ${plan.length} checks`)
+  const progress = new Progress(io)
+  progress.poll(() => `${rows.length} of ${plan.length} checks`)
   for (const { version, clause, check } of plan) {
     if (stop.signal.aborted) break
     const outcome = await runCheck(check, new CheckScope(settings, version, flags), support.get(version)!, io)
@@ -51,7 +50,7 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
   }
   progress.end()
   interrupted.stop()
-  io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+  printRows(rows, columns, flags, io)
   const count = (wanted: CheckOutcome['result']): number => rows.filter(({ result }) => result === wanted).length
   note(io, `${count('pass')} passed, ${count('fail')} failed, ${count('skip')} skipped`)
   stop.signal.throwIfAborted()

@@ -1,13 +1,12 @@
 import { statSync } from 'node:fs'
 import { changeOwned } from '../../platform/files/owned-file.ts'
-import { jsonLines } from '../admin/list.ts'
-import { type Column, rowsText, type ShowFlags } from '../admin/table.ts'
+import { withFileFaults } from '../errors.ts'
+import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { confirm } from '../confirm.ts'
 import type { DefsFlags } from '../defs.ts'
-import { withFileFaults } from '../file-fault.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import { inertLines } from '../terminal.ts'
 import { changesBetween, type DefinitionChange, detailOf } from './definitions.ts'
 import { readDefinitions, readInstallation } from './read.ts'
@@ -15,14 +14,14 @@ import { prepareChanges } from './write.ts'
 
 /** `godwit defs export`. */
 export async function exportDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { config, definitions } = await readInstallation(flags.config, false, io)
+  const { config, definitions } = readInstallation(flags.config, false, io)
   if (config.values.auth?.mosquitto) note(io, 'the users and rules in the files of auth.mosquitto are not exported')
   const text = inertLines(`${JSON.stringify({ schemaVersion: 1, ...definitions }, undefined, 2)}\n`)
   if (file === '-') return void io.stdout.write(text)
   await withFileFaults(`write ${file}`, async () => {
     const existing = statSync(file, { throwIfNoEntry: false })
     if (existing && !existing.isFile()) throw usage(`${file} is not a regular file; - stands for stdout`)
-    if (existing) await confirm(io, `Replace ${file}?`, flags.yes ?? false)
+    if (existing) await confirm(io, `Replace ${file}?`, flags.yes)
     await changeOwned(file, () => text)
   })
   note(io, `wrote ${file}`)
@@ -30,7 +29,7 @@ export async function exportDefinitions(file: string, flags: DefsFlags, io: Io):
 
 /** `godwit defs diff`. */
 export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { definitions } = await readInstallation(flags.config, true, io)
+  const { definitions } = readInstallation(flags.config, true, io)
   const changes = changesBetween(definitions, await readDefinitions(file, io))
   if (changes.length === 0) return note(io, 'no differences')
   print(changes, flags, io)
@@ -39,7 +38,7 @@ export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): P
 
 /** `godwit defs import`. */
 export async function importDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const installation = await readInstallation(flags.config, true, io)
+  const installation = readInstallation(flags.config, true, io)
   const all = changesBetween(installation.definitions, await readDefinitions(file, io))
   const changes = flags.prune ? all : all.filter(({ action }) => action !== 'remove')
   if (changes.length === 0) return note(io, 'nothing to change')
@@ -47,7 +46,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   print(changes, flags, io)
   if (flags.dryRun) return note(io, `would make ${many(changes.length, 'change')}`)
   const lost = changes.filter(({ action }) => action !== 'add').length
-  if (lost > 0) await confirm(io, `Replace or remove ${many(lost, 'definition')}?`, flags.yes ?? false)
+  if (lost > 0) await confirm(io, `Replace or remove ${many(lost, 'definition')}?`, flags.yes)
   await withFileFaults('import the definitions', write)
   note(io, `made ${many(changes.length, 'change')}; for a running broker: ${io.invocation} config reload`)
 }
@@ -61,7 +60,7 @@ function print(changes: readonly DefinitionChange[], flags: ShowFlags, io: Io): 
     name: one.name,
     detail: detailOf(one),
   }))
-  io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+  printRows(rows, columns, flags, io)
 }
 
 const columns: readonly Column<ChangeRow>[] = [

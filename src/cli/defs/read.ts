@@ -4,43 +4,36 @@ import { parseHash } from '../../access/password-hash.ts'
 import { parseVerifier, scramMethod, type ScramVerifier } from '../../access/scram.ts'
 import type { FileUser, UserFields } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
-import { type ParsedFile, parseFile } from '../../config/file.ts'
-import { faultText } from '../../config/files.ts'
+import { parseFile } from '../../config/file.ts'
 import { ConfigError, type Problem } from '../../config/problem.ts'
 import { didYouMean } from '../../config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { decodeText, readText } from '../../platform/files/read-file.ts'
+import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { usage } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io } from '../io.ts'
+import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { readUsers } from '../users/file.ts'
 import { configSections, type DefinitionsFile, isRecord, sections } from './definitions.ts'
 
 /** The files of a broker, and the definitions in them. */
 export interface Installation {
-  readonly config: ParsedFile
-  readonly text: string
+  readonly config: ConfigFile
   readonly usersFile: string | undefined
   readonly definitions: DefinitionsFile
 }
 
 /** @param usersOptional the users file need not exist yet. @throws CliError, ConfigError */
-export async function readInstallation(
-  given: string | undefined,
-  usersOptional: boolean,
-  io: Io,
-): Promise<Installation> {
+export function readInstallation(given: string | undefined, usersOptional: boolean, io: Io): Installation {
   const file = given ?? io.env['GODWIT_CONFIG']
   if (!file || file === '-') throw usage('name the configuration file: --config FILE')
-  const text = await textOf(file, io)
-  const problems: Problem[] = []
-  const config = parseFile(file, text, problems)
-  if (!config) throw new ConfigError(problems)
+  const config = readConfigFile(file)
   const usersFile = usersFileOf(config)
   const users = usersFile === undefined ? [] : [...readUsers(usersFile, usersOptional)]
   const entries = Object.fromEntries(users.map(([name, user]) => [name, fieldsOf(user)]))
-  return { config, text, usersFile, definitions: { users: entries, ...sectionsOf(config.written as DefinitionsFile) } }
+  return { config, usersFile, definitions: { users: entries, ...sectionsOf(config.written as DefinitionsFile) } }
 }
 
 /** Reads and checks an exported file. @throws CliError, ConfigError */
@@ -77,7 +70,7 @@ async function textOf(file: string, io: Io): Promise<string> {
   try {
     return file === '-' ? decodeText(await wholeInput(io.stdin)) : readText(file)
   } catch (fault) {
-    throw new CliError(Exit.config, `cannot read ${file}: ${faultText(fault)}`)
+    throw readError(file, fault, Exit.config)
   }
 }
 

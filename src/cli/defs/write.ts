@@ -10,7 +10,8 @@ import { errorWithoutLines, type Installation } from './read.ts'
 
 /** Checks that the changes can be made. @returns a function that makes them. @throws CliError, ConfigError */
 export function prepareChanges(installation: Installation, changes: readonly DefinitionChange[]): () => Promise<void> {
-  const { config, text, usersFile } = installation
+  const { config, usersFile } = installation
+  const { text } = config
   const ofUsers = changes.filter(({ section }) => section === 'users')
   if (ofUsers.length > 0 && usersFile === undefined)
     throw new CliError(Exit.config, `${config.source} names no users file: auth: { users: FILE }`)

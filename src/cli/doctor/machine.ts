@@ -15,7 +15,7 @@ import type { Config } from '../../config/config.ts'
 import { isReadableByOthers } from '../../platform/files/file-access.ts'
 import { availableMemory } from '../../platform/memory.ts'
 import { maxSockets } from '../../platform/process.ts'
-import { bytesText, countText } from '../store/text.ts'
+import { bytesText, countText } from '../text.ts'
 import type { Finding } from './finding.ts'
 
 const fewSockets = 8192

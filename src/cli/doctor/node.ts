@@ -1,7 +1,7 @@
 import type { ClusterStatus } from '../../admin/control.ts'
 import { isUnreachable } from '../check/measure.ts'
 import type { AdminClient } from '../admin/client.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import type { Finding } from './finding.ts'
 
 const orphanedDays = 30

@@ -1,7 +1,7 @@
 import { ConfigError } from '../../config/problem.ts'
 import { AdminClient } from '../admin/client.ts'
-import { jsonLines } from '../admin/list.ts'
-import { type Column, rowsText } from '../admin/table.ts'
+import { dataDirectory } from '../flags.ts'
+import { type Column, jsonLines, rowsText } from '../output.ts'
 import { load } from '../config/load.ts'
 import type { DoctorFlags } from '../doctor.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
@@ -21,7 +21,7 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
     if (!(fault instanceof ConfigError)) throw fault
     findings.push(mistakes(fault.problems))
   }
-  const data = config?.data ?? flags.data ?? (io.env['GODWIT_DATA'] || './godwit-data')
+  const data = config?.data ?? dataDirectory(flags.data, io.env)
   const tokenFile = config?.admin?.tokenFile
   const client = await AdminClient.of({ data, ...(tokenFile !== undefined && { tokenFile }) }, io.env).catch(
     (fault: unknown) => {

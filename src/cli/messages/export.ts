@@ -3,10 +3,10 @@ import { createWriteStream, renameSync, rmSync, statSync } from 'node:fs'
 import type { Writable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { faultText } from '../../config/files.ts'
-import { jsonLines } from '../admin/list.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
-import { countText, many } from '../store/text.ts'
-import { Progress } from './progress.ts'
+import { jsonLines } from '../output.ts'
+import { countText, many } from '../text.ts'
+import { Progress } from '../progress.ts'
 
 export interface ExportPage<Cursor> {
   readonly items: readonly object[]

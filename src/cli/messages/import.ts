@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { Accepted, AcceptOptions, RefusedMessage } from '../../admin/publishing.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { countText, many } from '../store/text.ts'
+import { countText, many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
-import { Progress } from './progress.ts'
+import { Progress } from '../progress.ts'
 import { parseRecord } from './record.ts'
 import { type LineFile, withLines } from './source.ts'
 

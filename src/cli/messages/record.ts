@@ -5,7 +5,15 @@ type JsonFields = Readonly<Record<string, unknown>>
 
 /** What exports tell about a message besides its content. */
 const informative = new Set([
-  ...['schemaVersion', 'time', 'dup', 'messageId', 'bytes', 'ageSeconds', 'client', 'position', 'state'],
+  'schemaVersion',
+  'time',
+  'dup',
+  'messageId',
+  'bytes',
+  'ageSeconds',
+  'client',
+  'position',
+  'state',
 ])
 /** Properties of a connection, not of the message. */
 const hopProperties = new Set(['topicAlias', 'subscriptionIdentifier'])

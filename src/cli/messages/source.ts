@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { faultText, guessedText } from '../../config/files.ts'
-import { CliError, Exit, interruption, type Io, note } from '../io.ts'
-import { readTextPieces } from '../read-file.ts'
+import { guessedText } from '../../config/files.ts'
+import { interruption, type Io, note } from '../io.ts'
+import { readError, readTextPieces, readWith } from '../read-file.ts'
 
 export interface Line {
   /** From 1. */
@@ -51,7 +51,7 @@ export class LineFile {
     try {
       yield* readTextPieces(this.#path, false, guessed)
     } catch (fault) {
-      throw unreadable(this.name, fault)
+      throw readError(this.name, fault)
     }
   }
 }
@@ -67,7 +67,7 @@ export function withLines<T>(path: string, io: Io, work: (file: LineFile) => Pro
   return withTemporaryFile(name, io, async (file, copy) => {
     const source: Readable = path === '-' ? io.stdin : createReadStream(path)
     await pipeline(source, createWriteStream(copy, { mode: 0o600 })).catch((fault: unknown) => {
-      throw unreadable(name, fault)
+      throw readError(name, fault)
     })
     return work(file)
   })
@@ -94,15 +94,7 @@ export async function withTemporaryFile<T>(
 }
 
 function isFile(path: string): boolean {
-  try {
-    const found = statSync(path)
-    // A directory gets its own message when it is read.
-    return found.isFile() || found.isDirectory()
-  } catch (fault) {
-    throw unreadable(path, fault)
-  }
-}
-
-function unreadable(name: string, fault: unknown): CliError {
-  return new CliError(Exit.failure, `cannot read ${name}: ${faultText(fault)}`)
+  const found = readWith(path, (name) => statSync(name))
+  // A directory gets its own message when it is read.
+  return found.isFile() || found.isDirectory()
 }

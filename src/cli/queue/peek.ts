@@ -1,12 +1,10 @@
 import type { Command } from 'commander'
 import type { QueueItem } from '../../admin/queue.ts'
 import { AdminClient } from '../admin/client.ts'
-import { jsonLines } from '../admin/list.ts'
-import { type Column, numbers, rowsText, showFlags, type ShowFlags } from '../admin/table.ts'
+import { type Column, numbers, printRows, shortened, showFlags, type ShowFlags } from '../output.ts'
 import { whole } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { ageText } from '../retained/show.ts'
-import { bytesText, cell } from '../store/text.ts'
+import { ageText, bytesText } from '../text.ts'
 import { nameOf, type QueueFlags, queuePage, searchOf, selectionFlags, sessionCommand } from './session.ts'
 
 const help = `
@@ -43,25 +41,21 @@ async function peek(id: string, flags: PeekFlags, io: Io): Promise<void> {
     from = page.next
   } while (from !== undefined && items.length < limit)
   const shown = payload ? [...columns, payloadColumn] : columns
-  io.stdout.write(flags.json ? jsonLines(items) : rowsText(items, shown, flags, io))
+  printRows(items, shown, flags, io)
   if (from !== undefined && io.stderr.isTTY) note(io, 'more messages follow; --limit shows more')
 }
 
 const columns: readonly Column<QueueItem>[] = [
   numbers('POSITION', ({ position }) => position, String),
   { head: 'STATE', plain: ({ state }) => state },
-  { head: 'TOPIC', plain: ({ topic }) => topic ?? '-', shown: ({ topic }) => cell(topic ?? '-') },
+  shortened('TOPIC', ({ topic }) => topic),
   { head: 'QOS', plain: ({ qos }) => qos },
   optional('BYTES', ({ bytes }) => bytes, bytesText),
   optional('AGE', ({ ageSeconds }) => ageSeconds, ageText),
   { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
 ]
 
-const payloadColumn: Column<QueueItem> = {
-  head: 'PAYLOAD',
-  plain: ({ payload }) => payload ?? '-',
-  shown: ({ payload }) => cell(payload ?? '-'),
-}
+const payloadColumn: Column<QueueItem> = shortened('PAYLOAD', ({ payload }) => payload)
 
 /** A number that some messages do not have. */
 function optional(

@@ -4,7 +4,7 @@ import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { usage } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { nameOf, type QueueFlags, searchOf, selectionFlags, sessionCommand } from './session.ts'
 
@@ -53,8 +53,7 @@ async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
   }
   const found = flags.yes && !flags.dryRun ? undefined : await run(true)
   if (flags.dryRun) return report(found!, 'would be', io)
-  if (found && found.purged > 0)
-    await confirm(io, `Delete ${many(found.purged, 'message')} for ${escapeControls(id)}?`, false)
+  if (found && found.purged > 0) await confirm(io, `Delete ${many(found.purged, 'message')} for ${escapeControls(id)}?`)
   const purged = found?.purged === 0 ? found : await run(false)
   report(purged, purged.purged === 1 ? 'was' : 'were', io)
 }

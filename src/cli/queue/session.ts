@@ -2,8 +2,7 @@ import type { Command } from 'commander'
 import type { QueuePage, QueueSearch } from '../../admin/queue.ts'
 import type { SessionName } from '../../admin/sessions.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { duration } from '../flags.ts'
-import { topicFilter } from '../retained/search.ts'
+import { duration, topicFilter } from '../flags.ts'
 
 /** Flags that name a session and select messages of its queue. */
 export interface QueueFlags extends AdminFlags {
@@ -23,7 +22,7 @@ export function sessionCommand(name: string, description: string): Command {
 export function selectionFlags(command: Command): Command {
   return command
     .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
-    .option('--older-than <time>', 'only messages that were stored at least so long ago, such as 12h', duration(36_500))
+    .option('--older-than <time>', 'only messages that were stored at least so long ago, such as 12h', duration())
 }
 
 export function nameOf(id: string, { tenant, user }: QueueFlags): SessionName {

@@ -7,7 +7,7 @@ import { type Io, note, silenced } from '../io.ts'
 import { exportMessages } from '../messages/export.ts'
 import { importFlags, type ImportFlags, importLines, importMessages, type ImportTarget } from '../messages/import.ts'
 import { withTemporaryFile } from '../messages/source.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import { nameOf, type QueueFlags, queuePage, searchOf, selectionFlags, sessionCommand } from './session.ts'
 
 const exportHelp = `

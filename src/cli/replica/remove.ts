@@ -4,7 +4,7 @@ import { promiseOf } from '../../replica/procedure.ts'
 import { leaseMs } from '../../replica/replicator.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { bytesText } from '../store/text.ts'
+import { bytesText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { ask, type CopyFlags, type OpenCopy, withCopy } from './copy.ts'
 

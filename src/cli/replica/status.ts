@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { ReplicaReport } from '../../admin/routes/replica.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { type Column, rowsText, showFlags, type ShowFlags } from '../admin/table.ts'
+import { type Column, rowsText, showFlags, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { bytesText, countText } from '../store/text.ts'
+import { bytesText, countText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 
 interface ReplicaResponse {

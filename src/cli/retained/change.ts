@@ -1,17 +1,17 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
+import { pathWith } from '../../admin/requests.ts'
 import type { RetainedItem, RetainedPage } from '../../admin/retained.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { queryText } from '../admin/list.ts'
 import { confirm } from '../confirm.ts'
-import { duration, qos, topicName, usage } from '../flags.ts'
+import { duration, qos, topicFilter, topicName, usage } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { Progress } from '../messages/progress.ts'
-import { countText, many } from '../store/text.ts'
+import { Progress } from '../progress.ts'
+import { countText, many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
-import { type SearchFlags, searchFlags, searchOf, topicFilter } from './search.ts'
+import { type SearchFlags, searchFlags, searchOf } from './search.ts'
 
 const setHelp = `
 The message also reaches the clients that have subscribed to the topic.
@@ -43,7 +43,7 @@ export function setCommand(io: Io): Command {
     .argument('[payload]', 'payload (default: read from stdin)')
     .option('--tenant <name>', 'topic of this tenant')
     .option('--qos <qos>', 'QoS: 0, 1 or 2', qos, 0)
-    .option('--expires-in <time>', 'delete it after this time, such as 12h or 30d', duration(36_500))
+    .option('--expires-in <time>', 'delete it after this time, such as 12h or 30d', duration())
     .option('--content-type <type>', 'content type, such as application/json')
     .addHelpText('after', setHelp)
     .action(async (topic: string, text: string | undefined, flags: SetFlags) => {
@@ -58,7 +58,7 @@ export function setCommand(io: Io): Command {
         ...(expiresIn !== undefined && { messageExpiryInterval: expiresIn }),
       }
       const body = { payload: payload.toString(encoding), encoding, qos: flags.qos, properties }
-      await client.put<RetainedItem>(`/v1/retained/message?${queryText({ topic, tenant })}`, body)
+      await client.put<RetainedItem>(pathWith('/v1/retained/message', { topic, tenant }), body)
       note(io, `${escapeControls(topic)} was set`)
     })
 }
@@ -81,16 +81,16 @@ export function removeCommand(io: Io): Command {
 async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const search = searchOf(filter, flags)
-  const { total = 0 } = await client.get<RetainedPage>(`/v1/retained?${queryText({ ...search, limit: 1 })}`)
+  const { total = 0 } = await client.get<RetainedPage>(pathWith('/v1/retained', { ...search, limit: 1 }))
   if (total === 0) throw new CliError(Exit.notFound, `no retained message matches ${escapeControls(filter)}`)
   if (flags.dryRun) return note(io, `${many(total, 'retained message')} would be deleted`)
-  await confirm(io, `Delete ${many(total, 'retained message')}?`, flags.yes ?? false)
+  await confirm(io, `Delete ${many(total, 'retained message')}?`, flags.yes)
   const progress = new Progress(io)
   let deleted = 0
   let cursor: string | undefined
   try {
     do {
-      const path = `/v1/retained?${queryText({ ...search, cursor })}`
+      const path = pathWith('/v1/retained', { ...search, cursor })
       const answer = await client.delete<{ deleted: number; next?: string }>(path)
       deleted += answer.deleted
       cursor = answer.next

@@ -1,7 +1,6 @@
 import type { Command } from 'commander'
 import type { RetainedSearch } from '../../admin/retained.ts'
-import { parseFilter } from '../../mqtt/topic.ts'
-import { duration, reading, whole } from '../flags.ts'
+import { duration, whole } from '../flags.ts'
 
 /** Flags that select retained messages. */
 export interface SearchFlags {
@@ -12,22 +11,17 @@ export interface SearchFlags {
   readonly smallerThan?: number
 }
 
-const manyDays = 36_500
-
 export function searchFlags(command: Command): Command {
   return command
     .option('--tenant <name>', 'messages of this tenant, with topics as its clients see them')
-    .option('--older-than <time>', 'set at least so long ago, such as 12h or 30d', duration(manyDays))
-    .option('--newer-than <time>', 'set at most so long ago', duration(manyDays))
+    .option('--older-than <time>', 'set at least so long ago, such as 12h or 30d', duration())
+    .option('--newer-than <time>', 'set at most so long ago', duration())
     .option('--larger-than <bytes>', 'with a larger payload', whole(0, 1e9))
     .option('--smaller-than <bytes>', 'with a smaller payload', whole(0, 1e9))
 }
 
 /** The search as the admin API takes it. */
-export function searchOf(
-  filter: string,
-  flags: SearchFlags,
-): RetainedSearch & Record<string, string | number | undefined> {
+export function searchOf(filter: string, flags: SearchFlags): RetainedSearch {
   const { tenant, olderThan, newerThan, largerThan, smallerThan } = flags
   return {
     filter,
@@ -37,9 +31,4 @@ export function searchOf(
     bytesAbove: largerThan,
     bytesBelow: smallerThan,
   }
-}
-
-export function topicFilter(text: string): string {
-  reading(parseFilter)(text)
-  return text
 }

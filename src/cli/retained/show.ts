@@ -1,12 +1,14 @@
 import type { Command } from 'commander'
+import { pathWith } from '../../admin/requests.ts'
 import type { RetainedItem } from '../../admin/retained.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { listFlags, type ListFlags, queryText, showList } from '../admin/list.ts'
-import { type Column, numbers } from '../admin/table.ts'
+import { listFlags, type ListFlags, showList } from '../admin/list.ts'
+import { topicFilter } from '../flags.ts'
+import { type Column, numbers, printJson, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
-import { bytesText, cell } from '../store/text.ts'
+import { ageText, bytesText } from '../text.ts'
 import { inertLines } from '../terminal.ts'
-import { type SearchFlags, searchFlags, searchOf, topicFilter } from './search.ts'
+import { type SearchFlags, searchFlags, searchOf } from './search.ts'
 
 const listHelp = `
 Examples:
@@ -31,25 +33,13 @@ export function listCommand(io: Io): Command {
 }
 
 const columns: readonly Column<RetainedItem>[] = [
-  { head: 'TOPIC', plain: ({ topic }) => topic, shown: ({ topic }) => cell(topic) },
+  shortened('TOPIC', ({ topic }) => topic),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
   { head: 'QOS', plain: ({ qos }) => qos },
   numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
   { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
-  { head: 'CLIENT', plain: ({ client }) => client ?? '-', shown: ({ client }) => cell(client ?? '-') },
+  shortened('CLIENT', ({ client }) => client),
 ]
-
-/** `90 s`, `12 min`, `5 h`, `30 d`. */
-export function ageText(seconds: number): string {
-  const [size, unit] = ageUnits.find(([size]) => seconds >= 2 * size) ?? [1, 's']
-  return `${Math.floor(seconds / size)} ${unit}`
-}
-
-const ageUnits = [
-  [86_400, 'd'],
-  [3600, 'h'],
-  [60, 'min'],
-] as const
 
 /** `godwit retained get`. */
 export function getCommand(io: Io): Command {
@@ -60,9 +50,9 @@ export function getCommand(io: Io): Command {
     .addHelpText('after', getHelp)
     .action(async (topic: string, flags: AdminFlags & { readonly tenant?: string; readonly json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const query = queryText({ topic, tenant: flags.tenant, payload: true })
-      const message = await client.get<RetainedItem>(`/v1/retained/message?${query}`)
-      if (flags.json) return void io.stdout.write(`${JSON.stringify(message)}\n`)
+      const path = pathWith('/v1/retained/message', { topic, tenant: flags.tenant, payload: true })
+      const message = await client.get<RetainedItem>(path)
+      if (flags.json) return printJson(io, message)
       const payload = Buffer.from(message.payload!, message.encoding)
       // A pipe gets exactly the payload, which may be binary.
       io.stdout.write(io.stdout.isTTY ? `${inertLines(payload.toString())}\n` : payload)

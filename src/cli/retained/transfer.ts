@@ -1,12 +1,13 @@
 import type { Command } from 'commander'
 import type { Accepted } from '../../admin/publishing.ts'
+import { pathWith } from '../../admin/requests.ts'
 import type { RetainedPage } from '../../admin/retained.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { queryText } from '../admin/list.ts'
+import { topicFilter } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { exportMessages } from '../messages/export.ts'
 import { importFlags, type ImportFlags, importMessages } from '../messages/import.ts'
-import { type SearchFlags, searchFlags, searchOf, topicFilter } from './search.ts'
+import { type SearchFlags, searchFlags, searchOf } from './search.ts'
 
 const exportHelp = `
 Each message is a line of JSON. A payload that is not text is in base64.
@@ -33,7 +34,7 @@ export function exportCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const query = { ...searchOf(filter, flags), limit: 1000, payload: true }
       await exportMessages(flags.output, io, (cursor?: string) =>
-        client.get<RetainedPage>(`/v1/retained?${queryText({ ...query, cursor })}`),
+        client.get<RetainedPage>(pathWith('/v1/retained', { ...query, cursor })),
       )
     })
 }

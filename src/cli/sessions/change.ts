@@ -5,7 +5,8 @@ import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { reading, usage } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { printJson } from '../output.ts'
+import { many, sum } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { type FilterFlags, filterFlags, filterOf } from './filters.ts'
 
@@ -109,10 +110,10 @@ async function changeOne(
     const messages = many(found.queued + found.inflight, 'message')
     const text = `the session of ${escapeControls(found.client)} (${found.state}, ${messages})`
     if (flags.dryRun) return note(io, `${text} would be ${done}`)
-    await confirm(io, `${verb} ${text}?`, false)
+    await confirm(io, `${verb} ${text}?`)
   }
   const changed = await client.post<SessionSummary>(`/v1/session/${path}`, { ...name, ...options })
-  if (flags.json) return void io.stdout.write(`${JSON.stringify(changed)}\n`)
+  if (flags.json) return printJson(io, changed)
   note(io, `${escapeControls(changed.client)} was ${done}`)
 }
 
@@ -137,11 +138,11 @@ async function changeMany(
       note(io, text)
       return requireAllNodes(selected)
     }
-    await confirm(io, `${verb} ${text}?`, false)
+    await confirm(io, `${verb} ${text}?`)
   }
   const answer = await ask(flags.dryRun ?? false)
   const text = selectedText(answer)
-  if (flags.json) io.stdout.write(`${JSON.stringify(answer)}\n`)
+  if (flags.json) printJson(io, answer)
   else note(io, text === none ? text : `${text} ${flags.dryRun ? 'would be' : 'were'} ${done}`)
   requireAllNodes(answer)
 }
@@ -155,17 +156,11 @@ function requireAllNodes({ unreachable = [] }: NodesAnswer): void {
 const none = 'no session matches'
 
 function selectedText({ nodes }: NodesAnswer): string {
-  const sum = (count: (one: SelectedSessions) => number) => nodes.reduce((total, one) => total + count(one), 0)
-  const sessions = sum((one) => one.sessions)
+  const sessions = sum(nodes, (node) => node.sessions)
   if (sessions === 0) return none
-  const details = [
-    `${sum(({ online }) => online)} connected`,
-    many(
-      sum(({ messages }) => messages),
-      'message',
-    ),
-  ]
-  return `${many(sessions, 'session')} (${details.join(', ')})`
+  const online = sum(nodes, (node) => node.online)
+  const messages = sum(nodes, (node) => node.messages)
+  return `${many(sessions, 'session')} (${online} connected, ${many(messages, 'message')})`
 }
 
 /** @throws Error */

@@ -1,9 +1,11 @@
 import type { Command } from 'commander'
+import { pathWith } from '../../admin/requests.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { queryText } from '../admin/list.ts'
 import { decimal, whole } from '../flags.ts'
-import { interruption, type Io, note } from '../io.ts'
-import { countText, many } from '../store/text.ts'
+import { interruptible, type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
+import { Progress } from '../progress.ts'
+import { countText, many } from '../text.ts'
 
 const help = `
 MQTT 5 clients get the address of another node with reason code 0x9C. Others are only disconnected, and may return if no
@@ -37,21 +39,20 @@ export function drainCommand(io: Io): Command {
 
 async function drain({ count, rate, node, json, ...flags }: SessionDrainFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const path = `/v1/sessions/drain?${queryText({ node })}`
+  const path = pathWith('/v1/sessions/drain', { node })
   const size = Math.min(maxClients, Math.max(1, Math.ceil(rate * requestSeconds)))
-  const interrupted = interruption(io)
+  const progress = new Progress(io)
   let total = 0
   try {
     for (let last = 1; total < count && last > 0; total += last) {
       const body = { count: Math.min(size, count - total), clientsPerSecond: rate }
       const answer = client.post<{ disconnected: number }>(path, body, Infinity)
-      last = (await Promise.race([answer, interrupted.asked])).disconnected
-      if (io.stderr.isTTY) io.stderr.write(`\r\u001b[K${countText(total + last)} of ${countText(count)}`)
+      last = (await interruptible(io, answer)).disconnected
+      if (io.stderr.isTTY) progress.show(() => `${countText(total + last)} of ${countText(count)}`)
     }
   } finally {
-    interrupted.stop()
-    if (io.stderr.isTTY) io.stderr.write('\r\u001b[K')
+    progress.end()
   }
-  if (json) io.stdout.write(`${JSON.stringify({ schemaVersion: 1, disconnected: total })}\n`)
+  if (json) printRecord(io, { disconnected: total })
   else note(io, `${many(total, 'client')} disconnected`)
 }

@@ -14,8 +14,6 @@ export interface FilterFlags {
   readonly queuedAbove?: number
 }
 
-const manyDays = 36_500
-
 export function filterFlags(command: Command): Command {
   return command
     .option('--client <pattern>', "client id; * stands for any characters: 'sensor-*'")
@@ -23,7 +21,7 @@ export function filterFlags(command: Command): Command {
     .option('--address <network>', 'address or network of connected clients, such as 10.0.0.0/8')
     .option('--tenant <name>', 'tenant of the clients')
     .addOption(new Option('--state <state>', 'only connected or only other clients').choices(['online', 'offline']))
-    .option('--offline-for <time>', 'offline for at least this time, such as 12h or 30d', duration(manyDays))
+    .option('--offline-for <time>', 'offline for at least this time, such as 12h or 30d', duration())
     .option('--subscriptions-above <count>', 'with more subscriptions than this', whole(0, 1e9))
     .option('--queued-above <count>', 'with more queued messages than this', whole(0, 1e9))
 }

@@ -2,9 +2,9 @@ import { type Command, Option } from 'commander'
 import { type SessionOrder, sessionOrders, type SessionSummary } from '../../admin/sessions.ts'
 import { adminCommand } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
-import { type Column, numbers } from '../admin/table.ts'
+import { type Column, numbers, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
-import { bytesText, cell } from '../store/text.ts'
+import { bytesText } from '../text.ts'
 import { type FilterFlags, filterFlags, filterOf } from './filters.ts'
 
 const help = `
@@ -32,10 +32,10 @@ export function listCommand(io: Io): Command {
 }
 
 const columns: readonly Column<SessionSummary>[] = [
-  { head: 'CLIENT', plain: ({ client }) => client, shown: ({ client }) => cell(client) },
+  shortened('CLIENT', ({ client }) => client),
   { head: 'STATE', plain: ({ state }) => state },
   { head: 'SINCE', plain: ({ since }) => since },
-  { head: 'USER', plain: ({ user }) => user ?? '-', shown: ({ user }) => cell(user ?? '-') },
+  shortened('USER', ({ user }) => user),
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
   { head: 'ADDRESS', plain: ({ address }) => address ?? '-' },
   { head: 'NODE', plain: ({ node }) => node },

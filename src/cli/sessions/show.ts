@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { SessionDetails, SubscriptionOptions } from '../../admin/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { rowsText } from '../admin/table.ts'
+import { printJson, rowsText } from '../output.ts'
 import type { Io } from '../io.ts'
-import { bytesText, countText } from '../store/text.ts'
+import { bytesText, countText } from '../text.ts'
 
 const help = `
 Examples:
@@ -33,7 +33,7 @@ export function showCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       // In the body a client id can have any length.
       const session = await client.post<SessionDetails>('/v1/session/show', { id, tenant, user })
-      if (json) return void io.stdout.write(`${JSON.stringify(session)}\n`)
+      if (json) return printJson(io, session)
       const columns = [
         { head: 'FIELD', plain: ([field]: FieldRow) => field },
         { head: 'VALUE', plain: ([, value]: FieldRow) => value },

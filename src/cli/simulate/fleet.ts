@@ -1,8 +1,7 @@
-import { jsonLines } from '../admin/list.ts'
-import { numbers, rowsText } from '../admin/table.ts'
-import { showProgress } from '../bench/report.ts'
+import { numbers, printRows } from '../output.ts'
 import type { ClientSettings } from '../client/settings.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
+import { Progress } from '../progress.ts'
 import type { SimulateFlags } from '../simulate.ts'
 import { type FleetContext, type FleetCounts, SimulatedDevice } from './device.ts'
 import { readingsOf } from './readings.ts'
@@ -22,15 +21,15 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
   })
   const late = new CliError(Exit.timeout, 'the devices fell behind: use fewer, or a longer --interval or --timeout')
   const timer = setTimeout(() => fleet.stop(late), (flags.seconds + flags.timeout) * 1000)
-  const progress = showProgress(io.stderr)
-  progress.begin(() => `${counts.readings} readings, ${counts.drops} drops, ${counts.failures} failures`)
+  const progress = new Progress(io)
+  progress.poll(() => `${counts.readings} readings, ${counts.drops} drops, ${counts.failures} failures`)
   await fleet.run().finally(() => {
     clearTimeout(timer)
     progress.end()
     interrupted.stop()
   })
   const columns = Object.keys(counts).map((key) => numbers(key.toUpperCase(), () => counts[key as keyof FleetCounts]))
-  io.stdout.write(flags.json ? jsonLines([counts]) : rowsText([counts], columns, flags, io))
+  printRows([counts], columns, flags, io)
   if (fleet.stopReason) throw fleet.stopReason
   if (counts.failures > 0) throw new CliError(Exit.failure, '')
 }

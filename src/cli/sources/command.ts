@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
+import { pathWith } from '../../admin/requests.ts'
 import { sourcePath } from '../../admin/sources/methods.ts'
 import type { SourceKind } from '../../admin/sources/settings.ts'
 import { isSourceName, sourceNameRule } from '../../queues/address.ts'
 import { adminCommand, type AdminFlags } from '../admin/client.ts'
-import { queryText } from '../admin/list.ts'
 import { reading } from '../flags.ts'
 
 export interface SourceFlags extends AdminFlags {
@@ -34,5 +34,5 @@ export function removalFlags(command: Command): Command {
 }
 
 export function pathOf(kind: SourceKind, name: string, { node }: SourceFlags, rest = ''): string {
-  return sourcePath(kind, name) + rest + (node === undefined ? '' : `?${queryText({ node })}`)
+  return pathWith(sourcePath(kind, name) + rest, { node })
 }

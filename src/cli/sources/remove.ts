@@ -2,7 +2,7 @@ import type { SourceKind } from '../../admin/sources/settings.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
-import { many } from '../store/text.ts'
+import { many } from '../text.ts'
 import { pathOf, type SourceFlags } from './command.ts'
 
 interface RemovalResponse {
@@ -19,7 +19,7 @@ export async function confirmedClient(
 ): Promise<AdminClient> {
   const client = await AdminClient.of(flags, io.env)
   await client.get(pathOf(kind, name, flags))
-  await confirm(io, question, flags.yes ?? false)
+  await confirm(io, question, flags.yes)
   return client
 }
 

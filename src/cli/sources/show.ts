@@ -4,10 +4,10 @@ import { sourcePath } from '../../admin/sources/methods.ts'
 import type { SourceItem } from '../../admin/sources/peek.ts'
 import type { SourceKind } from '../../admin/sources/settings.ts'
 import { AdminClient, adminCommand } from '../admin/client.ts'
-import { jsonLines, type ListFlags, listFlags, showList } from '../admin/list.ts'
-import { type Column, numbers, rowsText } from '../admin/table.ts'
+import { type ListFlags, listFlags, showList } from '../admin/list.ts'
+import { type Column, jsonLines, numbers, rowsText, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
-import { bytesText, cell } from '../store/text.ts'
+import { bytesText } from '../text.ts'
 import { exampleNames, partFlag, pathOf, sourceCommand, type SourceFlags } from './command.ts'
 
 const columns: readonly Column<SourceSummary>[] = [
@@ -80,8 +80,4 @@ function detailsText({ settings, clients, ...figures }: SourceDetails, io: Io): 
   const parts = [shown, Object.entries(settings)].map((rows) => rowsText(rows, pairs, { headers: false }, io))
   if (clients.length > 0) parts.push(rowsText(clients, consumerColumns, { headers: true }, io))
   return parts.join('\n')
-}
-
-function shortened<Row>(head: string, text: (row: Row) => string | undefined): Column<Row> {
-  return { head, plain: (row) => text(row) ?? '-', shown: (row) => cell(text(row) ?? '-') }
 }

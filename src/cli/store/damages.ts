@@ -1,8 +1,7 @@
 import { internalSessionText } from '../../cluster/internal-names.ts'
 import type { Damage } from '../../store/inspect/offline.ts'
 import { escapeControls } from '../terminal.ts'
-import { sum } from './figures.ts'
-import { many } from './text.ts'
+import { many, sum } from '../text.ts'
 
 /** Damage in the JSON output. */
 export interface PlainDamage {
@@ -26,10 +25,8 @@ const maxClients = 20
 
 /** Damage as text: places, causes and lost messages by client. */
 export function damageText(damage: readonly PlainDamage[]): string {
-  let text = `damaged: ${many(damage.length, 'place')}, ${many(
-    sum(damage, ({ messages }) => messages),
-    'message',
-  )} of queues lost\n`
+  const total = sum(damage, ({ messages }) => messages)
+  let text = `damaged: ${many(damage.length, 'place')}, ${many(total, 'message')} of queues lost\n`
   for (const { place, what, records, lost } of damage) {
     text += `\n  ${escapeControls(place)}\n    ${escapeControls(what)}${records === undefined ? '' : ` (${many(records, 'record')})`}\n`
     for (const { clientId, messages } of lost.slice(0, maxClients))

@@ -1,4 +1,5 @@
 import type { OfflineStore } from '../../store/inspect/offline.ts'
+import { sum } from '../text.ts'
 import { filesIn, type OpenedData } from './open.ts'
 import { listedSessions } from './sessions.ts'
 
@@ -29,6 +30,8 @@ export function indexFigures({ folder, store }: OpenedData): { bytes: number; en
   return { bytes: sum(filesIn(folder, 'index'), ({ bytes }) => bytes), entries: store.indexEntries }
 }
 
-export function sum<T>(items: readonly T[], of: (item: T) => number): number {
-  return items.reduce((total, item) => total + of(item), 0)
+/** An ISO time for JSON; null for never or unknown. */
+export function timeOf(wallMs: number): string | null {
+  // The latest time of a Date.
+  return wallMs > 0 && wallMs <= 8.64e15 ? new Date(wallMs).toISOString() : null
 }

@@ -1,18 +1,17 @@
+import { internalSessionText } from '../../cluster/internal-names.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { OfflineQueue, OfflineStore } from '../../store/inspect/offline.ts'
 import { Entry } from '../../store/port.ts'
 import { type Io, note } from '../io.ts'
+import { printRecord } from '../output.ts'
 import type { StoreListFlags } from '../store.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
-import { figuresOf, indexFigures, sum } from './figures.ts'
+import { figuresOf, indexFigures, timeOf } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
 import { type ListedSession, listedSessions } from './sessions.ts'
-import { bytesText, cell, countText, many, ownerText, table, timeOf } from './text.ts'
-
-/** Version of the JSON's fields. */
-const schemaVersion = 1
+import { bytesText, cell, countText, many, sum, table } from '../text.ts'
 
 /** Prints the sessions and retained messages of a data directory. @returns false when damage was found */
 export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<boolean> {
@@ -42,7 +41,7 @@ export async function list(directory: string, flags: StoreListFlags, io: Io): Pr
   if (json) {
     const { sessions: sessionCount, ...figures } = summary
     const listed = { ...(sessions && { sessions }), ...(retained && { retainedMessages: retained }) }
-    io.stdout.write(`${JSON.stringify({ schemaVersion, ...figures, sessionCount, ...listed, damage })}\n`)
+    printRecord(io, { ...figures, sessionCount, ...listed, damage })
     return damage.length === 0
   }
   const { log, index, queued } = summary
@@ -143,4 +142,9 @@ function retainedTable(retained: readonly RetainedRow[]): string {
 
 function more(count: number, what: string): string {
   return count > 0 ? `and ${many(count, `more ${what}`, `more ${what}s`)}; --limit shows them\n` : ''
+}
+
+/** The client id of a session, or the purpose of an internal session of the cluster. */
+function ownerText(clientId: string): string {
+  return internalSessionText(clientId) ?? clientId
 }

@@ -1,7 +1,7 @@
 import { checksum } from '../../platform/files/checksum.ts'
 import { type ReadableFolder, readDataFolder } from '../../platform/files/data-reader.ts'
 import { type OfflineStore, readStore } from '../../store/inspect/offline.ts'
-import { dataFault } from '../data-fault.ts'
+import { dataFault } from '../errors.ts'
 import { CliError, Exit } from '../io.ts'
 
 /** A data directory, and the store in it. */
@@ -19,23 +19,16 @@ export async function withStore<T>(directory: string, use: (opened: OpenedData) 
   try {
     const folder = await readDataFolder(directory)
     const { path, disk, storeId, lmdb } = folder
-    let result: T
     try {
-      result = use({ path, folder, store: readStore({ disk, lmdb, storeId, checksum }) })
+      return use({ path, folder, store: readStore({ disk, lmdb, storeId, checksum }) })
     } finally {
       await folder.close()
     }
-    return result
   } catch (fault) {
-    throw told(directory, fault)
+    const { message, code } = fault as NodeJS.ErrnoException
+    const other = typeof code === 'string' ? new CliError(Exit.data, `${directory} cannot be read: ${message}`) : fault
+    throw dataFault(directory, fault) ?? other
   }
-}
-
-function told(directory: string, fault: unknown): unknown {
-  const { message, code } = fault as Error & { code?: unknown }
-  const known = dataFault(directory, fault)
-  if (known) return known
-  return typeof code === 'string' ? new CliError(Exit.data, `${directory} cannot be read: ${message}`) : fault
 }
 
 /** Names and sizes of the files in a folder of the directory. */

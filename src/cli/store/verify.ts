@@ -1,13 +1,11 @@
 import { verifyStore } from '../../store/inspect/verify.ts'
 import type { Io } from '../io.ts'
+import { jsonLines } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
-import { figuresOf, indexFigures, type QueueFigures, sum } from './figures.ts'
+import { figuresOf, indexFigures, type QueueFigures, timeOf } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
-import { bytesText, countText, many, table, timeOf } from './text.ts'
-
-/** Version of the JSON's fields. */
-const schemaVersion = 1
+import { bytesText, countText, many, sum, table } from '../text.ts'
 
 interface Report extends QueueFigures {
   readonly directory: string
@@ -62,7 +60,7 @@ export async function verify(directory: string, json: boolean, io: Io): Promise<
 
 function asJson({ log, ...report }: Report, sound: boolean): string {
   const plain = { ...log, records: Object.fromEntries(log.records) }
-  return `${JSON.stringify({ schemaVersion, sound, ...report, log: plain })}\n`
+  return jsonLines([{ sound, ...report, log: plain }])
 }
 
 function asText(

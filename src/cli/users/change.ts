@@ -52,7 +52,7 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
 export async function remove(name: string, flags: FileFlags & { readonly yes?: true }, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
-  await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes ?? false)
+  await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
   await changeUsers(file, (users) => {
     if (!users.users.has(name)) throw userMissing(name, file)
     users.remove(name)

@@ -3,13 +3,12 @@ import type { LineFault } from '../../access/mosquitto-passwords.ts'
 import { finish } from '../../access/steps.ts'
 import { type FileUser, openUsers, parseUsers, type UsersText } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
-import { parseFile } from '../../config/file.ts'
-import { faultText } from '../../config/files.ts'
-import { ConfigError, type Problem } from '../../config/problem.ts'
+import { ConfigError } from '../../config/problem.ts'
 import { changeOwned, OwnedFileError, readOwned } from '../../platform/files/owned-file.ts'
+import { readConfigFile } from '../config/load.ts'
 import { usage } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
-import { readTextFile } from '../read-file.ts'
+import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import type { FileFlags } from '../users.ts'
 
@@ -22,18 +21,8 @@ export function fileOf({ file, config }: FileFlags, { env }: Io): string {
   throw usage('name the users file: --file FILE, or --config FILE of a broker that has one')
 }
 
-/** The users file in a configuration. Its other files may not exist, because users can be added before the first start. */
 function usersFileIn(config: string): string {
-  let text: string
-  try {
-    text = readTextFile(config)
-  } catch (fault) {
-    throw new CliError(Exit.config, `cannot read ${config}: ${faultText(fault)}`)
-  }
-  const problems: Problem[] = []
-  const parsed = parseFile(config, text, problems)
-  if (!parsed) throw new ConfigError(problems)
-  const file = usersFileOf(parsed)
+  const file = usersFileOf(readConfigFile(config))
   if (file === undefined) throw new CliError(Exit.config, `${config} names no users file: auth: { users: FILE }`)
   return file
 }
@@ -45,9 +34,7 @@ export function readUsers(file: string, orNone = false): ReadonlyMap<string, Fil
     text = readOwned(file, true)
   } catch (fault) {
     if (orNone && (fault as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
-    throw fault instanceof OwnedFileError
-      ? new CliError(Exit.config, fault.message)
-      : new CliError(Exit.config, `cannot read ${file}: ${faultText(fault)}`)
+    throw fault instanceof OwnedFileError ? fault : readError(file, fault, Exit.config)
   }
   const faults: LineFault[] = []
   const users = parseUsers(text, faults)
@@ -57,17 +44,13 @@ export function readUsers(file: string, orNone = false): ReadonlyMap<string, Fil
 
 /** @throws CliError, ConfigError; the file is unchanged then */
 export async function changeUsers(file: string, change: (users: UsersText) => void): Promise<void> {
-  try {
-    await changeOwned(file, (text) => {
-      const faults: LineFault[] = []
-      const users = finish(openUsers(text ?? '', faults))
-      refuse(file, faults)
-      change(users)
-      return users.toString()
-    })
-  } catch (fault) {
-    throw fault instanceof OwnedFileError ? new CliError(Exit.config, fault.message) : fault
-  }
+  await changeOwned(file, (text) => {
+    const faults: LineFault[] = []
+    const users = finish(openUsers(text ?? '', faults))
+    refuse(file, faults)
+    change(users)
+    return users.toString()
+  })
 }
 
 /** @throws ConfigError when there are any */

@@ -1,9 +1,9 @@
 import { type LineFault, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
-import { faultText, guessedText } from '../../config/files.ts'
+import { guessedText } from '../../config/files.ts'
 import { firstProblems } from '../../config/problem.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { readTextPieces } from '../read-file.ts'
-import { many } from '../store/text.ts'
+import { readTextPieces, readWith } from '../read-file.ts'
+import { many } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { atReload } from './change.ts'
@@ -32,13 +32,8 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
 }
 
 function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPasswords> {
-  let text: string
   let guesses = 0
-  try {
-    text = [...readTextPieces(from, false, () => guesses++)].join('')
-  } catch (fault) {
-    throw new CliError(Exit.config, `cannot read ${from}: ${faultText(fault)}`)
-  }
+  const text = readWith(from, (path) => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
   const faults: LineFault[] = []
   const warnings: LineFault[] = []
   const users = parseMosquittoPasswords(text, faults, warnings)

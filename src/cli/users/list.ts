@@ -1,16 +1,13 @@
 import { userSummary, type UserSummary } from '../../access/user-summary.ts'
-import { type Column, rowsText, type ShowFlags } from '../admin/table.ts'
+import { type Column, printRecord, rowsText, type ShowFlags } from '../output.ts'
 import type { Io } from '../io.ts'
 import type { FileFlags } from '../users.ts'
 import { fileOf, readUsers } from './file.ts'
 
-/** Version of the JSON's fields. */
-const schemaVersion = 1
-
 /** `godwit users ls`. */
 export function list(flags: FileFlags & ShowFlags, io: Io): void {
   const users = [...readUsers(fileOf(flags, io))].map(userSummary)
-  if (flags.json) return void io.stdout.write(`${JSON.stringify({ schemaVersion, users })}\n`)
+  if (flags.json) return printRecord(io, { users })
   io.stdout.write(rowsText(users, columns, flags, io))
 }
 

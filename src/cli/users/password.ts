@@ -1,8 +1,8 @@
-import { faultText } from '../../config/files.ts'
-import { readText } from '../../platform/files/read-file.ts'
+import { isUtf8 } from 'node:buffer'
 import { usage } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io } from '../io.ts'
+import { readFile } from '../read-file.ts'
 import type { PasswordFlags } from '../users.ts'
 
 /** Longest password in CONNECT, in bytes. */
@@ -21,7 +21,7 @@ export async function newPassword(flags: PasswordFlags, io: Io): Promise<string>
 }
 
 async function anyPassword({ passwordFile }: PasswordFlags, io: Io): Promise<string> {
-  if (passwordFile !== undefined) return oneLine(fileText(passwordFile))
+  if (passwordFile !== undefined) return oneLine(readFile(passwordFile))
   if (!io.stdin.isTTY) return oneLine(textOf(await wholeInput(io.stdin)))
   if (!io.stderr.isTTY)
     throw usage('cannot ask for the password, stderr is not a terminal: use --password-file FILE or stdin')
@@ -31,20 +31,9 @@ async function anyPassword({ passwordFile }: PasswordFlags, io: Io): Promise<str
   return password
 }
 
-function fileText(file: string): string {
-  try {
-    return readText(file)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot read ${file}: ${faultText(fault)}`)
-  }
-}
-
 function textOf(bytes: Buffer): string {
-  try {
-    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
-  } catch {
-    throw usage('the password is not valid UTF-8')
-  }
+  if (!isUtf8(bytes)) throw usage('the password is not valid UTF-8')
+  return bytes.toString()
 }
 
 function oneLine(text: string): string {

@@ -1,5 +1,4 @@
-import { internalSessionText } from '../../cluster/internal-names.ts'
-import { escapeControls } from '../terminal.ts'
+import { escapeControls } from './terminal.ts'
 
 /** A readable size: `12.4 MiB`. */
 export function bytesText(bytes: number): string {
@@ -17,21 +16,10 @@ export function many(count: number, one: string, more = `${one}s`): string {
   return `${countText(count)} ${count === 1 ? one : more}`
 }
 
-/** An ISO time for JSON; null for never or unknown. */
-export function timeOf(wallMs: number): string | null {
-  // The latest time of a Date.
-  return wallMs > 0 && wallMs <= 8.64e15 ? new Date(wallMs).toISOString() : null
-}
-
 /** Text from a client for a table: escaped and shortened. */
 export function cell(text: string): string {
   const harmless = escapeControls(text)
   return harmless.length > mostCell ? `${harmless.slice(0, mostCell - 1)}…` : harmless
-}
-
-/** The client id of a session, or the purpose of an internal session of the cluster. */
-export function ownerText(clientId: string): string {
-  return internalSessionText(clientId) ?? clientId
 }
 
 const mostCell = 40
@@ -43,4 +31,41 @@ export function table(rows: readonly (readonly string[])[], right: ReadonlySet<n
   const line = (row: readonly string[]) =>
     row.map((text, at) => (right.has(at) ? text.padStart(widths[at]!) : text.padEnd(widths[at]!))).join('  ')
   return rows.map((row) => `${line(row).trimEnd()}\n`).join('')
+}
+
+/** `90 s`, `12 min`, `5 h`, `30 d`. */
+export function ageText(seconds: number): string {
+  const [size, unit] = ageUnits.find(([size]) => seconds >= 2 * size) ?? [1, 's']
+  return `${Math.floor(seconds / size)} ${unit}`
+}
+
+const ageUnits = [
+  [86_400, 'd'],
+  [3600, 'h'],
+  [60, 'min'],
+] as const
+
+/** `3 d 4 h`, `12 min 5 s`. */
+export function durationText(seconds: number): string {
+  const units = [
+    [Math.floor(seconds / 86_400), 'd'],
+    [Math.floor(seconds / 3600) % 24, 'h'],
+    [Math.floor(seconds / 60) % 60, 'min'],
+    [seconds % 60, 's'],
+  ] as const
+  const first = units.findIndex(([count]) => count > 0)
+  if (first < 0) return '0 s'
+  return units
+    .slice(first, first + 2)
+    .map(([count, unit]) => `${count} ${unit}`)
+    .join(' ')
+}
+
+/** The local time of day: `12:03:44`. */
+export function clockText(time: Date | string): string {
+  return new Date(time).toTimeString().slice(0, 8)
+}
+
+export function sum<T>(items: readonly T[], of: (item: T) => number): number {
+  return items.reduce((total, item) => total + of(item), 0)
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
-import type { Io } from '../io.ts'
-import { countText, table } from '../store/text.ts'
-import { escapeControls } from '../terminal.ts'
+import type { Io } from './io.ts'
+import { cell, countText, table } from './text.ts'
+import { escapeControls } from './terminal.ts'
 
 /** Output flags. */
 export interface ShowFlags {
@@ -27,6 +27,36 @@ export interface Column<Row> {
 /** A column of numbers. @param text the number on a terminal */
 export function numbers<Row>(head: string, plain: (row: Row) => number, text = countText): Column<Row> {
   return { head, plain, shown: (row) => text(plain(row)), right: true }
+}
+
+/** A column of texts from clients, which a terminal shows shortened. */
+export function shortened<Row>(head: string, text: (row: Row) => string | undefined): Column<Row> {
+  return { head, plain: (row) => text(row) ?? '-', shown: (row) => cell(text(row) ?? '-') }
+}
+
+/** Prints a line of JSON for each row, or `rowsText`. */
+export function printRows<Row extends object>(
+  rows: readonly Row[],
+  columns: readonly Column<Row>[],
+  flags: ShowFlags,
+  io: Io,
+): void {
+  io.stdout.write(flags.json ? jsonLines(rows) : rowsText(rows, columns, flags, io))
+}
+
+/** Prints an answer of the admin API, which already has the version of its format. */
+export function printJson(io: Io, answer: object): void {
+  io.stdout.write(`${JSON.stringify(answer)}\n`)
+}
+
+/** Prints a line of JSON with the version of the format. */
+export function printRecord(io: Io, fields: object): void {
+  io.stdout.write(jsonLines([fields]))
+}
+
+/** Items as NDJSON, each with the version of the format. */
+export function jsonLines(items: readonly object[]): string {
+  return items.map((item) => `${JSON.stringify({ schemaVersion: 1, ...item })}\n`).join('')
 }
 
 /** A table on a terminal; in a pipe a line for each row, with tabs. */

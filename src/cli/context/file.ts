@@ -1,9 +1,10 @@
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import type { AdminFlags } from './admin/client.ts'
-import { usage } from './flags.ts'
-import { CliError, Exit, type Io } from './io.ts'
+import { hostPortText, parseHostPort } from '../../config/host-port.ts'
+import type { AdminFlags } from '../admin/client.ts'
+import { usage } from '../flags.ts'
+import { CliError, Exit, type Io } from '../io.ts'
 
 /** How to reach the admin listener of a node. */
 const context = z.strictObject({
@@ -76,4 +77,11 @@ export function withContext(flags: AdminFlags, env: Io['env']): AdminFlags {
 export function contextNamed(name: string, contexts: ContextBook['contexts']): Context {
   if (Object.hasOwn(contexts, name)) return contexts[name]!
   throw new CliError(Exit.notFound, `there is no context ${JSON.stringify(name)}: see godwit context ls`)
+}
+
+/** Checks and normalizes the value of --admin. @throws CliError */
+export function adminAddress(text: string): string {
+  const address = parseHostPort(text)
+  if (typeof address === 'string') throw usage(`--admin: ${JSON.stringify(text)}: ${address}`)
+  return hostPortText(address)
 }

@@ -1,7 +1,7 @@
-import { dashboardUrl } from '../admin/dashboard/link.ts'
-import { isLoopback, parseAddress, type ListenAddress } from '../config/listener.ts'
-import { version } from '../version.ts'
-import { shellWord } from './terminal.ts'
+import { dashboardUrl } from '../../admin/dashboard/link.ts'
+import { isLoopback, parseAddress, type ListenAddress } from '../../config/listener.ts'
+import { version } from '../../version.ts'
+import { shellWord } from '../terminal.ts'
 
 export interface Started {
   /** With the actual ports. */
@@ -52,27 +52,22 @@ export function startScreen(started: Started): string {
     `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
     `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
   ]
-  const isAlone = addresses.every(({ host }) => isLoopback(host))
-  if (isAlone && logIns)
-    lines.push(
-      '',
-      'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
-    )
-  else if (isAlone) {
-    const port = addresses.find(({ transport }) => transport === 'tcp')?.port ?? 1883
-    const flags = `--listen tcp://0.0.0.0:${port} --allow-public`
-    // In a cluster only the flags: the complete command would start a single node in the same directory.
-    if (cluster)
-      lines.push('', `Only this machine can connect. To accept clients of other machines without a log-in: ${flags}`)
-    else
-      lines.push(
-        '',
-        'Only this machine can connect. To accept clients of other machines without a log-in:',
-        `  ${invocation} start ${flags}`,
-      )
-  }
+  if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(addresses, started))
   if (cluster) lines.push('', ...joining(cluster, invocation))
   return `${lines.join('\n')}\n\n`
+}
+
+/** How to let other machines connect. */
+function localOnlyHint(addresses: readonly ListenAddress[], { logIns, cluster, invocation }: Started): string[] {
+  if (logIns)
+    return [
+      'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
+    ]
+  const port = addresses.find(({ transport }) => transport === 'tcp')?.port ?? 1883
+  const flags = `--listen tcp://0.0.0.0:${port} --allow-public`
+  const hint = 'Only this machine can connect. To accept clients of other machines without a log-in:'
+  // In a cluster only the flags: the complete command would start a single node in the same directory.
+  return cluster ? [`${hint} ${flags}`] : [hint, `  ${invocation} start ${flags}`]
 }
 
 /** Commands that start further nodes. */

@@ -1,0 +1,37 @@
+import { orderBytes, publisherAt, sequenceAt, stampAt, stampBytes } from './frames.ts'
+import { Histogram } from './histogram.ts'
+import { Tally } from './tally.ts'
+
+export interface PayloadCheckerOptions {
+  /** Number of publishers whose order is checked; 0: none. */
+  readonly publishers: number
+  /** False for the member of a shared subscription, which gets only some of the messages. */
+  readonly countsGaps: boolean
+  readonly latency: Histogram | undefined
+}
+
+/** Reads the time stamps and sequence numbers in the payloads that one subscriber gets. */
+export class Inspector {
+  readonly #tally: Tally
+  readonly #options: PayloadCheckerOptions
+  /** The highest sequence number by publisher. */
+  readonly #latest: Uint32Array
+
+  constructor(tally: Tally, options: PayloadCheckerOptions) {
+    this.#tally = tally
+    this.#options = options
+    this.#latest = new Uint32Array(options.publishers)
+  }
+
+  see(bytes: Buffer, from: number, to: number): void {
+    const { latency, countsGaps } = this.#options
+    if (latency && to - from >= stampBytes) latency.record(this.#tally.lastUs - bytes.readDoubleLE(from + stampAt))
+    if (this.#latest.length === 0 || to - from < orderBytes) return
+    const publisher = bytes.readUInt32LE(from + publisherAt)
+    const sequence = bytes.readUInt32LE(from + sequenceAt)
+    const latest = this.#latest[publisher]
+    if (latest === undefined || sequence <= latest) return void this.#tally.outOfOrder++
+    if (countsGaps) this.#tally.gaps += sequence - latest - 1
+    this.#latest[publisher] = sequence
+  }
+}

@@ -1,0 +1,39 @@
+import { pino, type Logger } from 'pino'
+import { LogLevels } from '../admin/log-levels.ts'
+import type { LogLevel } from '../admin/log-level.ts'
+import { clock } from '../platform/host.ts'
+import type { Screen } from './io.ts'
+import { escapeControls } from './terminal.ts'
+import { clockText } from './text.ts'
+
+/** The log of a node: JSON lines, or short lines on a terminal. */
+export function createLog(level: LogLevel, stderr: Screen): Logger {
+  const settings = {
+    level,
+    base: null,
+    timestamp: pino.stdTimeFunctions.isoTime,
+    formatters: { level: (label: string) => ({ level: label }) },
+  }
+  return pino(settings, stderr.isTTY ? { write: (line: string) => void stderr.write(shortLine(line)) } : stderr)
+}
+
+/** Gives each component of the node a log with a level of its own. */
+export function createLogLevels(log: Logger, level: LogLevel): LogLevels {
+  return new LogLevels(clock, log, () => log.child({}), level)
+}
+
+/** `12:03:44 warn  client refused reason="not authorized"`. Control characters are escaped, because fields contain text from clients. */
+function shortLine(json: string): string {
+  const { level, time, msg, ...fields } = JSON.parse(json) as { level: string; time: string; msg?: string }
+
+  const details = Object.entries(fields).map(([name, value]) => ` ${name}=${shortValue(value)}`)
+  return `${clockText(time)} ${level.padEnd(5)} ${escapeControls(`${msg ?? ''}${details.join('')}`)}\n`
+}
+
+function shortValue(value: unknown): string {
+  if (typeof value === 'string') return /^[\w./:@#+-]+$/.test(value) ? value : JSON.stringify(value)
+  // An error's stack is for the JSON log.
+  if (typeof value === 'object' && value !== null && 'stack' in value && 'message' in value)
+    return JSON.stringify(value.message)
+  return JSON.stringify(value)
+}

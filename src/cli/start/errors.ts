@@ -1,0 +1,52 @@
+import type { Config } from '../../config/config.ts'
+import { addressUrl } from '../../config/listener.ts'
+import { dataFault } from '../errors.ts'
+import { CliError, Exit } from '../io.ts'
+import { escapeControls, shellWord } from '../terminal.ts'
+
+/** Converts an error of `startNode` to a message that says what to do. Other errors are returned unchanged. */
+export function startFault(fault: unknown, config: Config, invocation: string): unknown {
+  return dataFault(config.data, fault) ?? replicaFault(fault, config) ?? listenFault(fault, config, invocation)
+}
+
+/** Not `Exit.data`: a service manager should try again, because the database may return. */
+function replicaFault(fault: unknown, { replica }: Config): CliError | undefined {
+  const { name, message } = fault as Error
+  return name === 'ReplicaError' ? new CliError(Exit.failure, escapeControls(`${replica!.url}: ${message}`)) : undefined
+}
+
+const listenCauses = new Map([
+  ['EACCES', 'ports below 1024 need special permission: choose a higher one'],
+  ['EADDRNOTAVAIL', 'this machine has no such address'],
+  ['ENOTFOUND', 'no such host'],
+  ['EAI_AGAIN', 'the name server does not answer'],
+])
+
+function listenFault(fault: unknown, config: Config, invocation: string): unknown {
+  const { url, code, cause } = fault as { url?: string; code?: string; cause?: unknown }
+  if (url === undefined) return fault
+  const known = listenCauses.get(code ?? '')
+  const flag = url.startsWith('http:') ? '--admin' : url.startsWith('cluster:') ? '--cluster-listen' : undefined
+  if (code === 'EADDRINUSE' && flag !== undefined)
+    return new CliError(
+      Exit.failure,
+      `cannot listen on ${url}: another program has this port; choose another with ${flag} HOST:PORT`,
+    )
+  const why = code === 'EADDRINUSE' ? portTaken(url, config, invocation) : (known ?? (cause as Error).message)
+  const isFile = (cause as Error).name === 'TlsFileError'
+  return new CliError(isFile ? Exit.data : Exit.failure, `cannot listen on ${url}: ${why}`)
+}
+
+function portTaken(url: string, { listeners, allowPublic }: Config, invocation: string): string {
+  const words = 'another program has this port. Stop it, or choose another port'
+  // Flags cannot configure certificates, so there is no command to suggest.
+  if (listeners.some(({ tls }) => tls)) return words
+  const used = new Set(listeners.map(({ port }) => port))
+  const others = listeners.map((listener) => {
+    let { port } = listener
+    if (listener.url === url) while (used.has(port)) port = (port % 65_535) + 1
+    const path = listener.anyPath ? '' : listener.path
+    return ` --listen ${shellWord(addressUrl({ ...listener, port, path }))}`
+  })
+  return `${words}: ${invocation} start${others.join('')}${allowPublic ? ' --allow-public' : ''}`
+}
