@@ -1,4 +1,5 @@
 import type { Hooks } from './access/hooks.ts'
+import { silentLog } from './admin/log-level.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import type { Limits } from './broker/limits.ts'
 import type { Observer } from './broker/observer.ts'
@@ -124,7 +125,7 @@ export interface GodwitBroker extends AdminMethods {
  */
 export async function createBroker(options: BrokerOptions = {}): Promise<GodwitBroker> {
   checkOptions(options, optionKinds)
-  const { listen, data, config: file, limits, log = silent } = options
+  const { listen, data, config: file, limits, log = silentLog } = options
   const config = loadConfig({
     flags: {
       ...(listen !== undefined && { listen: typeof listen === 'string' ? [listen] : listen }),
@@ -173,8 +174,6 @@ const optionKinds = {
   authorizeSubscribe: 'function',
   exchange: 'function',
 } as const
-
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 
 type ObservedEvent = Exclude<keyof BrokerEvents, 'failed'>
 

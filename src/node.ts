@@ -1,7 +1,7 @@
 import { ConnectionRates } from './access/connection-rates.ts'
 import type { Hooks } from './access/hooks.ts'
 import { inSlices } from './access/steps.ts'
-import { singleNodeControl } from './admin/alone.ts'
+import { singleNodeControl } from './admin/single-node-control.ts'
 import { AdminApi } from './admin/api.ts'
 import { noOtherNodes } from './admin/across-nodes.ts'
 import { clusterControl, otherNodes } from './admin/cluster-control.ts'

@@ -92,16 +92,21 @@ function* withClientId(sessions: Sessions, clientId: string): Generator<Session>
 
 function accountOfClient(session: Session): ClientAccount {
   const { clientId, published, refused, copies, pending: queued, losses: lost } = session
-  const tenant = tenantOf(clientId)
   return {
-    ...{ client: clientIdOf(clientId), ...(tenant !== undefined && { tenant }) },
+    ...clientFields(clientId),
     ...{ published, refused, copies, queued },
     delivered: copies - queued - (lost === undefined ? 0 : totalOf(lost)),
     dropped: lost === undefined ? {} : given(lost),
   }
 }
 
+/** The client id and the tenant in the key of a session. */
+export function clientFields(sessionKey: string): { client: string; tenant?: string } {
+  const tenant = tenantOf(sessionKey)
+  return { client: clientIdOf(sessionKey), ...(tenant !== undefined && { tenant }) }
+}
+
 /** Without the reasons that have not occurred. */
-function given(counts: LossCounts): LossCounts {
+export function given(counts: LossCounts): LossCounts {
   return Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0)) as LossCounts
 }

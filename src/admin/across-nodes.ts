@@ -69,13 +69,17 @@ export class AcrossNodes {
     if (route.hosts) return inOrder(asked, answerOf, route.merge)
     if (nodes === 'this') return answerOf(node ?? self)
     if (nodes === 'first') return firstOf(asked, answerOf)
-    const answers = await Promise.all(asked.map((name) => settled(name, answerOf(name))))
+    return this.#combine(route, input, await Promise.all(asked.map((name) => settled(name, answerOf(name)))))
+  }
+
+  #combine(route: Route, input: Input, answers: readonly Settled[]): object {
+    const { self } = this.#nodes
     const unreachable = answers.filter(({ fault }) => fault !== undefined).map(({ node }) => node)
     const missing = unreachable.length > 0 && { unreachable }
     const answered = answers.filter(({ fault }) => fault === undefined)
     const values = answered.map(({ value }) => value as never)
     if (route.combine) return { ...route.combine(values, input), ...missing }
-    if (nodes === 'all')
+    if (route.nodes === 'all')
       return { nodes: answered.map(({ node, value }) => ({ node, ...(value as object) })), ...missing }
     const pages = answered.map(({ node, value }) => (node === self ? (value as Page<unknown>) : parsePage(value)))
     return { ...mergePages(pages, (input.query as unknown as PageRequest).limit), ...missing }

@@ -5,11 +5,9 @@ import type { HttpAnswer } from '../platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
 import { checkOrigin, cookieOf } from './dashboard/cookie.ts'
 import type { Dashboard } from './dashboard/dashboard.ts'
-import { AdminProblem, checkedBy, knownProblem, problemOf } from './problem.ts'
+import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
+import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
 import { type Caller, type Exchange, includes, type Route, type Scope } from './route.ts'
-
-/** Version of the JSON format. Increase it when a field is removed or changes its meaning. */
-const schemaVersion = 1
 
 export const defaultBodyBytes = 65_536
 
@@ -22,10 +20,6 @@ export interface RequestHead {
   readonly header: (name: string) => string | undefined
   /** Address and port. */
   readonly remote: string
-}
-
-export interface AdminResponse extends HttpAnswer {
-  readonly body: string
 }
 
 /** A request whose body is still to be read. */
@@ -198,7 +192,7 @@ export class AdminApi {
     if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
       throw new AdminProblem(415, 'content-type', 'the body must be application/json')
     if (found.route.direct) return this.#handleDirect(head, found, body, caller)
-    return answerOf(found.route, await this.#run(head, found, body))
+    return routeAnswer(found.route, await this.#run(head, found, body))
   }
 
   async #handleDirect(head: RequestHead, found: FoundRoute, body: Bytes, caller: Caller): Promise<AdminResponse> {
@@ -210,7 +204,7 @@ export class AdminApi {
       audited: (change) => this.#options.audited(change, head.remote),
     }
     const request = { ...inputOf(route, parameters, query, body, head.remote), exchange }
-    const answer = answerOf(route, await route.handle(request))
+    const answer = routeAnswer(route, await route.handle(request))
     return { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
   }
 
@@ -234,7 +228,7 @@ export class AdminApi {
   }
 
   /** Answers a request that another node has checked. */
-  async #answerPeer(head: Pick<RequestHead, 'method' | 'target' | 'remote'>, body: Bytes): Promise<unknown> {
+  async #answerPeer(head: ForwardedRequest, body: Bytes): Promise<unknown> {
     const { route, parameters, query } = this.#find(head)
     if (route.direct) throw noSuchPath
     const { method, target, remote } = head
@@ -296,9 +290,8 @@ function inputOf(
   // Unknown parameters are errors, because ignoring them would hide misspelt ones.
   for (const name of query.keys()) {
     if (!Object.hasOwn(route.query?.shape ?? {}, name))
-      throw new AdminProblem(400, 'malformed', `this path has no parameter ${JSON.stringify(name)}`)
-    if (new Set(query.getAll(name)).size > 1)
-      throw new AdminProblem(400, 'malformed', `${name}: it is given twice, with different values`)
+      throw malformed(`this path has no parameter ${JSON.stringify(name)}`)
+    if (new Set(query.getAll(name)).size > 1) throw malformed(`${name}: it is given twice, with different values`)
   }
   return {
     path: checked(route.parameters, parameters),
@@ -316,35 +309,8 @@ function parseJson(body: Bytes): unknown {
   try {
     return body.length === 0 ? {} : JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body))
   } catch {
-    throw new AdminProblem(400, 'malformed', 'the body is not valid JSON')
+    throw malformed('the body is not valid JSON')
   }
-}
-
-/** An error in the format of the API; also used for invalid HTTP requests. */
-export function errorAnswer(
-  status: number,
-  code: string,
-  detail: string,
-  headers: AdminResponse['headers'] = {},
-  fields: object = {},
-): AdminResponse {
-  const problem = { ...problemOf(status, code, detail), ...fields }
-  return jsonAnswer(status, problem, { 'content-type': 'application/problem+json', ...headers })
-}
-
-const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' }
-
-function answerOf({ type }: Route, answer: unknown): AdminResponse {
-  return type === undefined ? jsonAnswer(200, answer as object) : textAnswer(type, answer as string)
-}
-
-function jsonAnswer(status: number, fields: object, more: AdminResponse['headers'] = {}): AdminResponse {
-  const headers = { 'content-type': 'application/json; charset=utf-8', ...commonHeaders, ...more }
-  return { status, headers, body: `${JSON.stringify({ schemaVersion, ...fields })}\n` }
-}
-
-function textAnswer(type: string, body: string): AdminResponse {
-  return { status: 200, headers: { 'content-type': type, ...commonHeaders }, body }
 }
 
 const loopbackNames = new Set(['localhost', 'localhost.'])

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Broker } from '../broker/broker.ts'
-import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
+import { clientFields } from './accounting.ts'
 
 const rate = {
   in: z.number().describe('Published messages per second.'),
@@ -43,10 +43,10 @@ export class BusiestSampler {
     if (nowMs - this.#sampledMs >= sharedMs) {
       const seconds = (nowMs - this.#sampledMs) / 1000
       this.#sampledMs = nowMs
-      const clients = busiest(sessions.values(), seconds).map(({ item: { clientId }, ...rates }) => {
-        const tenant = tenantOf(clientId)
-        return { client: clientIdOf(clientId), ...(tenant !== undefined && { tenant }), ...rates }
-      })
+      const clients = busiest(sessions.values(), seconds).map(({ item: { clientId }, ...rates }) => ({
+        ...clientFields(clientId),
+        ...rates,
+      }))
       const topics = busiest(ledger.topics, seconds).map(({ item: { filter }, ...rates }) => ({ filter, ...rates }))
       this.#latest = { seconds, clients, topics }
     }

@@ -1,6 +1,7 @@
 import type { ClusterNode, NodeStatus } from '../cluster/cluster.ts'
 import type { TableComparison } from '../cluster/gossip/verification.ts'
 import type { Session } from '../sessions/session.ts'
+import { given } from './accounting.ts'
 import type { OtherNodes } from './across-nodes.ts'
 import {
   type ClusterControl,
@@ -66,7 +67,7 @@ export function clusterControl(controlled: Controlled): ClusterControl {
       sessions: sessions.size,
       evicted: cluster.forwarding.evicted,
       unserved: cluster.forwarding.unserved,
-      lost: lostOf(cluster),
+      lost: given(cluster.forwarding.ledger.lost),
       merged: mergedOf(cluster),
       nodes: cluster.status(),
     }),
@@ -87,10 +88,6 @@ export function clusterControl(controlled: Controlled): ClusterControl {
         cluster.gossip.verify((verdicts) => resolve(verified(cluster.node, cluster.status(), verdicts))),
       ),
   }
-}
-
-function lostOf({ forwarding }: ClusterNode): ClusterStatus['lost'] {
-  return Object.fromEntries(Object.entries(forwarding.ledger.lost).filter(([, count]) => count > 0))
 }
 
 function mergedOf({ handover }: ClusterNode): QueueVolume {

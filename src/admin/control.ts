@@ -1,6 +1,6 @@
 import type { NodeStatus } from '../cluster/cluster.ts'
 
-/** Cluster operations of the admin API. `cluster-control.ts` implements them for a `ClusterNode`, `alone.ts` for a single node. */
+/** Cluster operations of the admin API. `cluster-control.ts` implements them for a `ClusterNode`, `single-node-control.ts` without a cluster. */
 export interface ClusterControl {
   status(): ClusterStatus
   /** What would remain on this node after `leave`. */

@@ -23,3 +23,9 @@ export const plainFilter = z.string('must be a topic filter').transform((text, c
   }
   return z.NEVER
 })
+
+/** `limit` in the query of a list. */
+export const pageLimit = z.coerce.number().int().min(1).max(1000).default(100)
+
+/** `payload` in a query; see `payloadScope` of a route. */
+export const payloadFlag = z.stringbool().default(false)

@@ -2,7 +2,8 @@ import type { Log } from '../host.ts'
 import { writeAdminUrl, openToken, tokenFileOf, removeAdminUrl } from '../platform/files/admin-files.ts'
 import { openHttp, type OpenHttp, sameSecret } from '../platform/http/server.ts'
 import type { OtherNodes } from './across-nodes.ts'
-import { AdminApi, type ApiOptions, errorAnswer } from './api.ts'
+import { AdminApi, type ApiOptions } from './api.ts'
+import { errorAnswer } from './responses.ts'
 import type { Route, Scope } from './route.ts'
 
 export interface AdminOptions {

@@ -4,12 +4,11 @@ import type { Broker } from '../broker/broker.ts'
 import { isReserved } from '../broker/publishing.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../mqtt/message-properties.ts'
-import { MqttError } from '../mqtt/reason.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import { dateOf } from '../platform/host.ts'
-import { AdminProblem } from './problem.ts'
+import { AdminProblem, malformed, refusing } from './problem.ts'
 
 // Messages as JSON. `godwit sub --json` prints the same fields, so its output can be imported.
 
@@ -83,8 +82,7 @@ export class RequestMessageReader {
       const checked = this.#broker.parts.topics.named(topic)
       return prefix === undefined ? checked : this.#broker.parts.topics.named(prefix.topic(checked.name))
     })
-    if (isReserved(named, false, prefix))
-      throw new AdminProblem(400, 'malformed', `topic: ${JSON.stringify(topic)} belongs to the broker`)
+    if (isReserved(named, false, prefix)) throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
     return named
   }
 
@@ -121,16 +119,6 @@ function payloadOf({ payload, encoding }: MessageContent): Buffer {
   const bytes = Buffer.from(payload, encoding)
   // Node ignores characters that are not base64.
   if (encoding === 'base64' && bytes.toString('base64').replace(/=+$/, '') !== payload.replace(/=+$/, ''))
-    throw new AdminProblem(400, 'malformed', 'payload: it is not valid base64')
+    throw malformed('payload: it is not valid base64')
   return bytes
-}
-
-/** Runs `read`; an MqttError becomes a problem that names the field. */
-export function refusing<T>(field: string, read: () => T): T {
-  try {
-    return read()
-  } catch (fault) {
-    if (fault instanceof MqttError) throw new AdminProblem(400, 'malformed', `${field}: ${fault.message}`)
-    throw fault
-  }
 }

@@ -1,7 +1,7 @@
 import type { Reason } from '../mqtt/reason.ts'
 import type { MessageContent, ShownContent } from './messages.ts'
 import type { PurgeOptions, Purged, QueueItem, QueuePage, QueueSearch } from './queue.ts'
-import { type Api, pathWith, unlessMissing } from './requests.ts'
+import { type Api, call, pathWith, unlessMissing } from './requests.ts'
 import type { RetainedItem, RetainedSearch } from './retained.ts'
 import type { SessionFilter } from './session-filter.ts'
 import type { SessionDetails, SessionName, SessionOrder, SessionSummary } from './sessions.ts'
@@ -139,11 +139,9 @@ export interface AdminMethods {
 }
 
 export function adminMethods(api: Api): AdminMethods {
-  const get = <Answer>(path: string, query: object = {}): Promise<Answer> =>
-    api().call('GET', pathWith(path, query)) as Promise<Answer>
+  const get = <Answer>(path: string, query: object = {}): Promise<Answer> => call(api, 'GET', pathWith(path, query))
+  const post = <Answer>(path: string, body: object): Promise<Answer> => call(api, 'POST', path, body)
   const message = '/v1/retained/message'
-  const post = <Answer>(path: string, body: object): Promise<Answer> =>
-    api().call('POST', path, body) as Promise<Answer>
   return {
     sessions: {
       list: (options) => get('/v1/sessions', options),
@@ -165,14 +163,13 @@ export function adminMethods(api: Api): AdminMethods {
         return { ...rest, payload: Buffer.from(payload, encoding) }
       },
       set: (topic, payload, { tenant, ...options } = {}) =>
-        api().call('PUT', pathWith(message, { topic, tenant }), {
+        call(api, 'PUT', pathWith(message, { topic, tenant }), {
           ...options,
           ...(typeof payload === 'string'
             ? { payload }
             : { payload: Buffer.from(payload).toString('base64'), encoding: 'base64' }),
-        }) as Promise<RetainedSummary>,
-      delete: (topic, options) =>
-        api().call('DELETE', pathWith(message, { ...options, topic })) as Promise<RetainedSummary>,
+        }),
+      delete: (topic, options) => call(api, 'DELETE', pathWith(message, { ...options, topic })),
     },
     queue: (id, owner) => ({
       async peek(options) {

@@ -1,8 +1,9 @@
 import { z } from 'zod'
+import { type SliceClock, Slices } from '../access/steps.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
+import { pageLimit } from './fields.ts'
 import { AdminProblem } from './problem.ts'
 import { route, type Route, type RouteRequest, type Scope } from './route.ts'
-import { type SliceClock, Slices } from './slices.ts'
 
 /** Position in a sorted list: the value that it is sorted by, and an id for items with the same value. */
 export type SortKey = readonly [value: string | number, id: string]
@@ -18,7 +19,7 @@ export function shortKey(text: string): string {
 
 /** Query parameters of a list. Add them to the schema of the query: `pageQuery.extend({ … })`. */
 export const pageQuery = z.object({
-  limit: z.coerce.number().int().min(1).max(1000).default(100).describe('Most items in the answer.'),
+  limit: pageLimit.describe('Most items in the answer.'),
   cursor: z
     .string()
     .optional()

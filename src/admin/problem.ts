@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { MqttError } from '../mqtt/reason.ts'
 import { ControlError, type RefusalCode } from './control.ts'
 
 /**
@@ -46,12 +47,25 @@ export function missing(kind: string, name: string): AdminProblem {
   return new AdminProblem(404, `no-such-${kind}`, `there is no ${kind} ${JSON.stringify(name)}`)
 }
 
+export function malformed(detail: string): AdminProblem {
+  return new AdminProblem(400, 'malformed', detail)
+}
+
+/** Runs `parse`. @throws AdminProblem that names the field, in place of an MqttError */
+export function refusing<T>(field: string, parse: () => T): T {
+  try {
+    return parse()
+  } catch (fault) {
+    throw fault instanceof MqttError ? malformed(`${field}: ${fault.message}`) : fault
+  }
+}
+
 /** Checks a value of a request. @throws AdminProblem that names the field */
 export function checkedBy<Schema extends z.ZodType>(schema: Schema, value: unknown): z.output<Schema> {
   const result = schema.safeParse(value)
   if (result.success) return result.data
   const [issue] = result.error.issues
-  throw new AdminProblem(400, 'malformed', [issue?.path.join('.'), issue?.message].filter(Boolean).join(': '))
+  throw malformed([issue?.path.join('.'), issue?.message].filter(Boolean).join(': '))
 }
 
 /** @returns undefined for an error that no request should cause */

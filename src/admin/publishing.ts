@@ -1,10 +1,10 @@
 import { z } from 'zod'
+import { Slices } from '../access/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
 import { type Lsn, type Store, whyFull } from '../store/port.ts'
 import { messageFields, RequestMessageReader, tenantName } from './messages.ts'
 import { AdminProblem, checkedBy } from './problem.ts'
-import { Slices } from './slices.ts'
 
 /** A message to publish, with its topic. */
 export const publication = z.strictObject({
@@ -58,7 +58,7 @@ export class AdminPublishing {
 
   /**
    * Publishes a message.
-   * @returns for `whenDurable`
+   * @returns for `untilDurable`
    * @throws AdminProblem when the disk is full, or a limit of retained messages is reached
    */
   publish(message: Message): Lsn {
@@ -127,13 +127,13 @@ export async function acceptAll<T>(
     }
     if (slices.isOver()) await slices.next()
   }
-  await whenDurable(broker, last)
+  await untilDurable(broker.parts.store, last)
   return { accepted, expired, refused, ...(stopped && { stopped }) }
 }
 
-/** @param lsn 0: nothing was written */
-export async function whenDurable({ parts: { store } }: Broker, lsn: Lsn): Promise<void> {
-  if (lsn > 0) await new Promise<void>((resolve) => store.whenDurable(lsn, resolve))
+/** `whenDurable` of the store or the `AckGate` as a promise. @param lsn 0: nothing was written */
+export function untilDurable(log: Pick<Store, 'whenDurable'>, lsn: Lsn): Promise<void> {
+  return new Promise((resolve) => log.whenDurable(lsn, resolve))
 }
 
 /** The text of a problem; any other error is a bug, and thrown again. */

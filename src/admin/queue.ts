@@ -1,15 +1,15 @@
 import { z } from 'zod'
+import { Slices } from '../access/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
 import type { Outbox } from '../sessions/outbox.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry, type Lsn } from '../store/port.ts'
-import { contentOf, messageFields, RequestMessageReader, refusing, type ShownContent } from './messages.ts'
-import { AdminProblem, checkedBy } from './problem.ts'
+import { contentOf, messageFields, RequestMessageReader, type ShownContent } from './messages.ts'
+import { AdminProblem, checkedBy, malformed, refusing } from './problem.ts'
 import { acceptAll, type Accepted, type AcceptOptions, storeFull } from './publishing.ts'
 import type { SessionAdmin, SessionName } from './sessions.ts'
-import { Slices } from './slices.ts'
 
 /** A message for the queue of a session. */
 export const queuedMessage = z.strictObject({
@@ -263,6 +263,6 @@ function stateOf(entry: number, maybeSent: boolean): QueueItem['state'] {
 
 function filterOf(written: string): (topic: string) => boolean {
   const { filter, group } = refusing('filter', () => parseFilter(written))
-  if (group !== undefined) throw new AdminProblem(400, 'malformed', 'filter: name the filter without its group')
+  if (group !== undefined) throw malformed('filter: name the filter without its group')
   return (topic) => topicMatches(filter, topic)
 }

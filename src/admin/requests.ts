@@ -4,6 +4,11 @@ import { AdminProblem } from './problem.ts'
 /** Answers requests in this process, without HTTP. */
 export type Api = () => Pick<AdminApi, 'call'>
 
+export function call<Answer>(api: Api, ...request: Parameters<ReturnType<Api>['call']>): Promise<Answer> {
+  return api().call(...request) as Promise<Answer>
+}
+
+/** Adds a query to a path. Undefined values are left out. */
 export function pathWith(path: string, query: object): string {
   const text = new URLSearchParams()
   for (const [name, value] of Object.entries(query)) if (value !== undefined) text.set(name, String(value))

@@ -1,3 +1,4 @@
+import { Slices } from '../access/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
@@ -6,10 +7,9 @@ import { clearingMessage } from '../retain/tombstones.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
 import type { PackedRetained } from '../store/records/packed-message.ts'
-import { contentOf, type MessageContent, RequestMessageReader, refusing, type ShownContent } from './messages.ts'
-import { AdminProblem } from './problem.ts'
-import { type AdminPublishing, whenDurable } from './publishing.ts'
-import { Slices } from './slices.ts'
+import { contentOf, type MessageContent, RequestMessageReader, type ShownContent } from './messages.ts'
+import { AdminProblem, malformed, refusing } from './problem.ts'
+import { type AdminPublishing, untilDurable } from './publishing.ts'
 
 /** Selects retained messages. */
 export interface RetainedSearch {
@@ -98,13 +98,12 @@ export class RetainedAdmin {
    * @throws AdminProblem
    */
   async set(topic: string, tenant: string | undefined, content: MessageContent): Promise<RetainedItem> {
-    if (content.payload === '')
-      throw new AdminProblem(400, 'malformed', 'payload: an empty one would delete the message; use DELETE for that')
+    if (content.payload === '') throw malformed('payload: an empty one would delete the message; use DELETE for that')
     const message = this.#reader.message(this.#reader.topic(topic, tenant), true, content)
     if (message === undefined) throw new AdminProblem(400, 'expired', 'expiresAt: this time is over')
     const lsn = this.#publishing.publish(message)
     const item = this.get(topic, tenant, false)
-    await whenDurable(this.#broker, lsn)
+    await untilDurable(this.#broker.parts.store, lsn)
     return item
   }
 
@@ -112,7 +111,7 @@ export class RetainedAdmin {
   async remove(topic: string, tenant: string | undefined): Promise<RetainedItem> {
     const kept = this.#find(topic, tenant)
     const item = this.#show(kept, false)
-    await whenDurable(this.#broker, this.#clear(kept))
+    await untilDurable(this.#broker.parts.store, this.#clear(kept))
     return item
   }
 
@@ -133,7 +132,7 @@ export class RetainedAdmin {
       lsn = Math.max(lsn, this.#clear(kept))
       return ++deleted < limit
     })
-    await whenDurable(this.#broker, lsn)
+    await untilDurable(this.#broker.parts.store, lsn)
     return { deleted, ...(deleted === limit && { next: cursorOf(last) }) }
   }
 
@@ -153,7 +152,7 @@ export class RetainedAdmin {
   #filter(written: string, tenant: string | undefined): TopicFilter {
     return refusing('filter', () => {
       const { filter, group } = parseFilter(written)
-      if (group !== undefined) throw new AdminProblem(400, 'malformed', 'filter: a shared subscription has no messages')
+      if (group !== undefined) throw malformed('filter: a shared subscription has no messages')
       return tenant === undefined ? filter : (new TenantTopicPrefix(tenant).filter(filter) as TopicFilter)
     })
   }
@@ -216,7 +215,7 @@ export class RetainedAdmin {
   async #topicOf(cursor: string, filter: TopicFilter, slices: Slices): Promise<string> {
     const text = Buffer.from(cursor, 'base64url').toString()
     if (Buffer.from(text).toString('base64url') !== cursor)
-      throw new AdminProblem(400, 'malformed', 'cursor: must be `next` of an earlier answer')
+      throw malformed('cursor: must be `next` of an earlier answer')
     const cut = text.indexOf('\0')
     if (cut < 0) return text
     const begin = text.slice(0, cut)

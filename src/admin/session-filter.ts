@@ -1,6 +1,6 @@
 import { AddressRange } from '../access/address-range.ts'
 import type { Session } from '../sessions/session.ts'
-import { AdminProblem } from './problem.ts'
+import { malformed } from './problem.ts'
 import { type Expression, expression } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { TextPattern } from './text-pattern.ts'
@@ -59,6 +59,6 @@ function patternTest(given: string): (text: string | undefined) => boolean {
 
 function addressTest(given: string): (remote: string | undefined) => boolean {
   const range = AddressRange.parse(given)
-  if (!range) throw new AdminProblem(400, 'malformed', 'address: it is an address or a network, such as 10.0.0.0/8')
+  if (!range) throw malformed('address: it is an address or a network, such as 10.0.0.0/8')
   return (remote) => remote !== undefined && range.has(remote)
 }

@@ -1,3 +1,4 @@
+import { Slices } from '../access/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
@@ -10,10 +11,10 @@ import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
 import type { Page, PageRequest } from './pages.ts'
 import { AdminProblem } from './problem.ts'
+import { untilDurable } from './publishing.ts'
 import { columns } from './session-columns.ts'
 import { sessionConditions, type SessionFilter, sessionTest } from './session-filter.ts'
 import { SessionIndex, type SessionQuery } from './session-index.ts'
-import { Slices } from './slices.ts'
 
 /** Names one session. `tenant` is needed for clients of a tenant, and `user` when each user has client ids of its own. */
 export interface SessionName {
@@ -135,7 +136,7 @@ export class SessionAdmin {
   async remove(name: SessionName, will: boolean): Promise<SessionSummary> {
     const session = this.find(name)
     const summary = this.#summary(session)
-    await this.#whenDurable(this.#end(session, will))
+    await untilDurable(this.#broker.parts.gate, this.#end(session, will))
     return summary
   }
 
@@ -150,7 +151,7 @@ export class SessionAdmin {
     const removed = await this.#each(filter, (session) => {
       if (!dryRun) last = Math.max(last, this.#end(session, will))
     })
-    await this.#whenDurable(last)
+    await untilDurable(this.#broker.parts.gate, last)
     return removed
   }
 
@@ -181,10 +182,6 @@ export class SessionAdmin {
     if (session.online) disconnect(session, { reason: 'the session was removed' })
     // One that is not persistent has ended with its connection.
     return sessions.get(session.clientId) === session ? sessions.end(session) : 0
-  }
-
-  #whenDurable(lsn: Lsn): Promise<void> {
-    return new Promise((resolve) => this.#broker.parts.gate.whenDurable(lsn, resolve))
   }
 
   /** @throws AdminProblem when there is none */

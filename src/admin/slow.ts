@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
+import { clientFields } from './accounting.ts'
 import { type Page, type PageRequest, selectPage, shortKey } from './pages.ts'
 
 export const slowClient = z.object({
@@ -33,10 +33,8 @@ export function slowClients(
   const id = ({ clientId }: Session): string => shortKey(clientId)
   return selectPage(behind(sessions), page, { value, id, descending: true }, (session) => {
     const { clientId, connection, outbox } = session
-    const tenant = tenantOf(clientId)
     return {
-      client: clientIdOf(clientId),
-      ...(tenant !== undefined && { tenant }),
+      ...clientFields(clientId),
       remote: connection!.remote,
       unacknowledgedSeconds: unacknowledgedSeconds(session, sessions.seconds),
       inFlight: outbox?.unacked ?? 0,

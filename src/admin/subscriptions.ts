@@ -1,14 +1,13 @@
 import type { Broker } from '../broker/broker.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { MqttError } from '../mqtt/reason.ts'
 import { parseTopicName, Topic, topicMatches, type QoS } from '../mqtt/topic.ts'
 import { isSourceKey } from '../queues/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Page, type PageRequest, selectPageInSlices, shortKey, type SortKey } from './pages.ts'
-import { AdminProblem } from './problem.ts'
+import { malformed, refusing } from './problem.ts'
 import { sessionConditions, type SessionFilter } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
 import { subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
@@ -150,14 +149,10 @@ function matches(filter: string, { name }: Topic): boolean {
 
 /** A topic of its own, so that the broker's table keeps no topics that only were asked for. */
 function topicOf(text: string, tenant: string | undefined): Topic {
-  if (tenant !== undefined && !isTenantName(tenant))
-    throw new AdminProblem(400, 'malformed', `tenant: a name has ${tenantNameRule}`)
-  try {
+  if (tenant !== undefined && !isTenantName(tenant)) throw malformed(`tenant: a name has ${tenantNameRule}`)
+  return refusing('topic', () => {
     const name = parseTopicName(text)
     const full = tenant === undefined ? name : new TenantTopicPrefix(tenant).topic(name)
     return new Topic(full, Buffer.from(full))
-  } catch (fault) {
-    if (fault instanceof MqttError) throw new AdminProblem(400, 'malformed', `topic: ${fault.message}`)
-    throw fault
-  }
+  })
 }

@@ -5,18 +5,19 @@ import type { Broker } from '../broker/broker.ts'
 import { maxListedLength } from '../broker/topic-activity.ts'
 import type { Message } from '../mqtt/message.ts'
 import { Topic } from '../mqtt/topic.ts'
+import { pageLimit, payloadFlag } from './fields.ts'
 
 const previewBytes = 256
 
 export const topicQuery = z.object({
   parent: z.string().optional().describe('The topic whose next level is listed. Default: the first level.'),
-  limit: z.coerce.number().int().min(1).max(1000).default(100).describe('Most items in the answer.'),
+  limit: pageLimit.describe('Most items in the answer.'),
   cursor: z
     .string()
     .regex(/^\/[^/]*$/, 'must be `next` of an earlier answer')
     .optional()
     .describe('`next` of the previous page.'),
-  payload: z.stringbool().default(false).describe(`Include the first ${previewBytes} bytes of retained messages.`),
+  payload: payloadFlag.describe(`Include the first ${previewBytes} bytes of retained messages.`),
 })
 type TopicQuery = z.output<typeof topicQuery>
 

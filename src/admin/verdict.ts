@@ -1,8 +1,11 @@
+export const checkNames = [
+  ...(['publisher', 'publish', 'room', 'retain', 'durability'] as const),
+  ...(['session', 'subscriptions', 'shared', 'receive', 'size', 'window', 'queue'] as const),
+] as const
+
 /** One step of a delivery, and what was found there. */
 export interface Check {
-  readonly check:
-    | ('publisher' | 'publish' | 'room' | 'retain' | 'durability')
-    | ('session' | 'subscriptions' | 'shared' | 'receive' | 'size' | 'window' | 'queue')
+  readonly check: (typeof checkNames)[number]
   /** `no`: the message ends here. `waits`: it is queued. `note`: it makes no difference to this message. */
   readonly result: 'ok' | 'waits' | 'no' | 'note'
   readonly found: string

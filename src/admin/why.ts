@@ -3,9 +3,9 @@ import { ClientPermissions } from '../access/permissions.ts'
 import type { Action } from '../access/rules.ts'
 import type { Broker } from '../broker/broker.ts'
 import { durabilityClass } from '../broker/durability.ts'
+import type { Limits } from '../broker/limits.ts'
 import { isReserved, reservedTopic, retaining } from '../broker/publishing.ts'
 import { Message } from '../mqtt/message.ts'
-import { MqttError } from '../mqtt/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
 import { parseSourceFilter } from '../queues/address.ts'
 import type { Delivery } from '../routing/delivery.ts'
@@ -13,7 +13,7 @@ import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
-import { AdminProblem, missing } from './problem.ts'
+import { missing, refusing } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
 import { consumerCheck } from './sources/why.ts'
 import type { Check } from './verdict.ts'
@@ -154,15 +154,7 @@ function* deliveryChecks(
     const { filter } = parseFilter(text)
     return topicMatches(filter, topic.name) && parseSourceFilter(filter) === undefined
   })
-  if (filters.length === 0) {
-    const consumed = [...session.subscriptions.keys()].flatMap(
-      (filter) => consumerCheck(broker.sources, filter, topic.name) ?? [],
-    )
-    if (consumed.length > 0) return yield* [...consumed, permission(session, message, ['receive'])]
-    const count = session.subscriptions.size
-    const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
-    return yield { check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }
-  }
+  if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
   const found = filters.map(([filter, packed]) => subscriptionText(filter, packed)).join(', ')
   yield { check: 'subscriptions', result: 'ok', found }
   const match = broker.tree.match(topic)
@@ -182,6 +174,19 @@ function* deliveryChecks(
   }
   const used = delivery ?? own
   if (used) yield* transferChecks(broker, session, message, used)
+}
+
+/** No filter matches, but the client may get the message through a queue or stream. */
+function unsubscribedChecks(broker: Broker, session: Session, message: Message): Check[] {
+  const { topic } = message
+  const { subscriptions } = session
+  const consumed = [...subscriptions.keys()].flatMap(
+    (filter) => consumerCheck(broker.sources, filter, topic.name) ?? [],
+  )
+  if (consumed.length > 0) return [...consumed, permission(session, message, ['receive'])]
+  const count = subscriptions.size
+  const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
+  return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]
 }
 
 function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: Session): Check {
@@ -238,31 +243,38 @@ function* transferChecks(
   message: Message,
   { qos: granted, subscriptionIds }: Delivery<Session>,
 ): Generator<Check, void, void> {
-  const { limits, sessions } = broker.parts
-  const { connection, outbox } = session
+  const { connection } = session
   const qos = Math.min(message.qos, granted) as QoS
   const fits = connection?.sender.fits(message, qos, subscriptionIds) ?? true
   if (!fits) {
     const found = `its packet is larger than the maximum packet size of the client (${connection!.sender.maximumPacketBytes})`
     yield { check: 'size', result: 'no', found, change: 'the client must announce a larger one in CONNECT' }
   }
+  const isHeld = broker.sessions.backpressure.accepts(session, message.publisher as Session | undefined)
+  const { limits } = broker.parts
+  if (qos > 0) return yield* queueChecks(limits, session, isHeld)
+  const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'
+  if (connection === undefined)
+    yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
+  else if (connection.sender.congested)
+    yield { check: 'queue', result: isHeld ? 'ok' : 'no', found: unsentText(limits, session), change }
+}
+
+function unsentText({ unsentBytes }: Limits, { connection }: Session): string {
+  return `${connection?.output.waitingBytes ?? 0} bytes wait for its connection (limits.unsentBytes: ${unsentBytes})`
+}
+
+/** For QoS 1 and 2. @param isHeld the publisher would be paused instead of losing the message */
+function* queueChecks(limits: Broker['parts']['limits'], session: Session, isHeld: boolean): Generator<Check, void, void> {
+  const { connection, outbox } = session
   const isCongested = connection?.sender.congested === true
-  const isHeld = sessions.backpressure.accepts(session, message.publisher as Session | undefined)
-  const unsent = `${connection?.output.waitingBytes ?? 0} bytes wait for its connection (limits.unsentBytes: ${limits.unsentBytes})`
-  if (qos === 0) {
-    const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'
-    if (connection === undefined)
-      yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
-    else if (isCongested) yield { check: 'queue', result: isHeld ? 'ok' : 'no', found: unsent, change }
-    return
-  }
   if (outbox !== undefined && outbox.window > 0 && connection !== undefined) {
     const isFull = outbox.unacked >= outbox.window
     const found = `${outbox.unacked} of ${outbox.window} messages are in flight`
     const change = isFull ? 'it must acknowledge them first' : undefined
     yield { check: 'window', result: isFull ? 'waits' : 'ok', found, change }
   }
-  if (isCongested) yield { check: 'window', result: 'waits', found: unsent }
+  if (isCongested) yield { check: 'window', result: 'waits', found: unsentText(limits, session) }
   const waiting = outbox?.waiting ?? 0
   const isBehind =
     connection === undefined || waiting > 0 || isCongested || (outbox?.unacked ?? 0) >= (outbox?.window ?? Infinity)
@@ -337,11 +349,6 @@ function messageOf(
   publisher: Session | undefined,
   { topic, qos, retain, size }: PossibleMessage,
 ): Message {
-  try {
-    const name = parts.topics.named(tenant === undefined ? topic : tenant.topicPrefix.topic(topic))
-    return new Message(name, qos, retain, new Uint8Array(size), 0, size, undefined, Infinity, publisher)
-  } catch (fault) {
-    if (!(fault instanceof MqttError)) throw fault
-    throw new AdminProblem(400, 'malformed', `topic: ${fault.message}`)
-  }
+  const name = refusing('topic', () => parts.topics.named(tenant?.topicPrefix.topic(topic) ?? topic))
+  return new Message(name, qos, retain, new Uint8Array(size), 0, size, undefined, Infinity, publisher)
 }

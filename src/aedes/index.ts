@@ -1,3 +1,4 @@
+import { silentLog } from '../admin/log-level.ts'
 import type { Log } from '../host.ts'
 import type { TopicTable } from '../mqtt/topic.ts'
 import { checksum } from '../platform/files/checksum.ts'
@@ -31,7 +32,7 @@ export interface AedesPersistenceOptions {
  *
  * `createBroker` rejects with a DataFolderError when the folder cannot be used.
  */
-export function aedesPersistence({ data, log = silent }: AedesPersistenceOptions): AedesPersistence {
+export function aedesPersistence({ data, log = silentLog }: AedesPersistenceOptions): AedesPersistence {
   return new AedesPersistence((topics) => open(data, log, topics))
 }
 
@@ -47,5 +48,3 @@ async function open(data: string, log: Log, topics: TopicTable): Promise<OpenedS
     throw folder.refusal(error)
   }
 }
-
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }

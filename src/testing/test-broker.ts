@@ -1,4 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
+import { silentLog } from '../admin/log-level.ts'
 import type { Limits } from '../broker/limits.ts'
 import type { Observer } from '../broker/observer.ts'
 import type { Log } from '../host.ts'
@@ -37,7 +38,6 @@ export interface StartOptions {
   readonly keepData?: boolean
 }
 
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 const defaultWithin = '2s'
 
 /** A broker for tests, in this process and in memory. */
@@ -180,7 +180,7 @@ export class TestBroker {
   async start({ keepData = true }: StartOptions = {}): Promise<void> {
     if (this.#running !== undefined) throw new Error('start: the broker is running')
     if (!keepData) this.#disk = this.#emptyDisk()
-    const { limits = {}, log = silent } = this.#options
+    const { limits = {}, log = silentLog } = this.#options
     const [tcp = 0, ws = 0] = this.#urls.map((url) => Number(new URL(url).port))
     this.#running = await runBroker({
       ...{ disk: this.#disk, clock: this.#clock, faults: this.#faults, observer: this.#observer },

@@ -1,7 +1,7 @@
 import { readPageFiles } from '../../platform/http/page-files.ts'
 import type { OtherNodes } from '../across-nodes.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
-import { type Api, pathWith } from '../requests.ts'
+import { type Api, call, pathWith } from '../requests.ts'
 import { DashboardFiles } from './files.ts'
 import { LiveFeed } from './live-feed.ts'
 import { type LiveSample, LiveSampler } from './live-sample.ts'
@@ -32,8 +32,8 @@ export function createDashboard(node: DashboardNode): Dashboard {
     clock: host.clock,
     nodes: () => [nodes.self, ...nodes.names()],
     async sampleOf(name) {
-      const answer = await api().call('GET', pathWith('/v1/live/sample', { node: name }))
-      return (answer as { readonly nodes: readonly LiveSample[] }).nodes[0]
+      const path = pathWith('/v1/live/sample', { node: name })
+      return (await call<{ readonly nodes: readonly LiveSample[] }>(api, 'GET', path)).nodes[0]
     },
   })
   return {

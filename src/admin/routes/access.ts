@@ -3,9 +3,8 @@ import { answerOf, answerRecord } from '../../access/rule-test.ts'
 import { actionsOf, type Policy, type Statement, whoText } from '../../access/rules.ts'
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import { type ListedUser, userSummary } from '../../access/user-summary.ts'
-import { refusing } from '../messages.ts'
 import { pageQuery, pageSchema } from '../pages.ts'
-import { AdminProblem } from '../problem.ts'
+import { malformed, refusing } from '../problem.ts'
 import { route, type Route } from '../route.ts'
 
 const sources = ['users', 'mosquitto'] as const
@@ -128,7 +127,7 @@ function nextOf({ cursor, limit }: Range, total: number): { next?: string } {
 
 function testRules({ policies, users }: AccessInUse, query: z.output<typeof question>): z.input<typeof verdict> {
   const { user, action, client, retain, will } = query
-  if (action === 'sub' && (retain || will)) throw new AdminProblem(400, 'malformed', 'action: retain and will need pub')
+  if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
   const subject = { user, groups: users?.get(user)?.groups ?? [], clientId: client }
   const answer = refusing('topic', () => answerOf(policies, subject, query))
   return answerRecord(query, subject, answer)

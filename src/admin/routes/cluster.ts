@@ -46,7 +46,10 @@ export function clusterRoutes(control: ClusterControl, hosted: () => string[] = 
       summary: 'The nodes of the cluster, and the messages queued for each',
       scope: 'read',
       answer: status,
-      handle: () => ({ ...control.status(), nodes: [...control.status().nodes] }),
+      handle: () => {
+        const current = control.status()
+        return { ...current, nodes: [...current.nodes] }
+      },
     }),
     route({
       method: 'GET',

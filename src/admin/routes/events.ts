@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { eventTypes, type EventLog } from '../../broker/events.ts'
 import { dateOf } from '../../platform/host.ts'
+import { pageLimit } from '../fields.ts'
 import { positionOf, positions } from '../positions.ts'
 import { route, type Route } from '../route.ts'
 
@@ -32,7 +33,7 @@ export function eventRoutes(events: EventLog, node: string): readonly Route[] {
         after: positions,
         type: z.enum(eventTypes).optional(),
         client: z.string().optional().describe('Client id.'),
-        limit: z.coerce.number().int().min(1).max(1000).default(100).describe('Most events of each node.'),
+        limit: pageLimit.describe('Most events of each node.'),
       }),
       answer: z.object({
         events: z.array(event).describe('Oldest first.'),

@@ -39,7 +39,10 @@ export function figureRoutes(tenants: () => TenantReport, refusals: () => Refusa
       summary: 'Figures of each tenant on the node',
       scope: 'read',
       answer: z.object({ forgotten: z.int(), tenants: z.array(tenant) }),
-      handle: () => ({ ...tenants(), tenants: [...tenants().tenants] }),
+      handle: () => {
+        const report = tenants()
+        return { ...report, tenants: [...report.tenants] }
+      },
     }),
     route({
       method: 'GET',
@@ -47,7 +50,10 @@ export function figureRoutes(tenants: () => TenantReport, refusals: () => Refusa
       summary: 'Refused connections and log-ins by reason',
       scope: 'read',
       answer: z.object({ connections: counts, rates: counts, logIns: z.looseObject({}), reasons: counts }),
-      handle: () => ({ ...refusals(), logIns: { ...refusals().logIns } }),
+      handle: () => {
+        const all = refusals()
+        return { ...all, logIns: { ...all.logIns } }
+      },
     }),
   ]
 }

@@ -16,6 +16,7 @@ import { listRoute } from '../pages.ts'
 import { route, type Route } from '../route.ts'
 import { slowClient, slowClients, slowOrders } from '../slow.ts'
 import { nodeOverview, overviewOf } from '../status.ts'
+import { checkNames } from '../verdict.ts'
 import { explainDelivery, explainPublish } from '../why.ts'
 import type { ReplicaControl } from './replica.ts'
 
@@ -37,10 +38,7 @@ const possibleMessage = {
 }
 
 const check = z.object({
-  check: z.enum([
-    ...(['publisher', 'publish', 'room', 'retain', 'durability'] as const),
-    ...(['session', 'subscriptions', 'shared', 'receive', 'size', 'window', 'queue'] as const),
-  ]),
+  check: z.enum(checkNames),
   result: z.enum(['ok', 'waits', 'no', 'note']).describe('`no` ends the message, `waits` queues it.'),
   found: z.string(),
   change: z.string().optional().describe('What to change for a better result.'),

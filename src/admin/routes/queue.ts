@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { pageLimit, payloadFlag } from '../fields.ts'
 import { shownContent } from '../messages.ts'
 import { type QueueAdmin, queuedMessage } from '../queue.ts'
 import { route, type Route } from '../route.ts'
@@ -12,8 +13,8 @@ const search = (count: z.ZodType<number>) => ({
 })
 const inQuery = z.coerce.number().int().min(0)
 const inBody = z.int().min(0)
-const limit = z.coerce.number().int().min(1).max(1000).default(100)
-const payload = z.stringbool().default(false).describe('Include payloads and properties.')
+
+const payload = payloadFlag.describe('Include payloads and properties.')
 const inflight = 'Also delete QoS 1 messages that were sent, if the client is offline.'
 
 const item = z.object({
@@ -49,7 +50,7 @@ export function queueRoutes(queue: QueueAdmin): readonly Route[] {
       summary: 'Queued and in-flight messages of a session. A page may be short, or empty, and others follow',
       scope: 'read',
       payloadScope: 'operate',
-      query: z.object({ ...owner, ...search(inQuery), limit, payload }),
+      query: z.object({ ...owner, ...search(inQuery), limit: pageLimit, payload }),
       answer: page,
       handle: ({ path, query }) => queue.list({ ...path, ...query }, query, query.limit, query.payload),
     }),

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { pageLimit, payloadFlag } from '../fields.ts'
 import { messageContent, shownContent, tenantName } from '../messages.ts'
 import { accepted, bodyBytes, messagesOf } from './accepted.ts'
 import { type AdminPublishing, publication } from '../publishing.ts'
@@ -15,7 +16,7 @@ const search = {
   newerSeconds: count.optional().describe('Set at most so long ago.'),
 }
 const cursor = z.string().optional().describe('`next` of the previous answer.')
-const payload = z.stringbool().default(false).describe('Include the payload and the properties.')
+const payload = payloadFlag.describe('Include the payload and the properties.')
 const named = z.object({ topic: z.string(), tenant: tenantName.optional() })
 const next = z.string().optional().describe('The cursor of the next request; absent at the end.')
 const item = z.object({
@@ -64,7 +65,7 @@ export function retainedRoutes(retained: RetainedAdmin, publishing: AdminPublish
       summary: 'Retained messages, sorted by topic. A page also ends after 1 MiB of payload',
       scope: 'read',
       payloadScope: 'operate',
-      query: z.object({ ...search, limit: z.coerce.number().int().min(1).max(1000).default(100), cursor, payload }),
+      query: z.object({ ...search, limit: pageLimit, cursor, payload }),
       answer: z.object({
         items: z.array(item),
         total: z.int().optional().describe('Items on all pages; only on the first one.'),

@@ -3,7 +3,7 @@ import { traceKinds, type TraceTarget, type Tracing } from '../../broker/trace.t
 import { parseFilter } from '../../mqtt/topic.ts'
 import { dateOf } from '../../platform/host.ts'
 import { positionOf, positions } from '../positions.ts'
-import { AdminProblem } from '../problem.ts'
+import { AdminProblem, refusing } from '../problem.ts'
 import { route, type Route } from '../route.ts'
 
 const target = {
@@ -74,9 +74,5 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
 /** @throws AdminProblem 400 */
 function checkedTarget(about: TraceTarget): TraceTarget {
   if (about.kind !== 'topic') return about
-  try {
-    return { kind: 'topic', value: parseFilter(about.value).filter }
-  } catch (fault) {
-    throw new AdminProblem(400, 'malformed', `value: ${(fault as Error).message}`)
-  }
+  return { kind: 'topic', value: refusing('value', () => parseFilter(about.value)).filter }
 }

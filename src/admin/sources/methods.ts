@@ -1,5 +1,5 @@
 import type { ListPage, PageOptions } from '../methods.ts'
-import { type Api, pathWith, unlessMissing } from '../requests.ts'
+import { type Api, call, pathWith, unlessMissing } from '../requests.ts'
 import type { GroupSummary, SourceDetails, SourceSummary } from './figures.ts'
 import type { SourceItem } from './peek.ts'
 import type { Settings, SourceKind } from './settings.ts'
@@ -87,8 +87,4 @@ function sourceMethods<Kind extends SourceKind>(api: Api, kind: Kind): SourceMet
 
 function withBytes({ payload = '', encoding, ...rest }: SourceItem): SourceMessage {
   return { ...rest, payload: Buffer.from(payload, encoding) }
-}
-
-function call<Answer>(api: Api, ...request: Parameters<ReturnType<Api>['call']>): Promise<Answer> {
-  return api().call(...request) as Promise<Answer>
 }

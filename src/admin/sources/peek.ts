@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { Slices } from '../../access/steps.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { dateOf } from '../../platform/host.ts'
 import type { OpenMessage } from '../../queues/dispatch/lane.ts'
@@ -6,9 +7,9 @@ import type { MessageLog } from '../../queues/log/message-log.ts'
 import type { Source } from '../../queues/source.ts'
 import { WorkQueue } from '../../queues/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
+import { payloadFlag } from '../fields.ts'
 import { contentOf, RequestMessageReader, shownContent } from '../messages.ts'
 import { pageQuery, pageSchema } from '../pages.ts'
-import { Slices } from '../slices.ts'
 
 /** A page ends when messages of this size were read. */
 const pageBytes = 512 * 1024
@@ -20,7 +21,7 @@ export const peekQuery = z.object({
     .regex(/^[0-9]-[0-9]{1,15}$/, 'must be `next` of an earlier answer')
     .optional()
     .describe('`next` of the previous page.'),
-  payload: z.stringbool().default(false).describe('Include payloads and properties.'),
+  payload: payloadFlag.describe('Include payloads and properties.'),
 })
 
 const item = z.object({

@@ -3,9 +3,9 @@ import type { HostedSource } from '../../broker/sources/hosted-source.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import type { Definition } from '../../queues/definition.ts'
 import type { Source } from '../../queues/source.ts'
-import { type MessageContent, RequestMessageReader, refusing } from '../messages.ts'
+import { type MessageContent, RequestMessageReader } from '../messages.ts'
 import { type Page, type PageRequest, selectPage } from '../pages.ts'
-import { AdminProblem, missing } from '../problem.ts'
+import { AdminProblem, malformed, missing, refusing } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
 import { detailsOf, type SourceDetails, type SourceSummary, summaryOf } from './figures.ts'
 
@@ -82,7 +82,7 @@ export class SourceAdmin<Kind extends Source = Source> {
     const hosted = this.#hosted(name)
     this.#refuseFullDisk()
     if (hosted.source.rejects) throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
-    if (isTenantTopic(topic)) throw new AdminProblem(400, 'malformed', 'topic: it belongs to a tenant')
+    if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
     const named = refusing('topic', () => parts.topics.named(topic))
     const message = new RequestMessageReader(this.broker).message(named, false, content)
     if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')

@@ -1,1 +1,0 @@
-export { type SliceClock, Slices } from '../access/steps.ts'
