@@ -147,7 +147,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     hooks: options,
     observer: events.observer,
   })
-  void node.failed.then((error) => events.tell('failed', { error }))
+  void node.failed.then((error) => events.emit('failed', { error }))
   return {
     listeners: node.listeners,
     get clients() {
@@ -198,7 +198,7 @@ class BrokerEmitter {
     if (name !== 'failed') Object.assign(this.observer, { [name]: this.#emitters[name] })
   }
 
-  tell<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {
+  emit<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {
     for (const listener of this.#listeners.get(name) ?? [])
       try {
         listener(event as never)
@@ -208,14 +208,14 @@ class BrokerEmitter {
   }
 
   readonly #emitters: Required<Pick<Observer, ObservedEvent>> = {
-    connected: (client) => this.tell('connected', client),
-    disconnected: (client) => this.tell('disconnected', client),
-    subscribed: (id, filter, qos) => this.tell('subscribed', { id, filter, qos }),
-    unsubscribed: (id, filter) => this.tell('unsubscribed', { id, filter }),
+    connected: (client) => this.emit('connected', client),
+    disconnected: (client) => this.emit('disconnected', client),
+    subscribed: (id, filter, qos) => this.emit('subscribed', { id, filter, qos }),
+    unsubscribed: (id, filter) => this.emit('unsubscribed', { id, filter }),
     published: (message, id) => {
       const { qos, retain, topic } = message
-      this.tell('published', { id, topic: topic.name, payload: message.payload(), qos, retain })
+      this.emit('published', { id, topic: topic.name, payload: message.payload(), qos, retain })
     },
-    lost: (reason, id, topic) => this.tell('lost', { id, topic, reason }),
+    lost: (reason, id, topic) => this.emit('lost', { id, topic, reason }),
   }
 }

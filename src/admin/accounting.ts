@@ -56,7 +56,7 @@ export const clientOrders = ['published', 'copies', 'dropped'] as const
 export function accountOfNode(ledger: Ledger): NodeAccount {
   const { published, refused, unmatched, matched, copies, delivered, lost, lostTotal } = ledger
   const queued = copies - delivered - lostTotal
-  return { published, refused, unmatched, matched, copies, delivered, queued, dropped: given(lost) }
+  return { published, refused, unmatched, matched, copies, delivered, queued, dropped: withoutZeros(lost) }
 }
 
 /** The topics with the most messages. */
@@ -67,7 +67,15 @@ export function accountsOfTopics(ledger: Ledger, limit: number): TopicAccountRec
 }
 
 function recordOf({ filter, published, refused, unmatched, copies, lost }: PrefixAccount): TopicAccountRecord {
-  return { filter, published, refused, unmatched, copies, passedOn: copies - totalOf(lost), dropped: given(lost) }
+  return {
+    filter,
+    published,
+    refused,
+    unmatched,
+    copies,
+    passedOn: copies - totalOf(lost),
+    dropped: withoutZeros(lost),
+  }
 }
 
 /** Sessions on this node, those with the most messages first. */
@@ -96,7 +104,7 @@ function accountOfClient(session: Session): ClientAccount {
     ...clientFields(clientId),
     ...{ published, refused, copies, queued },
     delivered: copies - queued - (lost === undefined ? 0 : totalOf(lost)),
-    dropped: lost === undefined ? {} : given(lost),
+    dropped: lost === undefined ? {} : withoutZeros(lost),
   }
 }
 
@@ -107,6 +115,6 @@ export function clientFields(sessionKey: string): { client: string; tenant?: str
 }
 
 /** Without the reasons that have not occurred. */
-export function given(counts: LossCounts): LossCounts {
+export function withoutZeros(counts: LossCounts): LossCounts {
   return Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0)) as LossCounts
 }

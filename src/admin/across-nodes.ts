@@ -69,10 +69,10 @@ export class AcrossNodes {
     if (route.hosts) return inOrder(asked, answerOf, route.merge)
     if (nodes === 'this') return answerOf(node ?? self)
     if (nodes === 'first') return firstOf(asked, answerOf)
-    return this.#combine(route, input, await Promise.all(asked.map((name) => settled(name, answerOf(name)))))
+    return this.#combine(route, input, await Promise.all(asked.map((name) => resultOf(name, answerOf(name)))))
   }
 
-  #combine(route: Route, input: Input, answers: readonly Settled[]): object {
+  #combine(route: Route, input: Input, answers: readonly NodeResult[]): object {
     const { self } = this.#nodes
     const unreachable = answers.filter(({ fault }) => fault !== undefined).map(({ node }) => node)
     const missing = unreachable.length > 0 && { unreachable }
@@ -115,13 +115,13 @@ async function inOrder(
 /** This node first, then all others at once. */
 async function firstOf(nodes: readonly string[], answerOf: (node: string) => Promise<unknown>): Promise<unknown> {
   let missing: AdminProblem | undefined
-  const silent: AdminProblem[] = []
+  const unanswered: AdminProblem[] = []
   const unlessMissing = async (node: string): Promise<unknown> => {
     try {
       return await answerOf(node)
     } catch (fault) {
       const problem = knownProblem(fault)
-      if (problem?.code === 'no-answer') silent.push(problem)
+      if (problem?.code === 'no-answer') unanswered.push(problem)
       else if (problem?.status === 404) missing = problem
       else throw fault
       return undefined
@@ -131,20 +131,20 @@ async function firstOf(nodes: readonly string[], answerOf: (node: string) => Pro
   const here = self === undefined ? undefined : await unlessMissing(self)
   const found = here ?? (await Promise.all(others.map(unlessMissing))).find((answer) => answer !== undefined)
   if (found !== undefined) return found
-  if (silent.length === 0) throw missing!
+  if (unanswered.length === 0) throw missing!
   // A node without an answer may have it.
   const elsewhere = missing === undefined ? '' : `${missing.message} on the other nodes, and `
-  throw new AdminProblem(504, 'no-answer', elsewhere + silent.map(({ message }) => message).join(', '))
+  throw new AdminProblem(504, 'no-answer', elsewhere + unanswered.map(({ message }) => message).join(', '))
 }
 
-interface Settled {
+interface NodeResult {
   readonly node: string
   readonly value?: unknown
   readonly fault?: AdminProblem
 }
 
 /** A node that does not answer is left out; any other problem is an error of the request. */
-async function settled(node: string, answer: Promise<unknown>): Promise<Settled> {
+async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeResult> {
   try {
     return { node, value: await answer }
   } catch (fault) {

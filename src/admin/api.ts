@@ -85,9 +85,9 @@ export class AdminApi {
   /** Checks the head of a request, so that only permitted clients can send a large body. */
   open(head: RequestHead): OpenRequest {
     try {
-      this.#admitHost(head)
+      this.#checkHost(head)
       const found = this.#findFor(head)
-      const caller = this.#admit(head, scopeOf(found))
+      const caller = this.#authorize(head, scopeOf(found))
       const { bodyBytes = defaultBodyBytes } = found.route
       return { bodyBytes, answer: (body) => this.#answer(head, () => this.#handle(head, found, body, caller)) }
     } catch (fault) {
@@ -112,7 +112,7 @@ export class AdminApi {
     }
   }
 
-  #admitHost({ method, target, header }: RequestHead): void {
+  #checkHost({ method, target, header }: RequestHead): void {
     // Prevents DNS rebinding, where a web page sends requests under its own host name.
     if (isOwnHost(header('host'), this.#options.host)) return
     // Prometheus finds nodes by names that are not configured here. A web page does not have the token.
@@ -121,7 +121,7 @@ export class AdminApi {
       throw new AdminProblem(403, 'host', 'the Host header is neither an address of this listener nor localhost')
   }
 
-  #admit(head: RequestHead, needed: Scope): Caller {
+  #authorize(head: RequestHead, needed: Scope): Caller {
     if (needed === 'public') return { scope: needed }
     const authorization = head.header('authorization')
     const caller = authorization === undefined ? this.#byCookie(head) : this.#byToken(authorization)
@@ -159,12 +159,12 @@ export class AdminApi {
     return new AdminProblem(401, 'unauthorized', detail, { 'www-authenticate': 'Bearer' })
   }
 
-  /** Without a token nobody learns which paths exist. */
+  /** Reports an unknown path or method only to callers with a token. */
   #findFor(head: RequestHead): FoundRoute {
     try {
       return this.#find(head)
     } catch (fault) {
-      this.#admit(head, 'metrics')
+      this.#authorize(head, 'metrics')
       throw fault
     }
   }
@@ -223,7 +223,7 @@ export class AdminApi {
     const node = query.get('node') ?? undefined
     query.delete('node')
     const request = inputOf(route, parameters, query, body, remote)
-    if (changes(route)) this.#options.audited(auditText(head, body), remote)
+    if (isChange(route)) this.#options.audited(auditText(head, body), remote)
     return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote }, body)
   }
 
@@ -232,7 +232,7 @@ export class AdminApi {
     const { route, parameters, query } = this.#find(head)
     if (route.direct) throw noSuchPath
     const { method, target, remote } = head
-    if (changes(route)) this.#options.audited(auditText(head, body), remote)
+    if (isChange(route)) this.#options.audited(auditText(head, body), remote)
     try {
       return await route.handle(inputOf(route, parameters, query, body, remote))
     } catch (fault) {
@@ -243,7 +243,7 @@ export class AdminApi {
 }
 
 /** Some requests that only read are a POST, as their parameters are too long for a URL. */
-function changes({ method, scope }: Route): boolean {
+function isChange({ method, scope }: Route): boolean {
   return method !== 'GET' && scope !== 'read'
 }
 
@@ -270,7 +270,7 @@ function auditText({ method, target }: Pick<RequestHead, 'method' | 'target'>, b
   return `${verb}${target} ${body.length > auditedBytes ? `(${body.length} bytes)` : withoutPayloads(body)}`.trim()
 }
 
-/** What messages contain does not belong into the audit log. The body was parsed before, so it is valid. */
+/** Removes the content of messages for the audit log. The body was parsed before, so it is valid. */
 function withoutPayloads(body: Bytes): string {
   if (body.length === 0) return ''
   return JSON.stringify(JSON.parse(Buffer.from(body).toString()), (key, value: unknown) => {

@@ -22,7 +22,7 @@ interface Counted {
   sampledCopies: number
 }
 
-/** Requests of several operators share the result of this time. */
+/** Requests within this time get the same sample, so that several operators do not shorten each other's intervals. */
 const sharedMs = 900
 const maxItems = 100
 
@@ -55,23 +55,23 @@ export class BusiestSampler {
   }
 }
 
-/** One pass that also takes the next sample. */
+/** Selects the items with the most messages, and stores their counters for the next sample. */
 function busiest<Item extends Counted>(
   items: Iterable<Item>,
   seconds: number,
 ): { readonly item: Item; readonly in: number; readonly out: number }[] {
   let found: { item: Item; in: number; out: number }[] = []
-  let least = 0
+  let threshold = 0
   for (const item of items) {
     const published = item.published - item.sampledPublished
     const copies = item.copies - item.sampledCopies
     item.sampledPublished = item.published
     item.sampledCopies = item.copies
-    if (published + copies <= least) continue
+    if (published + copies <= threshold) continue
     found.push({ item, in: published, out: copies })
     if (found.length < 2 * maxItems) continue
     found = sorted(found).slice(0, maxItems)
-    least = found.at(-1)!.in + found.at(-1)!.out
+    threshold = found.at(-1)!.in + found.at(-1)!.out
   }
   const top = sorted(found).slice(0, maxItems)
   return top.map(({ item, in: published, out }) => ({ item, in: published / seconds, out: out / seconds }))

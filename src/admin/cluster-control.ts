@@ -1,7 +1,7 @@
 import type { ClusterNode, NodeStatus } from '../cluster/cluster.ts'
 import type { TableComparison } from '../cluster/gossip/verification.ts'
 import type { Session } from '../sessions/session.ts'
-import { given } from './accounting.ts'
+import { withoutZeros } from './accounting.ts'
 import type { OtherNodes } from './across-nodes.ts'
 import {
   type ClusterControl,
@@ -15,11 +15,11 @@ import {
   type QueueVolume,
 } from './control.ts'
 
-export interface Controlled {
+export interface ClusterControlParts {
   readonly cluster: ClusterNode
   readonly clusterId: string
   readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
-  /** It stores queues or streams. The others collect messages for them only while it is in the cluster. */
+  /** Whether this node stores queues or streams. Other nodes collect messages for them only while it is in the cluster. */
   readonly hasSources?: () => boolean
   /** Delays the leave, which closes the links, until an answer to another node is sent. */
   readonly afterAnswer?: (leave: () => void) => void
@@ -28,8 +28,8 @@ export interface Controlled {
 }
 
 /** The cluster API of a node in a cluster. */
-export function clusterControl(controlled: Controlled): ClusterControl {
-  const { cluster, clusterId, sessions, hasSources, afterAnswer = (leave) => leave(), left } = controlled
+export function clusterControl(parts: ClusterControlParts): ClusterControl {
+  const { cluster, clusterId, sessions, hasSources, afterAnswer = (leave) => leave(), left } = parts
   let hasLeft = false
   let drained: Promise<DrainReport> | undefined
   const leave = (): Promise<void> => {
@@ -44,15 +44,15 @@ export function clusterControl(controlled: Controlled): ClusterControl {
   const drain = (clientsPerSecond: number): Promise<DrainReport> => {
     // A second request gets the result of the drain in progress.
     if (drained) return drained
-    let tell!: (report: DrainReport) => void
-    const told = new Promise<DrainReport>((resolve) => (tell = resolve))
+    let resolveReport!: (report: DrainReport) => void
+    const result = new Promise<DrainReport>((resolve) => (resolveReport = resolve))
     const started = cluster.drain(clientsPerSecond, ({ done, ...report }) => {
       drained = undefined
-      tell(report)
+      resolveReport(report)
       if (done && !hasSources?.()) void leave()
     })
     if (!started) throw new ControlError('not-possible', 'there is no other node that can take over the sessions')
-    return (drained = told)
+    return (drained = result)
   }
   const stateOf = (): ClusterStatus['state'] => {
     if (hasLeft) return 'left'
@@ -67,7 +67,7 @@ export function clusterControl(controlled: Controlled): ClusterControl {
       sessions: sessions.size,
       evicted: cluster.forwarding.evicted,
       unserved: cluster.forwarding.unserved,
-      lost: given(cluster.forwarding.ledger.lost),
+      lost: withoutZeros(cluster.forwarding.ledger.lost),
       merged: mergedOf(cluster),
       nodes: cluster.status(),
     }),

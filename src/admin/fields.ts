@@ -3,9 +3,9 @@ import { parseFilter } from '../mqtt/topic.ts'
 
 // Schemas that the configuration and the admin API share. Messages are shown after the name of the key.
 
-export function wholeNumber(least: number, most: number): z.ZodInt {
-  const message = `must be a whole number from ${least} to ${most}`
-  return z.int(message).min(least, message).max(most, message)
+export function wholeNumber(min: number, max: number): z.ZodInt {
+  const message = `must be a whole number from ${min} to ${max}`
+  return z.int(message).min(min, message).max(max, message)
 }
 
 // Certificates contain it as a host name, which is case-insensitive.

@@ -9,7 +9,7 @@ import type { Route, Scope } from './route.ts'
 export interface AdminOptions {
   readonly host: string
   readonly port: number
-  /** The port is not configured: use another one if it is taken. */
+  /** The port is configured. Otherwise a free one is used when it is taken. */
   readonly chosen: boolean
   /** Undefined: `admin-token` in the data folder. */
   readonly tokenFile: string | undefined

@@ -12,7 +12,7 @@ interface Override {
   /** Unix time; undefined: until the node stops. */
   readonly untilMs: number | undefined
   /** Stops the timer. */
-  readonly forget: () => void
+  readonly cancel: () => void
 }
 
 export interface LevelReport {
@@ -59,13 +59,13 @@ export class LogLevels {
    * @param forSeconds time after which that returns
    */
   set(component: LogComponent | 'all', level: LogLevel | undefined, forSeconds?: number): void {
-    this.#overrides.get(component)?.forget()
+    this.#overrides.get(component)?.cancel()
     this.#overrides.delete(component)
     if (level !== undefined) {
       const forMs = forSeconds === undefined ? undefined : forSeconds * 1000
-      const forget = forMs === undefined ? () => {} : this.#clock.every(forMs, () => this.set(component, undefined))
+      const cancel = forMs === undefined ? () => {} : this.#clock.every(forMs, () => this.set(component, undefined))
       const untilMs = forMs === undefined ? undefined : this.#clock.wall() + forMs
-      this.#overrides.set(component, { level, untilMs, forget })
+      this.#overrides.set(component, { level, untilMs, cancel })
     }
     this.#apply()
   }
@@ -83,7 +83,7 @@ export class LogLevels {
 
   /** Stops the timers. */
   close(): void {
-    for (const { forget } of this.#overrides.values()) forget()
+    for (const { cancel } of this.#overrides.values()) cancel()
   }
 
   #overrideOf(component: LogComponent | 'all'): Override | undefined {

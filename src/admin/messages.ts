@@ -8,7 +8,7 @@ import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import { dateOf } from '../platform/host.ts'
-import { AdminProblem, malformed, refusing } from './problem.ts'
+import { AdminProblem, malformed, parseField } from './problem.ts'
 
 // Messages as JSON. `godwit sub --json` prints the same fields, so its output can be imported.
 
@@ -77,7 +77,7 @@ export class RequestMessageReader {
   /** @param topic as clients of the tenant see it @throws AdminProblem for a topic that no client could publish to */
   topic(topic: string, tenant: string | undefined): Topic {
     const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
-    const named = refusing('topic', () => {
+    const named = parseField('topic', () => {
       // With the prefix of a tenant, an empty topic would look valid.
       const checked = this.#broker.parts.topics.named(topic)
       return prefix === undefined ? checked : this.#broker.parts.topics.named(prefix.topic(checked.name))
@@ -93,7 +93,7 @@ export class RequestMessageReader {
     const { correlationData, messageExpiryInterval = Infinity, ...rest } = properties
     const payload = payloadOf(content)
     const correlation = correlationData === undefined ? {} : { correlationData: Buffer.from(correlationData, 'base64') }
-    const block = refusing('properties', () => encodeMessageProperties({ ...rest, ...correlation }, limits))
+    const block = parseField('properties', () => encodeMessageProperties({ ...rest, ...correlation }, limits))
     const bytes = topic.wire.length + payload.length + (block?.length ?? 0)
     if (bytes > limits.packetBytes)
       throw new AdminProblem(

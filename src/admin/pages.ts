@@ -12,7 +12,7 @@ export type SortKey = readonly [value: string | number, id: string]
 const maxKey = 400
 const hash = new KeyedHash('cursor')
 
-/** The text, or its begin and a hash if it is too long for a cursor. */
+/** The text, or its prefix and a hash if it is too long for a cursor. */
 export function shortKey(text: string): string {
   return text.length <= maxKey ? text : `${text.slice(0, maxKey)}${hash.hash53(text)}`
 }
@@ -116,8 +116,8 @@ export async function selectPageInSlices<Source, Item>(
 const blockLength = 64
 
 /**
- * The numbers below `count` in a scattered order, 0 first. Blocks of a list are visited so: otherwise a list that happens
- * to be in the opposite order would be slow, as each item would be kept for a while.
+ * The numbers below `count` in a scattered order, 0 first. Blocks are visited in this order, because in a list
+ * that is sorted the opposite way, each item would be a candidate for the page.
  */
 export function* scattered(count: number): Generator<number, void> {
   // With a power of two, each odd stride leads to all numbers.

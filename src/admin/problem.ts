@@ -4,7 +4,7 @@ import { ControlError, type RefusalCode } from './control.ts'
 
 /**
  * A refused request. The answer is a problem document (RFC 9457); `error` and `reason` repeat `code` and `detail` for
- * programs that were written before.
+ * clients of earlier versions.
  */
 export class AdminProblem extends Error {
   override readonly name = 'AdminProblem'
@@ -52,7 +52,7 @@ export function malformed(detail: string): AdminProblem {
 }
 
 /** Runs `parse`. @throws AdminProblem that names the field, in place of an MqttError */
-export function refusing<T>(field: string, parse: () => T): T {
+export function parseField<T>(field: string, parse: () => T): T {
   try {
     return parse()
   } catch (fault) {

@@ -7,7 +7,7 @@ import type { Outbox } from '../sessions/outbox.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { contentOf, messageFields, RequestMessageReader, type ShownContent } from './messages.ts'
-import { AdminProblem, checkedBy, malformed, refusing } from './problem.ts'
+import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
 import { acceptAll, type Accepted, type AcceptOptions, storeFull } from './publishing.ts'
 import type { SessionAdmin, SessionName } from './sessions.ts'
 
@@ -262,7 +262,7 @@ function stateOf(entry: number, maybeSent: boolean): QueueItem['state'] {
 }
 
 function filterOf(written: string): (topic: string) => boolean {
-  const { filter, group } = refusing('filter', () => parseFilter(written))
+  const { filter, group } = parseField('filter', () => parseFilter(written))
   if (group !== undefined) throw malformed('filter: name the filter without its group')
   return (topic) => topicMatches(filter, topic)
 }

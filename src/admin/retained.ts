@@ -6,9 +6,9 @@ import { parseFilter, type QoS, type TopicFilter } from '../mqtt/topic.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
-import type { PackedRetained } from '../store/records/packed-message.ts'
+import { PackedRetained } from '../store/records/packed-message.ts'
 import { contentOf, type MessageContent, RequestMessageReader, type ShownContent } from './messages.ts'
-import { AdminProblem, malformed, refusing } from './problem.ts'
+import { AdminProblem, malformed, parseField } from './problem.ts'
 import { type AdminPublishing, untilDurable } from './publishing.ts'
 
 /** Selects retained messages. */
@@ -50,7 +50,7 @@ export interface RetainedPage {
 
 /** A page ends after so many bytes of payload. */
 const pageBytes = 1024 * 1024
-/** Topics without a match that are visited between two looks at the clock. */
+/** Number of topics without a match after which the search checks its time slice. */
 const stride = 16
 
 /** Lists and changes retained messages. They are the same on all nodes of a cluster. */
@@ -72,15 +72,15 @@ export class RetainedAdmin {
     let total = 0
     let last = ''
     let next: string | undefined
-    await this.#each(search, cursor, (kept) => {
+    await this.#each(search, cursor, (stored) => {
       total++
       if (items.length === limit || bytes >= pageBytes) {
         next ??= cursorOf(last)
         // The total needs a search to the end, so only the first page has it.
         return cursor === undefined
       }
-      const item = this.#show(kept, payload)
-      last = kept.name
+      const item = this.#show(stored, payload)
+      last = stored.name
       if (payload) bytes += item.bytes
       items.push(item)
       return true
@@ -109,9 +109,9 @@ export class RetainedAdmin {
 
   /** Deletes the message of a topic as clients do it, with an empty one. @throws AdminProblem when there is none */
   async remove(topic: string, tenant: string | undefined): Promise<RetainedItem> {
-    const kept = this.#find(topic, tenant)
-    const item = this.#show(kept, false)
-    await untilDurable(this.#broker.parts.store, this.#clear(kept))
+    const stored = this.#find(topic, tenant)
+    const item = this.#show(stored, false)
+    await untilDurable(this.#broker.parts.store, this.#clear(stored))
     return item
   }
 
@@ -127,9 +127,9 @@ export class RetainedAdmin {
     let deleted = 0
     let lsn: Lsn = 0
     let last = ''
-    await this.#each(search, cursor, (kept) => {
-      last = kept.name
-      lsn = Math.max(lsn, this.#clear(kept))
+    await this.#each(search, cursor, (stored) => {
+      last = stored.name
+      lsn = Math.max(lsn, this.#clear(stored))
       return ++deleted < limit
     })
     await untilDurable(this.#broker.parts.store, lsn)
@@ -150,7 +150,7 @@ export class RetainedAdmin {
   }
 
   #filter(written: string, tenant: string | undefined): TopicFilter {
-    return refusing('filter', () => {
+    return parseField('filter', () => {
       const { filter, group } = parseFilter(written)
       if (group !== undefined) throw malformed('filter: a shared subscription has no messages')
       return tenant === undefined ? filter : (new TenantTopicPrefix(tenant).filter(filter) as TopicFilter)
@@ -161,71 +161,71 @@ export class RetainedAdmin {
   async #each(
     search: RetainedSearch,
     cursor: string | undefined,
-    visit: (kept: PackedRetained) => boolean,
+    visit: (stored: PackedRetained) => boolean,
   ): Promise<void> {
     const { retained, clock } = this.#broker.parts
     const filter = this.#filter(search.filter, search.tenant)
     const slices = new Slices(clock)
     const after = cursor === undefined ? '' : await this.#topicOf(cursor, filter, slices)
-    for (const kept of retained.entries(filter, after, clock.now(), stride)) {
-      if (kept !== undefined && this.#isWanted(kept, search) && !visit(kept)) return
+    for (const stored of retained.entries(filter, after, clock.now(), stride)) {
+      if (stored !== undefined && this.#isWanted(stored, search) && !visit(stored)) return
       if (slices.isOver()) await slices.next()
     }
   }
 
-  #isWanted(kept: PackedRetained, search: RetainedSearch): boolean {
+  #isWanted(stored: PackedRetained, search: RetainedSearch): boolean {
     const { bytesAbove, bytesBelow, olderSeconds, newerSeconds } = search
     if (olderSeconds !== undefined || newerSeconds !== undefined) {
-      const ageSeconds = this.#ageMs(kept) / 1000
+      const ageSeconds = this.#ageMs(stored) / 1000
       if (ageSeconds < (olderSeconds ?? 0) || ageSeconds > (newerSeconds ?? Infinity)) return false
     }
     if (bytesAbove === undefined && bytesBelow === undefined) return true
     // The packed message is never shorter than its payload.
-    if (kept.packed.length <= (bytesAbove ?? -1)) return false
-    const { payloadLength } = this.#broker.retained.unpack(kept)
+    if (stored.packed.length <= (bytesAbove ?? -1)) return false
+    const { payloadLength } = this.#broker.retained.unpack(stored)
     return payloadLength > (bytesAbove ?? -1) && payloadLength < (bytesBelow ?? Infinity)
   }
 
   /** In a cluster, messages have the time of their last change. */
-  #ageMs(kept: PackedRetained): number {
+  #ageMs(stored: PackedRetained): number {
     const { retained, clock } = this.#broker.parts
-    const { stamp } = kept
+    const { stamp } = stored
     if (stamp !== undefined && stamp.ms > 0) return Math.max(0, clock.wall() - stamp.ms)
     const nowMs = clock.now()
-    return nowMs - retained.setAtMs(kept, nowMs)
+    return nowMs - retained.setAtMs(stored, nowMs)
   }
 
-  #show(kept: PackedRetained, payload: boolean): RetainedItem {
-    const message = this.#broker.retained.unpack(kept)
+  #show(stored: PackedRetained, payload: boolean): RetainedItem {
+    const message = this.#broker.retained.unpack(stored)
     const { topic, qos, payloadLength } = message
     const publisher = message.publisher as { readonly clientId: string } | undefined
     return {
       topic: topic.shown,
-      ...(topic.hiddenBytes > 0 && { tenant: TenantTopicPrefix.tenantOf(kept.name.slice(0, topic.hiddenBytes)) }),
+      ...(topic.hiddenBytes > 0 && { tenant: TenantTopicPrefix.tenantOf(stored.name.slice(0, topic.hiddenBytes)) }),
       qos,
       bytes: payloadLength,
-      ageSeconds: Math.floor(this.#ageMs(kept) / 1000),
-      ...this.#reader.expiry(kept.expiresAtMs),
+      ageSeconds: Math.floor(this.#ageMs(stored) / 1000),
+      ...this.#reader.expiry(stored.expiresAtMs),
       ...(publisher && { client: clientIdOf(publisher.clientId) }),
       ...(payload && contentOf(message)),
     }
   }
 
-  /** The topic of a cursor; for a long one, the first topic with the same begin if it was deleted meanwhile. */
+  /** The topic of a cursor; for a long one, the first topic with the same prefix if it was deleted meanwhile. */
   async #topicOf(cursor: string, filter: TopicFilter, slices: Slices): Promise<string> {
     const text = Buffer.from(cursor, 'base64url').toString()
     if (Buffer.from(text).toString('base64url') !== cursor)
       throw malformed('cursor: must be `next` of an earlier answer')
     const cut = text.indexOf('\0')
     if (cut < 0) return text
-    const begin = text.slice(0, cut)
+    const prefix = text.slice(0, cut)
     const { retained, now } = this.#broker.parts
-    for (const kept of retained.entries(filter, begin, now(), stride)) {
-      if (kept !== undefined && !kept.name.startsWith(begin)) break
-      if (kept !== undefined && shortened(kept.name) === text) return kept.name
+    for (const stored of retained.entries(filter, prefix, now(), stride)) {
+      if (stored !== undefined && !stored.name.startsWith(prefix)) break
+      if (stored !== undefined && shortened(stored.name) === text) return stored.name
       if (slices.isOver()) await slices.next()
     }
-    return begin
+    return prefix
   }
 }
 
@@ -237,10 +237,10 @@ function cursorOf(topic: string): string {
   return Buffer.from(shortened(topic)).toString('base64url')
 }
 
-/** The topic, or its begin, U+0000 and its hash. */
+/** The topic, or its prefix, U+0000 and its hash. */
 function shortened(topic: string): string {
   if (topic.length <= cursorCharacters) return topic
   // Not between the halves of a surrogate pair, which could not be encoded.
-  const begin = topic.slice(0, cursorCharacters).replace(/[\ud800-\udbff]$/, '')
-  return `${begin}\0${hash.hash53(topic)}`
+  const prefix = topic.slice(0, cursorCharacters).replace(/[\ud800-\udbff]$/, '')
+  return `${prefix}\0${hash.hash53(topic)}`
 }

@@ -90,7 +90,7 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
   ) => z.input<Answer> | Promise<z.input<Answer>>
 }
 
-/** A route whose types are no longer needed. */
+/** A route without its type parameters, for lists of routes. */
 export type Route = Omit<
   RouteOptions<Shape | undefined, Shape | undefined, z.ZodType | undefined, z.ZodType>,
   'handle' | 'hosts' | 'combine'

@@ -28,7 +28,7 @@ export const columns = {
 /** Copies of longer texts would take too much memory. */
 const maxCopied = 100
 
-/** It has copies of the texts, because these are next to each other in memory. */
+/** Stores copies of the texts. They are allocated next to each other, so a search has fewer cache misses. */
 function textColumn(textOf: (session: Session) => string | undefined): SessionColumn<string | undefined> {
   return {
     preload: preloadTexts,

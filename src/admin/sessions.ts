@@ -73,7 +73,7 @@ export interface SessionDetails extends SessionSummary {
 }
 
 /** What DISCONNECT tells the client. Only MQTT 5 has it. */
-export interface Dismissal {
+export interface DisconnectOptions {
   readonly reasonCode?: Reason | undefined
   readonly reason?: string | undefined
 }
@@ -120,11 +120,11 @@ export class SessionAdmin {
   }
 
   /** @throws AdminProblem when there is none, or its client is offline */
-  disconnect(name: SessionName, dismissal: Dismissal): SessionSummary {
+  disconnect(name: SessionName, options: DisconnectOptions): SessionSummary {
     const session = this.find(name)
     if (!session.online) throw new AdminProblem(409, 'offline', 'the client is not connected')
     const summary = this.#summary(session)
-    disconnect(session, dismissal)
+    disconnect(session, options)
     return summary
   }
 
@@ -140,10 +140,10 @@ export class SessionAdmin {
     return summary
   }
 
-  disconnectAll(filter: SessionFilter, dismissal: Dismissal, dryRun: boolean): Promise<SelectedSessions> {
+  disconnectAll(filter: SessionFilter, options: DisconnectOptions, dryRun: boolean): Promise<SelectedSessions> {
     if (filter.state === 'offline') return Promise.resolve({ sessions: 0, online: 0, messages: 0 })
     const connected = { ...filter, state: 'online' as const }
-    return this.#each(connected, (session) => dryRun || disconnect(session, dismissal))
+    return this.#each(connected, (session) => dryRun || disconnect(session, options))
   }
 
   async removeAll(filter: SessionFilter, will: boolean, dryRun: boolean): Promise<SelectedSessions> {
@@ -161,7 +161,7 @@ export class SessionAdmin {
     const test = sessionTest(filter, clock.now())
     const counts = { sessions: 0, online: 0, messages: 0 }
     const slices = new Slices(clock)
-    // Clients that connect meanwhile are at the end. Without a limit, one that always returns would be found again.
+    // New sessions are added at the end. Without a limit, a client that reconnects at once would be visited again and again.
     let left = sessions.size
     for (const session of sessions.values()) {
       if (left-- === 0) break
@@ -289,7 +289,10 @@ const sortBy: Record<SessionOrder, SessionQuery['sortBy']> = {
   bytes: (block) => block.values(columns.outbox).map((outbox) => outbox?.bytes ?? 0),
 }
 
-function disconnect({ connection }: Session, { reasonCode = Reason.administrativeAction, reason }: Dismissal): void {
+function disconnect(
+  { connection }: Session,
+  { reasonCode = Reason.administrativeAction, reason }: DisconnectOptions,
+): void {
   connection?.close(reasonCode, reason)
 }
 

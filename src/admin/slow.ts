@@ -46,7 +46,7 @@ export function slowClients(
 }
 
 /** Shorter waits are normal for clients far away. */
-const patienceSeconds = 2
+const slowAfterSeconds = 2
 
 function* behind(sessions: Sessions): Generator<Session> {
   for (const session of sessions.values()) {
@@ -56,7 +56,7 @@ function* behind(sessions: Sessions): Generator<Session> {
     if (
       waits ||
       connection.output.unsentBytes > 0 ||
-      unacknowledgedSeconds(session, sessions.seconds) >= patienceSeconds
+      unacknowledgedSeconds(session, sessions.seconds) >= slowAfterSeconds
     )
       yield session
   }

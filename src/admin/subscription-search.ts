@@ -34,23 +34,23 @@ const filters = partsColumn((text) =>
 )
 const groupsWithFilters = partsColumn((text) => (text.startsWith(shared) ? text.slice(shared.length) : ''))
 
-/** Finds subscriptions by the begin of their filter, and by their shared group. */
+/** Finds subscriptions by a prefix of their filter, and by their shared group. */
 export function subscriptionSearch(filter: string, group: string | undefined): SubscriptionSearch {
-  const [column, begin] = group === undefined ? [filters, filter] : [groupsWithFilters, `${group}/${filter}`]
+  const [column, prefix] = group === undefined ? [filters, filter] : [groupsWithFilters, `${group}/${filter}`]
   return {
     count:
-      begin === ''
+      prefix === ''
         ? expression(columns.subscriptions, (all) => all)
-        : expression(column, (parts) => countParts(parts, begin)),
-    matches: (subscribed) => column.partOf(subscribed).startsWith(begin),
+        : expression(column, (parts) => countParts(parts, prefix)),
+    matches: (subscribed) => column.partOf(subscribed).startsWith(prefix),
   }
 }
 
-function countParts(parts: string, begin: string): number {
+function countParts(parts: string, prefix: string): number {
   let count = 0
   for (let at = 0; at < parts.length;) {
     const length = parts.charCodeAt(at++)
-    if (length >= begin.length && hasTextAt(parts, begin, at)) count++
+    if (length >= prefix.length && hasTextAt(parts, prefix, at)) count++
     at += length
   }
   return count

@@ -7,7 +7,7 @@ import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Page, type PageRequest, selectPageInSlices, shortKey, type SortKey } from './pages.ts'
-import { malformed, refusing } from './problem.ts'
+import { malformed, parseField } from './problem.ts'
 import { sessionConditions, type SessionFilter } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
 import { subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
@@ -23,7 +23,7 @@ interface SubscriberSummary {
 export interface SubscriptionSummary extends SubscriberSummary, SubscriptionOptions {}
 
 export interface SubscriptionFilter extends Pick<SessionFilter, 'client' | 'tenant'> {
-  /** Begin of the filter, without the group. */
+  /** Prefix of the filter, without the group. */
   readonly filter?: string | undefined
   /** Name of a shared group. */
   readonly group?: string | undefined
@@ -147,10 +147,10 @@ function matches(filter: string, { name }: Topic): boolean {
   return !filter.startsWith(shared) && topicMatches(filter, name)
 }
 
-/** A topic of its own, so that the broker's table keeps no topics that only were asked for. */
+/** Bypasses the broker's topic table, so that queries do not add topics to it. */
 function topicOf(text: string, tenant: string | undefined): Topic {
   if (tenant !== undefined && !isTenantName(tenant)) throw malformed(`tenant: a name has ${tenantNameRule}`)
-  return refusing('topic', () => {
+  return parseField('topic', () => {
     const name = parseTopicName(text)
     const full = tenant === undefined ? name : new TenantTopicPrefix(tenant).topic(name)
     return new Topic(full, Buffer.from(full))

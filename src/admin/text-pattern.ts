@@ -16,7 +16,7 @@ export class TextPattern {
 
   matches(text: string): boolean {
     if (this.#last === undefined) return text === this.#first
-    // Names often have the same begin, so the end is compared first.
+    // Names often have the same prefix, so the end is compared first.
     if (!hasTextAt(text, this.#last, text.length - this.#last.length) || !hasTextAt(text, this.#first, 0)) return false
     let at = this.#first.length
     for (const part of this.#middle) {

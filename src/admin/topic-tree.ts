@@ -75,9 +75,9 @@ export class TopicTree {
     return { items, incomplete: this.#parts.activity.incomplete }
   }
 
-  *#children(prefix: string, start: string, most: number): Steps<string[]> {
+  *#children(prefix: string, start: string, limit: number): Steps<string[]> {
     const found = new Set<string>()
-    for (let name = this.#nameFrom(start); name?.startsWith(prefix) && found.size < most; yield) {
+    for (let name = this.#nameFrom(start); name?.startsWith(prefix) && found.size < limit; yield) {
       const end = name.indexOf('/', prefix.length)
       const topic = end < 0 ? name : name.slice(0, end)
       if (topic >= start && topic.length <= maxListedLength) found.add(topic)
@@ -90,7 +90,7 @@ export class TopicTree {
       const topic = last.slice(0, end)
       if (topic >= start && this.#hasChildren(topic)) found.add(topic)
     }
-    return [...found].sort().slice(0, most)
+    return [...found].sort().slice(0, limit)
   }
 
   /** The first known topic that is `start` or later. */
@@ -116,7 +116,7 @@ export class TopicTree {
   }
 
   #subscribers(name: string): number {
-    // A topic of its own, so that the broker's table keeps no topics that only were listed.
+    // Bypasses the broker's topic table, so that listing does not add topics to it.
     const { deliveries, groups } = this.#parts.tree.match(new Topic(name, Buffer.from(name)))
     return groups.reduce((sum, group) => sum + group.deliveries.length, deliveries.length)
   }

@@ -13,7 +13,7 @@ import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
-import { missing, refusing } from './problem.ts'
+import { missing, parseField } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
 import { consumerCheck } from './sources/why.ts'
 import type { Check } from './verdict.ts'
@@ -47,18 +47,28 @@ export interface RecentMessage {
  *
  * @throws AdminProblem 404 when the client has no session on this node
  */
-export function explainDelivery(broker: Broker, clientId: string, tenant: string | undefined, about: PossibleMessage) {
+export function explainDelivery(
+  broker: Broker,
+  clientId: string,
+  tenant: string | undefined,
+  possible: PossibleMessage,
+) {
   const session = sessionOf(broker, clientId, tenant)
-  const publisher = about.from === undefined ? undefined : findSession(broker, about.from, tenantOf(session.clientId))
-  const message = messageOf(broker, session, publisher, about)
-  const checks = [...deliveryChecks(broker, session, message, about.from === clientId)]
+  const publisher =
+    possible.from === undefined ? undefined : findSession(broker, possible.from, tenantOf(session.clientId))
+  const message = messageOf(broker, session, publisher, possible)
+  const checks = [...deliveryChecks(broker, session, message, possible.from === clientId)]
   return { checks, recent: recentMessages(broker, session, message.topic.shown) }
 }
 
 /** @throws AdminProblem 404 when the publisher has no session on this node */
-export function explainPublish(broker: Broker, tenant: string | undefined, about: PossibleMessage & { from: string }) {
-  const session = sessionOf(broker, about.from, tenant)
-  return { checks: [...publishChecks(broker, session, messageOf(broker, session, session, about))] }
+export function explainPublish(
+  broker: Broker,
+  tenant: string | undefined,
+  possible: PossibleMessage & { from: string },
+) {
+  const session = sessionOf(broker, possible.from, tenant)
+  return { checks: [...publishChecks(broker, session, messageOf(broker, session, session, possible))] }
 }
 
 // ── the publisher ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -208,7 +218,7 @@ function subscriptionText(subscribed: string, packed: number): string {
   return `${filter} (${options.join(', ')})`
 }
 
-/** A node gives the messages that are published there to its own members. */
+/** Each node prefers its own members of a shared group for messages that are published there. */
 function conditionOf({ group }: SharedGroup<Session>): Pick<Check, 'condition'> {
   return { condition: `if it is published on the same node: group ${group} has members on other nodes, too` }
 }
@@ -265,7 +275,11 @@ function unsentText({ unsentBytes }: Limits, { connection }: Session): string {
 }
 
 /** For QoS 1 and 2. @param isHeld the publisher would be paused instead of losing the message */
-function* queueChecks(limits: Broker['parts']['limits'], session: Session, isHeld: boolean): Generator<Check, void, void> {
+function* queueChecks(
+  limits: Broker['parts']['limits'],
+  session: Session,
+  isHeld: boolean,
+): Generator<Check, void, void> {
   const { connection, outbox } = session
   const isCongested = connection?.sender.congested === true
   if (outbox !== undefined && outbox.window > 0 && connection !== undefined) {
@@ -302,8 +316,8 @@ function recentMessages(broker: Broker, session: Session, topic: string): Recent
   const { events, store } = broker.parts
   const recent: RecentMessage[] = []
   const found = events.read({ client: clientIdOf(session.clientId), limit: 1000 }).events
-  for (const { type, packet, topic: about, reason = '', wallMs, count } of found) {
-    if (about !== topic || (type !== 'dropped' && packet !== 'PUBLISH')) continue
+  for (const { type, packet, topic: possible, reason = '', wallMs, count } of found) {
+    if (possible !== topic || (type !== 'dropped' && packet !== 'PUBLISH')) continue
     const times = count === 1 ? '' : ` (${count} times)`
     recent.push({ state: type === 'dropped' ? 'dropped' : 'refused', text: `${reason}${times}`, wallMs })
   }
@@ -349,6 +363,6 @@ function messageOf(
   publisher: Session | undefined,
   { topic, qos, retain, size }: PossibleMessage,
 ): Message {
-  const name = refusing('topic', () => parts.topics.named(tenant?.topicPrefix.topic(topic) ?? topic))
+  const name = parseField('topic', () => parts.topics.named(tenant?.topicPrefix.topic(topic) ?? topic))
   return new Message(name, qos, retain, new Uint8Array(size), 0, size, undefined, Infinity, publisher)
 }

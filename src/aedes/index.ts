@@ -9,7 +9,7 @@ import { AedesPersistence, type OpenedStore } from './persistence.ts'
 
 export type { Log } from '../host.ts'
 export { DataFolderError } from '../platform/files/data-folder.ts'
-export { DiskFullError, NotOpenError } from './durable.ts'
+export { DiskFullError, NotOpenError } from './durability.ts'
 export { NoSuchPacketError } from './outgoing.ts'
 export type { AedesPacket, AedesPubrel } from './packet.ts'
 export { type AedesBroker, type AedesClient, AedesPersistence } from './persistence.ts'

@@ -29,7 +29,7 @@ export interface AedesPubrel {
 //   0x26 · 5 "aedes" · length JSON · …       continued in further properties if it is too long for one
 
 const userProperty = 0x26
-const noteName = Buffer.from('aedes')
+const propertyName = Buffer.from('aedes')
 const maxValueBytes = 0xffff
 
 /** A copy for a queue, with the fields of aedes-packet and without the message id. */
@@ -58,8 +58,8 @@ export function queuedPacket(packet: AedesPacket): AedesPacket {
 export function messageOf(packet: AedesPacket, retained: boolean, topics: TopicTable): Message {
   const topic = topics.named(packet.topic)
   const payload = bytesOf(packet.payload)
-  const note = noteOf(packet)
-  return new Message(topic, packet.qos ?? 0, retained, payload, 0, payload.length, note)
+  const properties = encodeFields(packet)
+  return new Message(topic, packet.qos ?? 0, retained, payload, 0, payload.length, properties)
 }
 
 /** Converts a message back to a packet, with a copy of the payload. */
@@ -77,7 +77,7 @@ export function willOf(packet: AedesPacket): WillPacket {
     retain: packet.retain ?? false,
     delaySeconds: 0,
     expirySeconds: -1,
-    properties: noteOf(packet),
+    properties: encodeFields(packet),
   }
 }
 
@@ -103,40 +103,40 @@ function packetFrom(
 ): AedesPacket {
   const own = Buffer.from(payload)
   // Messages that another broker has written have no such property.
-  const { payload: text, ...rest } = readNote(properties) ?? { cmd: 'publish', qos, retain, dup: false }
+  const { payload: text, ...rest } = readFields(properties) ?? { cmd: 'publish', qos, retain, dup: false }
   return { ...rest, topic, payload: text === undefined ? own : own.toString() }
 }
 
 /** The user properties for all fields except topic and payload. An empty payload in them means that it is text. */
-function noteOf({ topic: _topic, payload, ...rest }: AedesPacket): Uint8Array {
+function encodeFields({ topic: _topic, payload, ...rest }: AedesPacket): Uint8Array {
   const json = Buffer.from(JSON.stringify(typeof payload === 'string' ? { ...rest, payload: '' } : rest, tagged))
   const parts: Uint8Array[] = []
   for (let at = 0; at < json.length;) {
     let end = Math.min(json.length, at + maxValueBytes)
     // Each property must be valid UTF-8, so it cannot end within a character.
     while (end < json.length && (json[end]! & 0xc0) === 0x80) end--
-    const name = Buffer.from([userProperty, 0, noteName.length])
-    parts.push(name, noteName, Buffer.from([(end - at) >> 8, (end - at) & 0xff]), json.subarray(at, end))
+    const name = Buffer.from([userProperty, 0, propertyName.length])
+    parts.push(name, propertyName, Buffer.from([(end - at) >> 8, (end - at) & 0xff]), json.subarray(at, end))
     at = end
   }
   return Buffer.concat(parts)
 }
 
 /** Undefined: the properties are not from Aedes. */
-function readNote(properties: Uint8Array | undefined): Partial<AedesPacket> | undefined {
+function readFields(properties: Uint8Array | undefined): Partial<AedesPacket> | undefined {
   try {
-    return properties && parseNote(properties)
+    return properties && decodeFields(properties)
   } catch {
     return undefined
   }
 }
 
-function parseNote(properties: Uint8Array): Partial<AedesPacket> | undefined {
+function decodeFields(properties: Uint8Array): Partial<AedesPacket> | undefined {
   const bytes = Buffer.from(properties.buffer, properties.byteOffset, properties.byteLength)
-  const nameEnd = 3 + noteName.length
+  const nameEnd = 3 + propertyName.length
   let json = ''
   for (let at = 0; at < bytes.length;) {
-    if (bytes[at] !== userProperty || !bytes.subarray(at + 3, at + nameEnd).equals(noteName)) return undefined
+    if (bytes[at] !== userProperty || !bytes.subarray(at + 3, at + nameEnd).equals(propertyName)) return undefined
     const start = at + nameEnd + 2
     at = start + bytes.readUInt16BE(at + nameEnd)
     json += bytes.toString('utf8', start, at)

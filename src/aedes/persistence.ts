@@ -3,7 +3,7 @@ import { TopicTable } from '../mqtt/topic.ts'
 import { readable } from '../platform/files/readable.ts'
 import type { DiskStore } from '../store/disk-store.ts'
 import type { Recovered } from '../store/port.ts'
-import { Durable, NotOpenError } from './durable.ts'
+import { DurabilityPromises, NotOpenError } from './durability.ts'
 import { AedesState } from './state.ts'
 import type { AedesPacket, AedesPubrel } from './packet.ts'
 import type { AedesSubscription } from './subscriptions.ts'
@@ -30,7 +30,7 @@ export interface OpenedStore {
 interface OpenState {
   readonly clock: Pick<Clock, 'every'>
   readonly state: AedesState
-  readonly durable: Durable
+  readonly durable: DurabilityPromises
   readonly store: DiskStore
   readonly close: () => Promise<void>
 }
@@ -71,7 +71,13 @@ export class AedesPersistence {
     this.#broker = broker
     const topics = new TopicTable()
     const { clock, store, recovered, close } = await this.#open(topics)
-    this.#opened = { clock, store, close, durable: new Durable(store), state: new AedesState(store, recovered, topics) }
+    this.#opened = {
+      clock,
+      store,
+      close,
+      durable: new DurabilityPromises(store),
+      state: new AedesState(store, recovered, topics),
+    }
   }
 
   /**
@@ -212,7 +218,7 @@ export class AedesPersistence {
 
   /** The wills of all brokers that are not in `brokers`. */
   streamWill(brokers: { readonly [id: string]: unknown } = {}): ReadableStream {
-    return readable(orphans(this.#openState.state.wills(), brokers))
+    return readable(willsOfOtherBrokers(this.#openState.state.wills(), brokers))
   }
 
   /** Rejects if the persistence is not open. */
@@ -253,6 +259,9 @@ export class AedesPersistence {
   }
 }
 
-function* orphans(wills: Iterable<AedesPacket>, brokers: { readonly [id: string]: unknown }): Generator<AedesPacket> {
+function* willsOfOtherBrokers(
+  wills: Iterable<AedesPacket>,
+  brokers: { readonly [id: string]: unknown },
+): Generator<AedesPacket> {
   for (const will of wills) if (will.brokerId === undefined || !brokers[will.brokerId]) yield will
 }

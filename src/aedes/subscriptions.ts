@@ -28,7 +28,7 @@ interface AedesSubscriber {
   readonly mayReceive: () => false
 }
 
-const noMember = { online: false, room: 0, mayReceive: (): false => false } as const
+const unshared = { online: false, room: 0, mayReceive: (): false => false } as const
 
 /** The subscriptions of all clients. Only those above QoS 0 are found by topic. */
 export class AedesSubscriptions {
@@ -122,7 +122,7 @@ export class AedesSubscriptions {
     let recipients = this.#byClient.get(clientId)
     if (recipients === undefined) this.#byClient.set(clientId, (recipients = new Map<string, AedesSubscriber>()))
     let recipient = recipients.get(topic)
-    if (recipient === undefined) recipients.set(topic, (recipient = { clientId, topic, grant, ...noMember }))
+    if (recipient === undefined) recipients.set(topic, (recipient = { clientId, topic, grant, ...unshared }))
     recipient.grant = grant
     this.#tree.subscribe(recipient, parseFilter(topic), grant)
   }

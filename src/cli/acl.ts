@@ -1,6 +1,6 @@
 import { Argument, Command } from 'commander'
 import { showFlags, type ShowFlags } from './output.ts'
-import { gathered, whole } from './flags.ts'
+import { repeated, integer } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 
 export interface AclSourceFlags {
@@ -45,7 +45,7 @@ export function aclCommand(io: Io): Command {
 const configHelp = 'configuration file with the rules (default: GODWIT_CONFIG)'
 const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
 const dryRunHelp = 'print the new file instead of saving it'
-const ruleNumber = whole(1, 1_000_000_000)
+const ruleNumber = integer(1, 1_000_000_000)
 
 const listHelp = `
 Lines of an acl_file have no rule number, because godwit does not change that file.
@@ -76,9 +76,9 @@ function setCommand(io: Io): Command {
     .addArgument(new Argument('<effect>', 'allow or deny').choices(['allow', 'deny']))
     .argument('<actions>', 'separated by commas: publish, retain, will, subscribe, shared, receive')
     .argument('<topics...>', 'topic filters; a level may be %c (client id) or %u (user name)')
-    .option('--user <name>', 'for this user; may be repeated', gathered)
-    .option('--group <name>', 'for this group of users; may be repeated', gathered)
-    .option('--client <id>', 'for any client with this id, whatever its user; may be repeated', gathered)
+    .option('--user <name>', 'for this user; may be repeated', repeated)
+    .option('--group <name>', 'for this group of users; may be repeated', repeated)
+    .option('--client <id>', 'for any client with this id, whatever its user; may be repeated', repeated)
     .option('--anonymous', 'for clients without a user name')
     .option('--everybody', 'for all clients')
     .option('--rule <number>', 'replace this rule of godwit acl ls', ruleNumber)
@@ -121,7 +121,7 @@ function testCommand(io: Io): Command {
     .addArgument(new Argument('<action>', 'pub or sub').choices(['pub', 'sub']))
     .argument('<topic>', 'topic for pub, topic filter for sub')
     .option('--client <id>', 'client id, for rules that name client ids or contain %c')
-    .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', gathered)
+    .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', repeated)
     .option('--retain', 'pub: check a retained message')
     .option('--will', 'pub: check a will')
     .option('--config <file>', configHelp)

@@ -1,8 +1,8 @@
 import { Command } from 'commander'
 import type { ConnectFlags, NodeFlags } from './check/measure.ts'
-import { conclude, type CheckMeasurement, performanceData, stateOf, type Thresholds } from './check/result.ts'
+import { printResult, type CheckMeasurement, performanceData, stateOf, type Thresholds } from './check/result.ts'
 import { adminCommand } from './admin/client.ts'
-import { byteSize, decimal, usage, whole } from './flags.ts'
+import { byteSize, decimal, usageError, integer } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { bytesText } from './text.ts'
 
@@ -44,7 +44,7 @@ function connCommand(io: Io): Command {
 
 function clusterCommand(io: Io): Command {
   const command = nodeCommand('cluster', 'count the nodes that this one cannot reach')
-  return thresholds(command, 'nodes', whole(0, 10_000), [1, 2]).action((flags: NodeFlags & CheckLimits) =>
+  return thresholds(command, 'nodes', integer(0, 10_000), [1, 2]).action((flags: NodeFlags & CheckLimits) =>
     run('cluster', flags, false, io, async () => (await measures()).cluster(flags, io)),
   )
 }
@@ -60,7 +60,7 @@ function diskCommand(io: Io): Command {
 function queueCommand(io: Io): Command {
   const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client')
   command.option('--client <id>', 'only those for this client, on any node')
-  return thresholds(command, 'messages', whole(0, 1e12), [100_000, 1_000_000]).action(
+  return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000]).action(
     (flags: NodeFlags & CheckLimits & { readonly client?: string }) =>
       run('queue', flags, false, io, async () => (await measures()).queue(flags, io)),
   )
@@ -68,7 +68,7 @@ function queueCommand(io: Io): Command {
 
 function certCommand(io: Io): Command {
   const command = nodeCommand('cert', 'check when the first certificate of the node expires')
-  return thresholds(command, 'days', whole(0, 10_000), [21, 7]).action((flags: NodeFlags & CheckLimits) =>
+  return thresholds(command, 'days', integer(0, 10_000), [21, 7]).action((flags: NodeFlags & CheckLimits) =>
     run('cert', flags, true, io, async () => (await measures()).certificate(flags, io)),
   )
 }
@@ -112,11 +112,11 @@ async function run(
   let measured: CheckMeasurement
   try {
     if (low ? critical > warning : critical < warning)
-      throw usage(`the critical threshold must be ${low ? 'below' : 'above'} the one for warnings`)
+      throw usageError(`the critical threshold must be ${low ? 'below' : 'above'} the one for warnings`)
     measured = await measure()
   } catch (fault) {
     if (fault instanceof CliError && fault.exit === Exit.interrupted) throw fault
-    return conclude(io, check, 'unknown', (fault as Error).message)
+    return printResult(io, check, 'unknown', (fault as Error).message)
   }
-  conclude(io, check, stateOf(measured, limits), measured.text, performanceData(measured, limits))
+  printResult(io, check, stateOf(measured, limits), measured.text, performanceData(measured, limits))
 }

@@ -14,7 +14,7 @@ export function completionCommand(io: Io): Command {
     .addArgument(new Argument('<shell>', 'shell that reads the script').choices(['bash', 'zsh', 'fish']))
     .addHelpText('after', help)
     .action((shell: keyof typeof scripts, _flags: object, command: Command) => {
-      io.stdout.write(scripts[shell](placesOf(command.parent!)))
+      io.stdout.write(scripts[shell](contextsOf(command.parent!)))
     })
 }
 
@@ -36,7 +36,7 @@ interface CompletionContext {
   readonly choices: readonly string[]
 }
 
-function placesOf(command: Command, path = ''): readonly CompletionContext[] {
+function contextsOf(command: Command, path = ''): readonly CompletionContext[] {
   const shown = command.createHelp()
   const commands = shown.visibleCommands(command)
   const options = shown
@@ -46,13 +46,13 @@ function placesOf(command: Command, path = ''): readonly CompletionContext[] {
         text ? [{ text, description, takesValue: required || optional, choices: argChoices ?? [] }] : [],
       ),
     )
-  const place = {
+  const context = {
     path,
     commands: commands.map((inner) => ({ text: inner.name(), description: inner.description() })),
     options,
     choices: command.registeredArguments.flatMap(({ argChoices }) => argChoices ?? []),
   }
-  return [place, ...command.commands.flatMap((inner) => placesOf(inner, `${path} ${inner.name()}`))]
+  return [context, ...command.commands.flatMap((inner) => contextsOf(inner, `${path} ${inner.name()}`))]
 }
 
 /** A word in single quotes, for bash and zsh. */
@@ -61,13 +61,13 @@ function quoted(text: string): string {
 }
 
 /** Lines of `case` that find the command among the words of the line. */
-function pathCases(places: readonly CompletionContext[]): string {
-  return places.flatMap(({ path }) => (path === '' ? [] : [quoted(path)])).join(' | ')
+function pathCases(contexts: readonly CompletionContext[]): string {
+  return contexts.flatMap(({ path }) => (path === '' ? [] : [quoted(path)])).join(' | ')
 }
 
 /** Options with a value, for `case`: those with choices, and the others, which take a file name. */
-function valueCases(places: readonly CompletionContext[], run: (choices: readonly string[]) => string): string {
-  const lines = places.flatMap(({ path, options }) =>
+function valueCases(contexts: readonly CompletionContext[], run: (choices: readonly string[]) => string): string {
+  const lines = contexts.flatMap(({ path, options }) =>
     options
       .filter(({ takesValue }) => takesValue)
       .map(({ text, choices }) => `    ${quoted(`${path} ${text}`)}) ${run(choices)} ;;`),
@@ -75,8 +75,8 @@ function valueCases(places: readonly CompletionContext[], run: (choices: readonl
   return lines.join('\n')
 }
 
-function bash(places: readonly CompletionContext[]): string {
-  const words = places.map(({ path, commands, options, choices }) => {
+function bash(contexts: readonly CompletionContext[]): string {
+  const words = contexts.map(({ path, commands, options, choices }) => {
     const all = [...commands.map(({ text }) => text), ...choices, ...options.map(({ text }) => text)]
     return `    ${quoted(path)}) words=${quoted(all.join(' '))} ;;`
   })
@@ -85,11 +85,11 @@ _godwit() {
   local word=\${COMP_WORDS[COMP_CWORD]} place= words= i
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "$place \${COMP_WORDS[i]}" in
-    ${pathCases(places)}) place="$place \${COMP_WORDS[i]}" ;;
+    ${pathCases(contexts)}) place="$place \${COMP_WORDS[i]}" ;;
     esac
   done
   case "$place \${COMP_WORDS[COMP_CWORD - 1]}" in
-${valueCases(places, (choices) => `COMPREPLY=($(compgen -W ${quoted(choices.join(' '))} -- "$word")); return`)}
+${valueCases(contexts, (choices) => `COMPREPLY=($(compgen -W ${quoted(choices.join(' '))} -- "$word")); return`)}
   esac
   case "$place" in
 ${words.join('\n')}
@@ -100,9 +100,9 @@ complete -o default -F _godwit godwit
 `
 }
 
-function zsh(places: readonly CompletionContext[]): string {
+function zsh(contexts: readonly CompletionContext[]): string {
   const item = ({ text, description }: Word): string => quoted(`${text.replaceAll(':', '\\:')}:${description}`)
-  const items = places.map(({ path, commands, options, choices }) => {
+  const items = contexts.map(({ path, commands, options, choices }) => {
     const words = [...commands.map(item), ...choices.map(quoted)]
     return `    ${quoted(path)}) words_here=(${words.join(' ')}) options_here=(${options.map(item).join(' ')}) ;;`
   })
@@ -112,11 +112,11 @@ _godwit() {
   local -a words_here options_here
   for ((i = 2; i < CURRENT; i++)); do
     case "$place \${words[i]}" in
-    ${pathCases(places)}) place="$place \${words[i]}" ;;
+    ${pathCases(contexts)}) place="$place \${words[i]}" ;;
     esac
   done
   case "$place \${words[CURRENT - 1]}" in
-${valueCases(places, (choices) => (choices.length > 0 ? `compadd -- ${choices.map(quoted).join(' ')}; return` : '_files; return'))}
+${valueCases(contexts, (choices) => (choices.length > 0 ? `compadd -- ${choices.map(quoted).join(' ')}; return` : '_files; return'))}
   esac
   case "$place" in
 ${items.join('\n')}
@@ -133,9 +133,9 @@ if [ "$funcstack[1]" = _godwit ]; then _godwit "$@"; else compdef _godwit godwit
 `
 }
 
-function fish(places: readonly CompletionContext[]): string {
+function fish(contexts: readonly CompletionContext[]): string {
   const text = (words: string): string => `'${words.replace(/[\\']/g, '\\$&')}'`
-  const lines = places.flatMap(({ path, commands, options, choices }) => {
+  const lines = contexts.flatMap(({ path, commands, options, choices }) => {
     const here = `complete -c godwit -n ${text(`test "$(__godwit_place)" = "${path}"`)}`
     return [
       ...commands.map((word) => `${here} -f -a ${text(word.text)} -d ${text(word.description)}`),
@@ -148,7 +148,7 @@ function fish(places: readonly CompletionContext[]): string {
       }),
     ]
   })
-  const paths = places.flatMap(({ path }) => (path === '' ? [] : [text(path)]))
+  const paths = contexts.flatMap(({ path }) => (path === '' ? [] : [text(path)]))
   return `# fish completion for godwit
 function __godwit_place
   set -l place ''

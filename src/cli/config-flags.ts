@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { logLevels } from '../admin/log-level.ts'
-import { gathered } from './flags.ts'
+import { repeated } from './flags.ts'
 
 /** The flags that override the configuration. `start` uses them, and commands that show what it would do. */
 export function configFlags(command: Command): Command {
@@ -8,7 +8,7 @@ export function configFlags(command: Command): Command {
     .option(
       '--listen <url>',
       'address for clients: tcp://, tls://, ws:// or wss://host:port; may be repeated; replaces configured listeners',
-      gathered,
+      repeated,
     )
     .option('--data <directory>', 'directory for everything that must survive a restart')
     .option(
@@ -23,7 +23,7 @@ export function configFlags(command: Command): Command {
       '--cluster-advertise <host:port>',
       'address at which other nodes reach this one (default: --cluster-listen)',
     )
-    .option('--join <host:port>', 'address of another node of the cluster; may be repeated', gathered)
+    .option('--join <host:port>', 'address of another node of the cluster; may be repeated', repeated)
     .option('--join-token <token>', 'token from godwit cluster token, for a machine without the cluster directory')
     .option('--admin <host:port>', 'address of the admin listener, or off')
     .option('--log-level <level>', `least severe messages to log: ${logLevels.join(', ')}`)

@@ -1,4 +1,4 @@
-import { usage } from './flags.ts'
+import { usageError } from './flags.ts'
 import { CliError, Exit, interruptible, type Io } from './io.ts'
 
 /**
@@ -8,7 +8,7 @@ import { CliError, Exit, interruptible, type Io } from './io.ts'
 export async function confirm(io: Io, question: string, yes = false): Promise<void> {
   if (yes) return
   const { stdin, stderr } = io
-  if (!stdin.isTTY || !stderr.isTTY) throw usage(`${question} This is not a terminal: confirm with --yes`)
+  if (!stdin.isTTY || !stderr.isTTY) throw usageError(`${question} This is not a terminal: confirm with --yes`)
   stderr.write(`${question} [y/N] `)
   const answer = await interruptible(io, line(stdin))
   if (!/^y(es)?$/i.test(answer.trim())) throw new CliError(Exit.refused, 'cancelled, nothing was changed')

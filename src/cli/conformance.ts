@@ -1,7 +1,7 @@
 import { Command } from 'commander'
 import { showFlags, type ShowFlags } from './output.ts'
 import { loginFlags, type LoginFlags, loginSettings, topicPrefix } from './client/login.ts'
-import { decimal, gathered, protocolVersion } from './flags.ts'
+import { decimal, repeated, protocolVersion } from './flags.ts'
 import type { Io } from './io.ts'
 
 export interface ConformanceFlags extends LoginFlags, ShowFlags {
@@ -21,7 +21,7 @@ export function conformanceCommand(io: Io): Command {
     .description('check a broker against a selection of clauses of MQTT 3.1.1 and 5.0')
     .argument('<url>', 'address of the broker: mqtt[s]://host[:port] or ws[s]://host[:port][/path]')
     .option('-V, --protocol-version <version>', 'mqttv311 or mqttv5 (default: both)', protocolVersion)
-    .option('--only <text>', 'only checks whose clause or description contains the text; may be repeated', gathered)
+    .option('--only <text>', 'only checks whose clause or description contains the text; may be repeated', repeated)
     .option('--prefix <text>', 'prefix of the topics', topicPrefix, 'conformance')
     .option('--timeout <s>', 'time limit for each answer', decimal(0.01, 3600), 10)
   return loginFlags(showFlags(command))

@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { Command } from 'commander'
 import { type Column, printRows, showFlags, type ShowFlags } from './output.ts'
 import { adminAddress, type Context, contextNamed, readContexts, writeContexts } from './context/file.ts'
-import { usage } from './flags.ts'
+import { usageError } from './flags.ts'
 import { type Io, note } from './io.ts'
 
 /** `godwit context`: names for nodes, which all commands for running nodes accept. */
@@ -34,17 +34,17 @@ function addCommand(io: Io): Command {
     .addHelpText('after', addHelp)
     .action((name: string, { data, admin, tokenFile }: Context) => {
       if (data === undefined && (admin === undefined || tokenFile === undefined))
-        throw usage('name the node with --data, or with --admin and --token-file')
+        throw usageError('name the node with --data, or with --admin and --token-file')
       const address = admin === undefined ? undefined : adminAddress(admin)
-      const book = readContexts(io.env)
+      const file = readContexts(io.env)
       const context = {
         ...(data !== undefined && { data: resolve(data) }),
         ...(address !== undefined && { admin: address }),
         ...(tokenFile !== undefined && { tokenFile: resolve(tokenFile) }),
       }
-      const contexts = { ...book.contexts, [name]: context }
-      writeContexts({ ...book, contexts }, io.env)
-      if (book.current !== name)
+      const contexts = { ...file.contexts, [name]: context }
+      writeContexts({ ...file, contexts }, io.env)
+      if (file.current !== name)
         note(io, `select it with --context ${name}, or for all commands: godwit context use ${name}`)
     })
 }

@@ -5,7 +5,7 @@ import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
 import type { Column } from './output.ts'
 import { confirm } from './confirm.ts'
-import { whole } from './flags.ts'
+import { integer } from './flags.ts'
 import { type Io, note } from './io.ts'
 
 interface DelayedItem {
@@ -49,7 +49,7 @@ export function delayedCommand(io: Io): Command {
     )
     .addCommand(
       adminCommand('rm', 'cancel a delayed message')
-        .argument('<id>', 'id of the message, as `delayed ls` shows it', whole(0, Number.MAX_SAFE_INTEGER))
+        .argument('<id>', 'id of the message, as `delayed ls` shows it', integer(0, Number.MAX_SAFE_INTEGER))
         .option('--node <name>', 'node of the message; required in a cluster')
         .option('--yes', 'do not ask for confirmation')
         .addHelpText('after', removeHelp)

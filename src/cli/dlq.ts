@@ -7,10 +7,10 @@ import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
 import type { Column } from './output.ts'
 import { confirm } from './confirm.ts'
-import { whole } from './flags.ts'
+import { integer } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
-import { many } from './text.ts'
-import { escapeControls, inertLines } from './terminal.ts'
+import { plural } from './text.ts'
+import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
 interface DeadLetterItem {
   readonly id: number
@@ -98,15 +98,15 @@ export function dlqCommand(io: Io): Command {
         .addHelpText('after', '\nExample:\n  godwit dlq rm 17 18 --yes')
         .action(async (ids: readonly number[], flags: LetterFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
-          await confirm(io, `Remove ${many(ids.length, 'message')}?`, flags.yes)
+          await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
           for (const id of ids) await client.delete(pathOf(id, flags))
-          note(io, `${many(ids.length, 'message')} removed`)
+          note(io, `${plural(ids.length, 'message')} removed`)
         }),
     )
 }
 
 function letterCommand(name: string, description: string): Command {
-  const id = whole(0, Number.MAX_SAFE_INTEGER)
+  const id = integer(0, Number.MAX_SAFE_INTEGER)
   return adminCommand(name, description)
     .argument('<id...>', 'ids, as `dlq ls` shows them', (text: string, before: readonly number[] = []) => [
       ...before,
@@ -126,7 +126,7 @@ function letterOf(client: AdminClient, id: number, flags: LetterFlags): Promise<
 function show({ payload, encoding, properties, ...letter }: FullLetter, io: Io): void {
   const fields = columns.map(({ head, plain }) => `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`)
   const more = properties ? `properties\t${escapeControls(JSON.stringify(properties))}\n` : ''
-  io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${inertLines(payload)}\n`)
+  io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${escapeControlsInLines(payload)}\n`)
 }
 
 async function replay(

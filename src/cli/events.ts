@@ -4,7 +4,7 @@ import type { EventRecord } from '../admin/routes/events.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, jsonLines, rowsText, type ShowFlags } from './output.ts'
-import { decimal, whole } from './flags.ts'
+import { decimal, integer } from './flags.ts'
 import { follow, type LiveAnswer, LiveReader } from './follow.ts'
 import type { Io } from './io.ts'
 import { escapeControls } from './terminal.ts'
@@ -47,7 +47,7 @@ export function eventsCommand(io: Io): Command {
     )
     .option('--client <id>', 'only this client')
     .option('--node <name>', 'only this node of the cluster')
-    .option('--last <count>', 'begin with this many recent events of each node', whole(1, 1000), 20)
+    .option('--last <count>', 'begin with this many recent events of each node', integer(1, 1000), 20)
     .option('--interval <seconds>', 'time between two requests for new events', decimal(0.1, 3600), 1)
     .option('--no-follow', 'end after the recent events')
     .option('--json', 'print each event as a line of JSON')

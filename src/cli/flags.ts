@@ -6,31 +6,31 @@ import { CliError, Exit, type Io } from './io.ts'
 // Parsers of flags for commander. Their errors become usage errors that name the flag.
 
 /** A whole number. */
-export function whole(least: number, most: number): (text: string) => number {
+export function integer(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
-    if (/^[0-9]+$/.test(text) && value >= least && value <= most) return value
-    throw new InvalidArgumentError(`It is a whole number from ${least} to ${most}.`)
+    if (/^[0-9]+$/.test(text) && value >= min && value <= max) return value
+    throw new InvalidArgumentError(`It is a whole number from ${min} to ${max}.`)
   }
 }
 
 /** A number of seconds, or a percentage: anything from `least` to `most`. */
-export function decimal(least: number, most: number): (text: string) => number {
+export function decimal(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
-    if (/^[0-9.]+$/.test(text) && value >= least && value <= most) return value
-    throw new InvalidArgumentError(`It is a number from ${least} to ${most}.`)
+    if (/^[0-9.]+$/.test(text) && value >= min && value <= max) return value
+    throw new InvalidArgumentError(`It is a number from ${min} to ${max}.`)
   }
 }
 
 /**
  * A time such as 90s, 10m, 1h or 7d, in seconds. The unit is required: with `--offline-for 30`, days may be meant.
  */
-export function duration(mostDays = 36_500): (text: string) => number {
+export function duration(maxDays = 36_500): (text: string) => number {
   return (text) => {
     const seconds = parseDuration(text)
-    if (seconds >= 1 && seconds <= mostDays * 86_400) return seconds
-    throw new InvalidArgumentError(`It is a time like 90s, 10m, 1h or 7d, up to ${mostDays}d.`)
+    if (seconds >= 1 && seconds <= maxDays * 86_400) return seconds
+    throw new InvalidArgumentError(`It is a time like 90s, 10m, 1h or 7d, up to ${maxDays}d.`)
   }
 }
 
@@ -42,26 +42,26 @@ export function byteSize(text: string): number {
 }
 
 export function qos(text: string): QoS {
-  return whole(0, 2)(text) as QoS
+  return integer(0, 2)(text) as QoS
 }
 
 /** A topic to publish to. */
 export function topicName(text: string): string {
-  return reading(parseTopicName)(text)
+  return flagParser(parseTopicName)(text)
 }
 
 export function topicFilter(text: string): string {
-  reading(parseFilter)(text)
+  flagParser(parseFilter)(text)
   return text
 }
 
 /** Gathers a flag that may be given many times. */
-export function gathered(text: string, before: readonly string[] | undefined): readonly string[] {
+export function repeated(text: string, before: readonly string[] | undefined): readonly string[] {
   return [...(before ?? []), text]
 }
 
 /** Converts a parser that throws to a parser of a flag. */
-export function reading<T>(parse: (text: string) => T): (text: string) => T {
+export function flagParser<T>(parse: (text: string) => T): (text: string) => T {
   return (text) => {
     try {
       return parse(text)
@@ -72,7 +72,7 @@ export function reading<T>(parse: (text: string) => T): (text: string) => T {
 }
 
 /** Flags that are well-formed but do not fit together. */
-export function usage(message: string): CliError {
+export function usageError(message: string): CliError {
   return new CliError(Exit.usage, message)
 }
 

@@ -12,8 +12,8 @@ export async function follow(io: Io, everyMs: number, poll: () => Promise<boolea
   const pause = (): Promise<false> => new Promise((resolve) => (timer = setTimeout(() => resolve(false), everyMs)))
   try {
     for (;;) {
-      if (await Promise.race([interrupted.asked, closed, poll()])) return
-      if (await Promise.race([interrupted.asked, closed, pause()])) return
+      if (await Promise.race([interrupted.signalled, closed, poll()])) return
+      if (await Promise.race([interrupted.signalled, closed, pause()])) return
     }
   } finally {
     clearTimeout(timer)

@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { withFileFaults } from './errors.ts'
-import { usage } from './flags.ts'
+import { usageError } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { shellWord } from './terminal.ts'
 import type { PasswordFlags } from './users.ts'
@@ -68,7 +68,7 @@ export function initCommand(io: Io): Command {
 
 async function init(directory: string, flags: InitFlags, io: Io): Promise<void> {
   const { user, passwordFile } = flags
-  if (user === undefined && passwordFile !== undefined) throw usage('--password-file needs --user')
+  if (user === undefined && passwordFile !== undefined) throw usageError('--password-file needs --user')
   const [config, users] = [join(directory, 'godwit.yaml'), join(directory, 'users.yaml')]
   const existing = [config, users].find((file) => existsSync(file))
   if (existing !== undefined) throw new CliError(Exit.refused, `${existing} exists already: name another directory`)

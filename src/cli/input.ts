@@ -2,7 +2,7 @@ import type { Readable } from 'node:stream'
 import { CliError, Exit } from './io.ts'
 
 /** The largest payload that a PUBLISH could carry, and so the longest line that makes sense. */
-const longest = 268_435_455
+const maxPayloadBytes = 268_435_455
 
 /**
  * Splits a stream at its newlines. Lines are bytes, in any encoding.
@@ -10,27 +10,27 @@ const longest = 268_435_455
  * The last line needs no newline.
  */
 export async function* lineBatches(input: Readable): AsyncGenerator<readonly Buffer[]> {
-  let begun: Buffer[] = []
-  let begunBytes = 0
+  let partial: Buffer[] = []
+  let partialBytes = 0
   for await (const chunk of input as AsyncIterable<Buffer | string>) {
     const bytes = Buffer.from(chunk as Buffer)
     const batch: Buffer[] = []
     let start = 0
     for (let end = bytes.indexOf(10); end >= 0; end = bytes.indexOf(10, start)) {
       const line = bytes.subarray(start, end)
-      batch.push(begun.length === 0 ? line : Buffer.concat([...begun, line]))
-      begun = []
-      begunBytes = 0
+      batch.push(partial.length === 0 ? line : Buffer.concat([...partial, line]))
+      partial = []
+      partialBytes = 0
       start = end + 1
     }
     if (start < bytes.length) {
-      begun.push(bytes.subarray(start))
-      begunBytes += bytes.length - start
-      if (begunBytes > longest) throw tooLong('a line of stdin')
+      partial.push(bytes.subarray(start))
+      partialBytes += bytes.length - start
+      if (partialBytes > maxPayloadBytes) throw tooLong('a line of stdin')
     }
     if (batch.length > 0) yield batch
   }
-  if (begun.length > 0) yield [Buffer.concat(begun)]
+  if (partial.length > 0) yield [Buffer.concat(partial)]
 }
 
 /** All of a stream. */
@@ -40,11 +40,11 @@ export async function wholeInput(input: Readable): Promise<Buffer> {
   for await (const chunk of input as AsyncIterable<Buffer | string>) {
     chunks.push(Buffer.from(chunk as Buffer))
     bytes += chunk.length
-    if (bytes > longest) throw tooLong('stdin')
+    if (bytes > maxPayloadBytes) throw tooLong('stdin')
   }
   return Buffer.concat(chunks)
 }
 
 function tooLong(what: string): CliError {
-  return new CliError(Exit.failure, `${what} is longer than an MQTT message can be (${longest} bytes)`)
+  return new CliError(Exit.failure, `${what} is longer than an MQTT message can be (${maxPayloadBytes} bytes)`)
 }

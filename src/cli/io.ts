@@ -4,9 +4,9 @@ import { Writable, type Readable } from 'node:stream'
 export interface Io {
   readonly stdin: Readable & { readonly isTTY?: boolean | undefined; setRawMode?(raw: boolean): unknown }
   /** Data. */
-  readonly stdout: Screen
+  readonly stdout: OutputStream
   /** Notes, progress and errors. */
-  readonly stderr: Screen
+  readonly stderr: OutputStream
   readonly env: Readonly<Record<string, string | undefined>>
   /** Command that starts godwit, for examples to paste: `npx godwit`. */
   readonly invocation: string
@@ -15,7 +15,7 @@ export interface Io {
   /** Ends the process at once; only for a second signal. */
   exit(code: Exit): void
 }
-export type Screen = Writable & { readonly isTTY?: boolean | undefined }
+export type OutputStream = Writable & { readonly isTTY?: boolean | undefined }
 export type Signal = 'SIGINT' | 'SIGTERM' | 'SIGHUP'
 
 /** Exit codes, the same for every command. */
@@ -63,7 +63,7 @@ export function note(io: Io, text: string): void {
 }
 
 /** Resolves when the reader of the stream, such as `head`, has closed it. */
-export function whenClosed(stream: Screen): Promise<true> {
+export function whenClosed(stream: OutputStream): Promise<true> {
   return new Promise((resolve) => {
     if (stream.destroyed) resolve(true)
     else stream.once('error', () => resolve(true)).once('close', () => resolve(true))
@@ -72,13 +72,13 @@ export function whenClosed(stream: Screen): Promise<true> {
 
 /** The same process, without notes. */
 export function silenced(io: Io): Io {
-  const nowhere: Screen = new Writable({ write: (_chunk, _encoding, done) => done() })
-  return Object.create(io, { stderr: { value: nowhere } }) as Io
+  const discarding: OutputStream = new Writable({ write: (_chunk, _encoding, done) => done() })
+  return Object.create(io, { stderr: { value: discarding } }) as Io
 }
 
 export interface Interruption {
   /** Rejects at the first signal. */
-  readonly asked: Promise<never>
+  readonly signalled: Promise<never>
   stop(): void
 }
 
@@ -86,7 +86,7 @@ export interface Interruption {
 export async function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
   const interrupted = interruption(io)
   try {
-    return await Promise.race([work, interrupted.asked])
+    return await Promise.race([work, interrupted.signalled])
   } finally {
     interrupted.stop()
   }
@@ -94,11 +94,11 @@ export async function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
 
 /** Listens for Ctrl-C and SIGTERM until `stop`. */
 export function interruption(io: Io): Interruption {
-  let offs: (() => void)[] = []
-  const asked = new Promise<never>((_resolve, reject) => {
+  let removers: (() => void)[] = []
+  const signalled = new Promise<never>((_resolve, reject) => {
     const interrupt = (): void => reject(new CliError(Exit.interrupted, ''))
-    offs = [io.onSignal('SIGINT', interrupt), io.onSignal('SIGTERM', interrupt)]
+    removers = [io.onSignal('SIGINT', interrupt), io.onSignal('SIGTERM', interrupt)]
   })
-  asked.catch(() => {})
-  return { asked, stop: () => offs.forEach((off) => off()) }
+  signalled.catch(() => {})
+  return { signalled, stop: () => removers.forEach((off) => off()) }
 }

@@ -5,7 +5,7 @@ import { pathWith } from '../admin/requests.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, printRows, showFlags, type ShowFlags } from './output.ts'
-import { duration, usage } from './flags.ts'
+import { duration, usageError } from './flags.ts'
 import { type Io, note } from './io.ts'
 import { escapeControls } from './terminal.ts'
 
@@ -50,7 +50,7 @@ function levelCommand(io: Io): Command {
 
 async function changeLevel(level: string | undefined, flags: LevelFlags, io: Io): Promise<void> {
   const { component, for: seconds, node } = flags
-  if (level === undefined && seconds !== undefined) throw usage('--for needs a level')
+  if (level === undefined && seconds !== undefined) throw usageError('--for needs a level')
   const client = await AdminClient.of(flags, io.env)
   const path = pathWith('/v1/log-level', { node })
   const { nodes, unreachable = [] } = await (level === undefined

@@ -2,12 +2,12 @@ import { pino, type Logger } from 'pino'
 import { LogLevels } from '../admin/log-levels.ts'
 import type { LogLevel } from '../admin/log-level.ts'
 import { clock } from '../platform/host.ts'
-import type { Screen } from './io.ts'
+import type { OutputStream } from './io.ts'
 import { escapeControls } from './terminal.ts'
 import { clockText } from './text.ts'
 
 /** The log of a node: JSON lines, or short lines on a terminal. */
-export function createLog(level: LogLevel, stderr: Screen): Logger {
+export function createLog(level: LogLevel, stderr: OutputStream): Logger {
   const settings = {
     level,
     base: null,

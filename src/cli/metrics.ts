@@ -3,7 +3,7 @@ import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Sample, samplesOf } from './admin/samples.ts'
 import { type Column, numbers, printRows, showFlags, type ShowFlags } from './output.ts'
 import { CliError, Exit, type Io } from './io.ts'
-import { escapeControls, inertLines } from './terminal.ts'
+import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
 interface MetricsFlags extends AdminFlags, ShowFlags {
   readonly prometheus?: true
@@ -19,7 +19,7 @@ export function metricsCommand(io: Io): Command {
       const lines = (await client.text('/metrics')).split('\n').filter((line) => matches(line, texts))
       if (lines.length === 0)
         throw new CliError(Exit.notFound, `no metric has ${escapeControls(texts.join(' or '))} in its name`)
-      if (flags.prometheus) return void io.stdout.write(inertLines(`${lines.join('\n')}\n`))
+      if (flags.prometheus) return void io.stdout.write(escapeControlsInLines(`${lines.join('\n')}\n`))
       const rows = samplesOf(lines.join('\n'))
       printRows(rows, columns, flags, io)
     })

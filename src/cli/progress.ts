@@ -1,4 +1,4 @@
-import type { Io, Screen } from './io.ts'
+import type { Io, OutputStream } from './io.ts'
 
 const terminalMs = 100
 const terminalPollMs = 500
@@ -7,7 +7,7 @@ const eraseLine = '\r\u001b[K'
 
 /** Shows the progress of a long command on stderr: one line that changes on a terminal, else a line every 5 s. */
 export class Progress {
-  readonly #stderr: Screen
+  readonly #stderr: OutputStream
   #shownMs = performance.now()
   #isLineOpen = false
   #timer: NodeJS.Timeout | undefined

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Option, type Command } from 'commander'
 import { ClientCommand } from './client/command.ts'
-import { connected } from './client/connected.ts'
+import { withConnection } from './client/connection.ts'
 import { causeOf } from './client/fault.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
 import type { ClientLink } from './client/link.ts'
 import { payloadFlags, singlePayload, stdinLines, type PayloadFlags } from './client/payload.ts'
 import { Publisher } from './client/publisher.ts'
 import { clientSettings, publishTopic, quietly } from './client/settings.ts'
-import { decimal, qos, topicName, whole } from './flags.ts'
+import { decimal, qos, topicName, integer } from './flags.ts'
 import { CliError, Exit, note, type Io } from './io.ts'
 
 interface PubFlags extends ClientFlags, PayloadFlags {
@@ -33,12 +33,12 @@ export function pubCommand(io: Io): Command {
     .option(
       '-M, --max-inflight <count>',
       'unacknowledged messages at the same time (QoS 1 and 2)',
-      whole(1, 65_535),
+      integer(1, 65_535),
       20,
     )
     .addOption(
       new Option('--repeat <count>', 'number of times to publish the message')
-        .argParser(whole(1, 4_294_967_295))
+        .argParser(integer(1, 4_294_967_295))
         .conflicts('stdinLine'),
     )
     .option('--repeat-delay <seconds>', 'time between repetitions', decimal(0, 86_400))
@@ -64,21 +64,21 @@ async function publish(flags: PubFlags, io: Io): Promise<void> {
   const payload = await singlePayload(flags, io)
 
   let publisher: Publisher | undefined
-  const send = async ({ client }: ClientLink, over: AbortSignal): Promise<void> => {
+  const send = async ({ client }: ClientLink, ended: AbortSignal): Promise<void> => {
     const { retain = false, maxInflight } = flags
     const publication = { topic, qos: flags.qos, retain, properties: settings.properties.publish }
     publisher = new Publisher(client, publication, maxInflight)
-    await (payload ? sendRepeatedly(publisher, payload, flags, over) : sendLines(publisher, stdinLines(io, over)))
+    await (payload ? sendRepeatedly(publisher, payload, flags, ended) : sendLines(publisher, stdinLines(io, ended)))
   }
-  const cut = await connected(settings, io, { reconnect: false }, send).catch((fault: unknown) => {
+  const closeFault = await withConnection(settings, io, { reconnect: false }, send).catch((fault: unknown) => {
     const how = flags.qos === 0 ? 'sent' : 'acknowledged'
     if (flags.stdinLine && publisher) note(io, `${publisher.done} messages were ${how} before this:`)
-    const suspicion = fault instanceof CliError && fault.exit === Exit.failure ? publisher?.suspicion : undefined
-    throw suspicion ? new CliError(Exit.failure, `${(fault as Error).message}${suspicion}`) : fault
+    const hint = fault instanceof CliError && fault.exit === Exit.failure ? publisher?.sizeHint : undefined
+    throw hint ? new CliError(Exit.failure, `${(fault as Error).message}${hint}`) : fault
   })
   // Without acknowledgements, only a reset shows that the broker closed the connection.
-  if (cut && flags.qos === 0) {
-    throw new CliError(Exit.failure, `the broker closed before it had read everything: ${causeOf(cut)}`)
+  if (closeFault && flags.qos === 0) {
+    throw new CliError(Exit.failure, `the broker closed before it had read everything: ${causeOf(closeFault)}`)
   }
 }
 
@@ -86,11 +86,11 @@ async function sendRepeatedly(
   publisher: Publisher,
   payload: Buffer,
   flags: PubFlags,
-  over: AbortSignal,
+  ended: AbortSignal,
 ): Promise<void> {
   const { repeat = 1, repeatDelay = 0 } = flags
   for (let count = 0; count < repeat; count++) {
-    if (count > 0 && repeatDelay > 0) await sleep(repeatDelay * 1000, undefined, { signal: over })
+    if (count > 0 && repeatDelay > 0) await sleep(repeatDelay * 1000, undefined, { signal: ended })
     await publisher.send(payload)
   }
   await publisher.finished()

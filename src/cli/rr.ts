@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { Option, type Command } from 'commander'
 import { ClientCommand } from './client/command.ts'
-import { connected } from './client/connected.ts'
+import { withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
 import type { ClientLink, Receive } from './client/link.ts'
 import { formatHelp, outputFlags, printerFor, type OutputFlags } from './client/output.ts'
@@ -9,7 +9,7 @@ import { payloadFlags, singlePayload, stdinLines, type PayloadFlags } from './cl
 import { Publisher } from './client/publisher.ts'
 import { clientSettings, publishTopic, quietly } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
-import { decimal, qos, topicName, usage } from './flags.ts'
+import { decimal, qos, topicName, usageError } from './flags.ts'
 import { note, type Io } from './io.ts'
 
 interface RrFlags extends ClientFlags, OutputFlags, PayloadFlags {
@@ -54,27 +54,27 @@ async function request(flags: RrFlags, io: Io): Promise<void> {
   })
   const topic = publishTopic(flags.topic, settings)
   const { responseTopic } = flags
-  if (responseTopic === undefined) throw usage('name the topic of the answer: -e TOPIC')
+  if (responseTopic === undefined) throw usageError('name the topic of the answer: -e TOPIC')
   const payload = await singlePayload(flags, io)
   const print = printerFor(flags, io)
 
   /** The request that waits for its answer. */
-  let open: { readonly correlationData: Buffer; readonly answered: () => void } | undefined
+  let pending: { readonly correlationData: Buffer; readonly answered: () => void } | undefined
   const receive: Receive = (name, packet) => {
     const correlationData = packet.properties?.correlationData
     // Retained messages are older than the request.
-    if (!open || packet.retain || (correlationData && !open.correlationData.equals(correlationData))) return true
+    if (!pending || packet.retain || (correlationData && !pending.correlationData.equals(correlationData))) return true
     io.stdout.write(print({ topic: name, payload: Buffer.from(packet.payload as Buffer), packet, at: new Date() }))
-    open.answered()
-    open = undefined
+    pending.answered()
+    pending = undefined
     return true
   }
 
-  const ask = async ({ client }: ClientLink, text: Buffer): Promise<void> => {
+  const sendRequest = async ({ client }: ClientLink, text: Buffer): Promise<void> => {
     const { publish } = settings.properties
     const correlationData = (publish?.['correlationData'] as Buffer | undefined) ?? randomBytes(16)
     const properties = settings.version === 5 ? { ...publish, responseTopic, correlationData } : undefined
-    const answer = new Promise<void>((answered) => (open = { correlationData, answered }))
+    const answer = new Promise<void>((answered) => (pending = { correlationData, answered }))
     const publisher = new Publisher(client, { topic, qos: flags.qos, retain: false, properties }, 1)
     const start = performance.now()
     await publisher.send(text)
@@ -83,10 +83,10 @@ async function request(flags: RrFlags, io: Io): Promise<void> {
     if (flags.latency) note(io, `latency: ${(performance.now() - start).toFixed(3)} ms`)
   }
 
-  await connected(settings, io, { receive, reconnect: false, waitSeconds: flags.wait }, async (link, over) => {
+  await withConnection(settings, io, { receive, reconnect: false, waitSeconds: flags.wait }, async (link, ended) => {
     const { subscribe } = settings.properties
     await subscribeTo(link.client, [responseTopic], { qos: flags.qos, ...(subscribe && { properties: subscribe }) }, io)
-    if (payload) return ask(link, payload)
-    for await (const lines of stdinLines(io, over)) for (const line of lines) await ask(link, line)
+    if (payload) return sendRequest(link, payload)
+    for await (const lines of stdinLines(io, ended)) for (const line of lines) await sendRequest(link, line)
   })
 }

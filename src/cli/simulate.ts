@@ -2,7 +2,7 @@ import { Command } from 'commander'
 import type { QoS } from '../mqtt/topic.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import { loginFlags, type LoginFlags, loginSettings, topicPrefix } from './client/login.ts'
-import { decimal, protocolVersion, qos, whole } from './flags.ts'
+import { decimal, protocolVersion, qos, integer } from './flags.ts'
 import type { Io } from './io.ts'
 
 export interface SimulateFlags extends LoginFlags, ShowFlags {
@@ -29,11 +29,11 @@ export function simulateCommand(io: Io): Command {
   const command = new Command('simulate')
     .description('simulate a fleet of devices with telemetry, retained state, wills and reconnects')
     .argument('[url]', 'address of the broker', 'mqtt://127.0.0.1:1883')
-    .option('-n, --devices <n>', 'number of devices', whole(1, 10_000), 10)
+    .option('-n, --devices <n>', 'number of devices', integer(1, 10_000), 10)
     .option('--seconds <s>', 'duration of the simulation', decimal(0.01, 86_400), 60)
     .option('--interval <seconds>', 'time between two readings of a device', decimal(0.01, 3600), 1)
     .option('--drop <percent>', 'chance that a device loses its connection after a reading', decimal(0, 100), 1)
-    .option('--seed <n>', 'the same seed gives the same readings and lost connections', whole(0, 2 ** 32 - 1), 1)
+    .option('--seed <n>', 'the same seed gives the same readings and lost connections', integer(0, 2 ** 32 - 1), 1)
     .option('--prefix <text>', 'prefix of client ids and topics', topicPrefix, 'simulate')
     .option('-q, --qos <qos>', 'QoS of the telemetry', qos, 1)
     .option('-V, --protocol-version <version>', 'mqttv311 or mqttv5 (default: mqttv311)', protocolVersion)

@@ -13,7 +13,7 @@ import { configFlags } from './config-flags.ts'
 import { CliError, Exit, type Io, type Signal } from './io.ts'
 import { readTextFile, readTextPieces } from './read-file.ts'
 import { startFault } from './start/errors.ts'
-import { type Started, startScreen } from './start/screen.ts'
+import { type StartInfo, startScreen } from './start/screen.ts'
 import { escapeControls } from './terminal.ts'
 
 /** `godwit start`: runs a node until a signal ends it. */
@@ -72,7 +72,7 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
   return { node, config, log }
 }
 
-function startedOf(node: RunningNode, config: Config, { stdout, env, invocation }: Io): Started {
+function startedOf(node: RunningNode, config: Config, { stdout, env, invocation }: Io): StartInfo {
   // systemd and Docker record the output of a service, and whoever reads the link can log in.
   const isInteractive = stdout.isTTY === true || env.npm_lifecycle_event === 'start'
   return {
@@ -108,14 +108,14 @@ const repeatedSigintMs = 500
 
 // The first signal stops the broker in order, the second one at once.
 function untilSignal(io: Io, log: Log): { readonly first: Promise<void>; off(): void } {
-  let asked: { readonly signal: Signal; readonly atMs: number } | undefined
+  let firstSignal: { readonly signal: Signal; readonly atMs: number } | undefined
   let offs: (() => void)[] = []
   const first = new Promise<void>((resolve) => {
     const stop = (signal: Signal): void => {
       const atMs = performance.now()
-      if (asked?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - asked.atMs < repeatedSigintMs) return
-      if (asked) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
-      asked = { signal, atMs }
+      if (firstSignal?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - firstSignal.atMs < repeatedSigintMs) return
+      if (firstSignal) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
+      firstSignal = { signal, atMs }
       log.info({ signal }, 'disconnecting the clients; a second signal stops the broker at once')
       resolve()
     }

@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { whole } from './flags.ts'
+import { integer } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 
 /** `godwit store`: inspects a data directory that no broker is using. */
@@ -41,7 +41,11 @@ function listCommand(io: Io): Command {
     .argument('<directory>', 'data directory, as given to godwit start --data')
     .option('--sessions', 'list the sessions; this is the default')
     .option('--retained', 'list the retained messages')
-    .option('--limit <number>', 'entries to list of each kind (default: 100, with --json all)', whole(0, 4_294_967_295))
+    .option(
+      '--limit <number>',
+      'entries to list of each kind (default: 100, with --json all)',
+      integer(0, 4_294_967_295),
+    )
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (directory: string, flags: StoreListFlags) => {

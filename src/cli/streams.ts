@@ -11,7 +11,7 @@ import { partFlag, pathOf, removalFlags, sourceCommand, type SourceFlags } from 
 import { parsePosition, positionRule } from './sources/position.ts'
 import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
 import { listCommand, peekCommand, showCommand } from './sources/show.ts'
-import { many } from './text.ts'
+import { plural } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 const groupColumns: readonly Column<GroupSummary>[] = [
@@ -102,7 +102,7 @@ function distance(text: string): { messages: number } | { seconds: number } {
 async function moveGroup(path: string, body: object, flags: SourceFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { group, offset, lag } = await client.post<GroupSummary>(path, body)
-  note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${many(lag, 'message')}`)
+  note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${plural(lag, 'message')}`)
 }
 
 function replayCommand(io: Io): Command {
@@ -117,7 +117,7 @@ function replayCommand(io: Io): Command {
         const path = pathOf('stream', name, flags, '/replay')
         const body = { client: id, user: flags.user, since: flags.since }
         const { messages, problem } = await client.post<ReplayResult>(path, body, Infinity)
-        note(io, `${many(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
+        note(io, `${plural(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
         if (problem !== undefined)
           throw new CliError(Exit.failure, `the replay is not complete: ${escapeControls(problem)}`)
       },

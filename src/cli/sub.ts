@@ -1,6 +1,6 @@
 import { Option, type Command } from 'commander'
 import { ClientCommand } from './client/command.ts'
-import { connected } from './client/connected.ts'
+import { withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
 import { Inbox } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
@@ -9,7 +9,7 @@ import type { Printer } from './client/printer.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
 import { watchPrinter } from './client/watch.ts'
-import { decimal, gathered, qos, topicFilter, usage, whole } from './flags.ts'
+import { decimal, repeated, qos, topicFilter, usageError, integer } from './flags.ts'
 import type { Io } from './io.ts'
 
 interface SubFlags extends ClientFlags, OutputFlags {
@@ -35,7 +35,7 @@ const retainHandling = { always: 0, new: 1, never: 2 } as const
 
 /** `godwit sub`: shows the messages of any broker, with mosquitto_sub's flags. */
 export function subCommand(io: Io): Command {
-  const filters = (text: string, before?: readonly string[]): readonly string[] => gathered(topicFilter(text), before)
+  const filters = (text: string, before?: readonly string[]): readonly string[] => repeated(topicFilter(text), before)
   const command = new ClientCommand('sub')
     .description('show messages, with the options of mosquitto_sub')
     .usage('-t FILTER [options]')
@@ -55,7 +55,11 @@ export function subCommand(io: Io): Command {
     .addOption(
       new Option('--retain-handling <when>', 'get retained messages (mqttv5)').choices(Object.keys(retainHandling)),
     )
-    .option('-M, --max-inflight <count>', 'unacknowledged messages that the broker may send (mqttv5)', whole(1, 65_535))
+    .option(
+      '-M, --max-inflight <count>',
+      'unacknowledged messages that the broker may send (mqttv5)',
+      integer(1, 65_535),
+    )
     .option('--random-filter <percent>', 'show only this percentage of the messages, chosen at random', decimal(0, 100))
   outputFlags(command)
     .option('-w, --watch', 'on a terminal, keep the last message of each topic on a line of its own')
@@ -68,7 +72,7 @@ export function subCommand(io: Io): Command {
       ]),
     )
     .optionsGroup('End:')
-    .option('-C, --count <count>', 'end after this number of messages', whole(1, 4_294_967_295))
+    .option('-C, --count <count>', 'end after this number of messages', integer(1, 4_294_967_295))
     .option('-W, --wait <seconds>', 'end after this time, with exit code 27', decimal(0.001, 2_000_000))
     .option('-E, --exit-after-subscribe', 'end as soon as the broker has answered')
   return clientFlags(command)
@@ -90,10 +94,10 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
   })
   const { endpoint } = settings.route
   const filters = [...new Set([...(flags.topic ?? []), ...(endpoint.topic === undefined ? [] : [endpoint.topic])])]
-  if (filters.length === 0 && !flags.unsubscribe) throw usage('name a topic filter: -t FILTER')
+  if (filters.length === 0 && !flags.unsubscribe) throw usageError('name a topic filter: -t FILTER')
   for (const name of ['retainAsPublished', 'retainHandling'] as const) {
     const flag = { retainAsPublished: '--retain-as-published', retainHandling: '--retain-handling' }[name]
-    if (flags[name] !== undefined && settings.version !== 5) throw usage(`${flag} needs -V mqttv5`)
+    if (flags[name] !== undefined && settings.version !== 5) throw usageError(`${flag} needs -V mqttv5`)
   }
 
   let count = 0
@@ -104,19 +108,24 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
   const printer = flags.messageRate ? counted : printerFor(flags, io)
   const inbox = createInbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io)
   const { receive, closed } = inbox
-  await connected(settings, io, { receive, reconnect: true, waitSeconds: flags.wait, closed }, async (link, over) => {
-    if (flags.messageRate) {
-      const print = (): void => {
-        io.stdout.write(`${count}\n`)
-        count = 0
+  await withConnection(
+    settings,
+    io,
+    { receive, reconnect: true, waitSeconds: flags.wait, closed },
+    async (link, ended) => {
+      if (flags.messageRate) {
+        const print = (): void => {
+          io.stdout.write(`${count}\n`)
+          count = 0
+        }
+        const timer = setInterval(print, 1000)
+        ended.addEventListener('abort', () => clearInterval(timer))
       }
-      const timer = setInterval(print, 1000)
-      over.addEventListener('abort', () => clearInterval(timer))
-    }
-    const stay = changeSubscriptions(link, settings, filters, flags, io)
-    await Promise.race([inbox.full, stay.then((staying) => (staying ? inbox.full : undefined))])
-    await Promise.allSettled(inbox.clearing)
-  })
+      const subscribed = changeSubscriptions(link, settings, filters, flags, io)
+      await Promise.race([inbox.full, subscribed.then((waits) => (waits ? inbox.full : undefined))])
+      await Promise.allSettled(inbox.clearing)
+    },
+  )
 }
 
 /** Subscribes and unsubscribes. @returns whether to wait for messages */

@@ -3,7 +3,7 @@ import type { TenantFigures, TenantReport } from '../broker/tenant-figures.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
-import { bytesText, many } from './text.ts'
+import { bytesText, plural } from './text.ts'
 
 /** `godwit tenants`: shows the figures of each tenant on a node. */
 export function tenantsCommand(io: Io): Command {
@@ -16,7 +16,7 @@ export function tenantsCommand(io: Io): Command {
     const answer = await client.get<TenantReport>('/v1/tenants')
     const { forgotten } = answer
     if (forgotten > 0)
-      note(io, `not shown: ${many(forgotten, 'tenant')} without clients, sessions and retained messages`)
+      note(io, `not shown: ${plural(forgotten, 'tenant')} without clients, sessions and retained messages`)
     io.stdout.write(flags.json ? `${JSON.stringify(answer)}\n` : rowsText(answer.tenants, columns, flags, io))
   })
 }

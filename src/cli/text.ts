@@ -12,17 +12,17 @@ export function countText(count: number): string {
 }
 
 /** `1 message`, `2,000 messages`. */
-export function many(count: number, one: string, more = `${one}s`): string {
+export function plural(count: number, one: string, more = `${one}s`): string {
   return `${countText(count)} ${count === 1 ? one : more}`
 }
 
 /** Text from a client for a table: escaped and shortened. */
 export function cell(text: string): string {
-  const harmless = escapeControls(text)
-  return harmless.length > mostCell ? `${harmless.slice(0, mostCell - 1)}…` : harmless
+  const escaped = escapeControls(text)
+  return escaped.length > maxCellLength ? `${escaped.slice(0, maxCellLength - 1)}…` : escaped
 }
 
-const mostCell = 40
+const maxCellLength = 40
 
 /** Formats a table. @param right columns that are aligned to the right */
 export function table(rows: readonly (readonly string[])[], right: ReadonlySet<number> = new Set()): string {

@@ -31,7 +31,7 @@ const restOfLine = '\x1b[K'
 const restOfScreen = '\x1b[J'
 
 /** Lines in each list, when the terminal does not tell its height. */
-const usualRows = 10
+const defaultRows = 10
 
 const help = `
 Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.
@@ -49,7 +49,7 @@ export function topCommand(io: Io): Command {
     .action(async (flags: TopFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const isScreen = io.stdout.isTTY === true && !flags.json
-      // The rates of the first answer belong to the time since somebody asked last.
+      // The first answer has the rates since an earlier request of unknown age, so a pipe gets the second one.
       let answers = 0
       if (isScreen) io.stdout.write(enter)
       try {
@@ -82,15 +82,17 @@ function drawn(text: string, { stdout }: Io): string {
 
 function textOf(status: StatusAnswer, { nodes }: TopAnswer, { items }: SlowAnswer, io: Io): string {
   const { rows } = io.stdout as { rows?: number }
-  const most = rows === undefined ? usualRows : Math.max(3, Math.floor((rows - 12 - 2 * status.nodes.length) / 3))
+  const maxRows = rows === undefined ? defaultRows : Math.max(3, Math.floor((rows - 12 - 2 * status.nodes.length) / 3))
   const clients = nodes.flatMap((node) => node.clients.map((one) => ({ node: node.node, ...one })))
   const flags = { headers: true }
-  const silent = (status.unreachable ?? []).map((node) => `node ${escapeControls(node)} does not answer\n`).join('')
+  const unreachable = (status.unreachable ?? [])
+    .map((node) => `node ${escapeControls(node)} does not answer\n`)
+    .join('')
   return [
-    silent + screenOf(status, flags, io),
-    rowsText(busiest(clients).slice(0, most), [...clientColumns, ...rates], flags, io),
-    rowsText(busiest(merged(nodes)).slice(0, most), [...topicColumns, ...rates], flags, io),
-    items.length === 0 ? 'no slow subscribers\n' : rowsText(items.slice(0, most), slowColumns, flags, io),
+    unreachable + screenOf(status, flags, io),
+    rowsText(busiest(clients).slice(0, maxRows), [...clientColumns, ...rates], flags, io),
+    rowsText(busiest(merged(nodes)).slice(0, maxRows), [...topicColumns, ...rates], flags, io),
+    items.length === 0 ? 'no slow subscribers\n' : rowsText(items.slice(0, maxRows), slowColumns, flags, io),
   ].join('\n')
 }
 
@@ -103,7 +105,7 @@ function busiest<Row extends Rated>(rows: readonly Row[]): Row[] {
   return [...rows].sort((a, b) => b.in + b.out - a.in - a.out)
 }
 
-/** The same topics on all nodes. */
+/** Adds up the rates of each topic over all nodes. */
 function merged(nodes: TopAnswer['nodes']): (Rated & { readonly filter: string })[] {
   const sums = new Map<string, { filter: string; in: number; out: number }>()
   for (const { filter, in: published, out } of nodes.flatMap(({ topics }) => topics)) {

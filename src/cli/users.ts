@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { gathered } from './flags.ts'
+import { repeated } from './flags.ts'
 import type { Io } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
 
@@ -55,7 +55,7 @@ function addCommand(io: Io): Command {
     .argument('<name>', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
     .option('--tenant <name>', 'tenant of the user')
-    .option('--group <name>', 'group of the user; may be repeated', gathered)
+    .option('--group <name>', 'group of the user; may be repeated', repeated)
     .option('--scram', 'also let the user log in by SCRAM-SHA-256')
     .addHelpText('after', passwordHelp)
     .action(async (name: string, flags: AddUserFlags) => (await import('./users/change.ts')).add(name, flags, io))

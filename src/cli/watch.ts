@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { jsonLines, showFlags, type ShowFlags } from './output.ts'
-import { decimal, whole } from './flags.ts'
+import { decimal, integer } from './flags.ts'
 import { follow } from './follow.ts'
 import { type Io, note } from './io.ts'
 import type { StatusAnswer } from './status.ts'
@@ -31,7 +31,7 @@ const linesPerHeader = 20
 export function watchCommand(io: Io): Command {
   return showFlags(adminCommand('watch', 'print a line of message rates for each interval, summed over all nodes'))
     .option('--interval <seconds>', 'time between two lines', decimal(0.1, 3600), 1)
-    .option('-C, --count <n>', 'end after this number of lines (default: at Ctrl-C)', whole(1, 1_000_000_000))
+    .option('-C, --count <n>', 'end after this number of lines (default: at Ctrl-C)', integer(1, 1_000_000_000))
     .action((flags: WatchFlags) => watch(flags, io))
 }
 

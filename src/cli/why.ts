@@ -3,7 +3,7 @@ import { pathWith } from '../admin/requests.ts'
 import type { RecentMessageRecord } from '../admin/routes/messages.ts'
 import { type Check, type Verdict, verdictOf } from '../admin/verdict.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from './admin/client.ts'
-import { qos, topicName, whole } from './flags.ts'
+import { qos, topicName, integer } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { clockText, table } from './text.ts'
 import { escapeControls } from './terminal.ts'
@@ -41,7 +41,7 @@ export function whyCommand(io: Io): Command {
     .argument('<topic>', 'topic of the message, as clients write it', topicName)
     .option('--qos <level>', 'QoS of the message', qos, 1)
     .option('--retain', 'the message has the retain flag')
-    .option('--size <bytes>', 'size of its payload', whole(0, 268_435_455), 0)
+    .option('--size <bytes>', 'size of its payload', integer(0, 268_435_455), 0)
     .option('--from <client>', 'client id of the publisher, to check what it may publish')
     .option('--tenant <name>', 'tenant of the clients')
     .option('--json', 'print JSON')
@@ -50,8 +50,8 @@ export function whyCommand(io: Io): Command {
       const { from, tenant, retain = false, size } = flags
       const message = { topic, tenant, qos: flags.qos, retain, size, from }
       const admin = await AdminClient.of(flags, io.env)
-      const publisher = from === undefined ? undefined : await found(admin, '/v1/why/publisher', message, from)
-      const subscriber = await found(admin, '/v1/why', { client, ...message }, client)
+      const publisher = from === undefined ? undefined : await explanationOf(admin, '/v1/why/publisher', message, from)
+      const subscriber = await explanationOf(admin, '/v1/why', { client, ...message }, client)
       const checks = [...(publisher?.checks ?? []), ...subscriber.checks]
       const { node, recent } = subscriber
       const verdict = verdictOf(checks)
@@ -61,8 +61,13 @@ export function whyCommand(io: Io): Command {
     })
 }
 
-/** A client without a session is an answer, too. */
-async function found(admin: AdminClient, path: string, query: object, client: string): Promise<NodeExplanation> {
+/** A missing session is reported as a failed check, not as an error. */
+async function explanationOf(
+  admin: AdminClient,
+  path: string,
+  query: object,
+  client: string,
+): Promise<NodeExplanation> {
   try {
     const { recent = [], ...answer } = await admin.get<Omit<NodeExplanation, 'recent'> & Partial<NodeExplanation>>(
       pathWith(path, query),

@@ -91,7 +91,7 @@ export class TestClock implements Clock {
   }
 }
 
-/** Calls `run` after real time. @returns cancels it */
+/** Calls `run` after real time. @returns a function that cancels it */
 export function afterRealTime(ms: number, run: () => void): () => void {
   const timer = setTimeout(run, ms)
   return () => clearTimeout(timer)

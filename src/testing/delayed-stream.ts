@@ -24,7 +24,7 @@ export class DelayedStream implements Stream {
   readonly #acks: DelayLine
   readonly #others: DelayLine
   /** Packets of the current write that are sent at once. */
-  #prompt: Bytes[] = []
+  #immediate: Bytes[] = []
   /** Packet ids of acknowledgements that are lost. */
   readonly #lost = new Set<number>()
   #destroyed = false
@@ -59,10 +59,10 @@ export class DelayedStream implements Stream {
   write(bytes: Bytes, written: () => void): void {
     // A copy, because the broker uses its buffer again while packets are delayed.
     this.#frames.receive(Uint8Array.from(bytes))
-    const prompt = this.#prompt
-    this.#prompt = []
-    if (prompt.length === 0) this.#clock.endOfTurn(written)
-    else this.#stream.write(Buffer.concat(prompt), written)
+    const immediate = this.#immediate
+    this.#immediate = []
+    if (immediate.length === 0) this.#clock.endOfTurn(written)
+    else this.#stream.write(Buffer.concat(immediate), written)
   }
 
   /** Does not send the next acknowledgement with this packet id. */
@@ -74,7 +74,7 @@ export class DelayedStream implements Stream {
     const { delayMs, ackDelayMs } = this.#delays
     const line = isAck ? this.#acks : this.#others
     const ms = delayMs + (isAck ? ackDelayMs : 0)
-    if (ms === 0 && line.isEmpty) this.#prompt.push(packet)
+    if (ms === 0 && line.isEmpty) this.#immediate.push(packet)
     else
       line.add(ms, () => {
         if (!this.#destroyed) this.#stream.write(packet, () => {})

@@ -20,7 +20,7 @@ interface Refusal {
 const reasons = { connect: connectReasons, subscribe: subscribeReasons, publish: publishReasons }
 const why = 'refused by the test'
 
-/** The faults that a test has ordered. They outlast a restart of the broker. */
+/** The faults that a test has requested. They persist across restarts of the broker. */
 export class Faults implements Delays {
   delayMs = 0
   ackDelayMs = 0

@@ -7,7 +7,7 @@ export class MemoryDisk implements Disk {
   readonly #files = new Map<string, MemoryFile>()
   readonly #later: (run: () => void) => void
 
-  /** @param later runs a function in a later turn: calls with a callback end there */
+  /** @param later schedules the callbacks of asynchronous calls */
   constructor(later: (run: () => void) => void) {
     this.#later = later
   }
@@ -53,7 +53,7 @@ export class MemoryDisk implements Disk {
 
 class MemoryFile implements DiskFile {
   size = 0
-  #room = Buffer.alloc(4096)
+  #buffer = Buffer.alloc(4096)
   readonly #later: (run: () => void) => void
 
   constructor(later: (run: () => void) => void) {
@@ -62,14 +62,14 @@ class MemoryFile implements DiskFile {
 
   write(pieces: readonly Uint8Array[], position: number, done: DiskCallback): void {
     const end = pieces.reduce((at, { length }) => at + length, position)
-    if (end > this.#room.length) {
-      const room = Buffer.alloc(end * 2)
-      this.#room.copy(room, 0, 0, this.size)
-      this.#room = room
+    if (end > this.#buffer.length) {
+      const buffer = Buffer.alloc(end * 2)
+      this.#buffer.copy(buffer, 0, 0, this.size)
+      this.#buffer = buffer
     }
     let at = position
     for (const piece of pieces) {
-      this.#room.set(piece, at)
+      this.#buffer.set(piece, at)
       at += piece.length
     }
     this.size = Math.max(this.size, end)
@@ -85,11 +85,11 @@ class MemoryFile implements DiskFile {
   }
 
   readNow(into: Uint8Array, position: number): number {
-    return position >= this.size ? 0 : this.#room.copy(into, 0, position, this.size)
+    return position >= this.size ? 0 : this.#buffer.copy(into, 0, position, this.size)
   }
 
   truncate(size: number): void {
-    this.#room.fill(0, size)
+    this.#buffer.fill(0, size)
     this.size = Math.min(this.size, size)
   }
 

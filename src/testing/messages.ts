@@ -66,9 +66,9 @@ function varint(value: number): Buffer {
 }
 
 /** Older messages are forgotten. */
-export const mostRecorded = 10_000
+export const maxRecorded = 10_000
 /** Messages in the error of `waitForMessage`. */
-const mostListed = 20
+const maxListed = 20
 const maxText = 200
 
 interface Waiting {
@@ -85,7 +85,7 @@ export class PublishedMessages {
 
   add(message: RecordedMessage): void {
     this.#messages.push(message)
-    if (this.#messages.length >= 2 * mostRecorded) this.#messages = this.#messages.slice(-mostRecorded)
+    if (this.#messages.length >= 2 * maxRecorded) this.#messages = this.#messages.slice(-maxRecorded)
     for (const waiting of this.#waiting) {
       if (!topicMatches(waiting.filter, message.topic)) continue
       this.#returned.add(message)
@@ -96,7 +96,7 @@ export class PublishedMessages {
   /** @throws MqttError for an invalid filter */
   matching(filter: string): RecordedMessage[] {
     const checked = parseFilter(filter).filter
-    return this.#messages.slice(-mostRecorded).filter(({ topic }) => topicMatches(checked, topic))
+    return this.#messages.slice(-maxRecorded).filter(({ topic }) => topicMatches(checked, topic))
   }
 
   /** The first matching message that no earlier call has returned, or the next one that is published. */
@@ -129,7 +129,7 @@ export class PublishedMessages {
 
   #list(): string {
     if (this.#messages.length === 0) return 'Nothing was published.'
-    const lines = this.#messages.slice(-mostListed).map((message) => {
+    const lines = this.#messages.slice(-maxListed).map((message) => {
       const { topic, text, client } = message
       const payload = text.length > maxText ? `${text.slice(0, maxText)}…` : text
       const returned = this.#returned.has(message) ? ' (returned by an earlier call)' : ''

@@ -44,7 +44,7 @@ const unlimited: ConnectionAdmission = { open: () => undefined, identified() {},
 /** Time for clients to close their connections. */
 const graceMs = 500
 
-/** Starts a broker with the data on `disk`. It is put together like a `BrokerNode`, from the parts that a test needs. */
+/** Starts a broker with the data on `disk`. It is built as in `startNode`, from the parts that a test needs. */
 export async function runBroker(options: RunningBrokerOptions): Promise<RunningBroker> {
   const { disk, clock, faults, hooks, log, observer, ports } = options
   const host = { clock, random, log }

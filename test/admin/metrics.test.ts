@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { metricsFrom } from '../../src/admin/metrics/metric.ts'
 import { MetricsText } from '../../src/admin/metrics/registry.ts'
-import { mostTenants } from '../../src/admin/metrics/scrape.ts'
+import { maxTenants } from '../../src/admin/metrics/scrape.ts'
 import { busiestTenants } from '../../src/broker/tenant-figures.ts'
 import { Tenants } from '../../src/broker/tenants.ts'
 import { RetainedStore } from '../../src/retain/retained.ts'
@@ -88,9 +88,9 @@ test('of many tenants, those with the most messages are shown', () => {
   const free = { connections: Infinity, sessions: Infinity, subscriptions: Infinity, rates: {} }
   const retained = { messages: Infinity, bytes: Infinity }
   const tenants = new Tenants({ named: new Map(), others: { ...free, retained } })
-  for (let i = 0; i < 3 * mostTenants; i++)
+  for (let i = 0; i < 3 * maxTenants; i++)
     tenants.join(sessionKey(`t${i}`, undefined, 'client'))!.traffic.messagesIn = i
-  const shown = busiestTenants(tenants, new RetainedStore(retained), mostTenants)
-  expect(shown.length).toBe(mostTenants)
-  expect(Math.min(...shown.map(({ messagesIn }) => messagesIn))).toBe(2 * mostTenants)
+  const shown = busiestTenants(tenants, new RetainedStore(retained), maxTenants)
+  expect(shown.length).toBe(maxTenants)
+  expect(Math.min(...shown.map(({ messagesIn }) => messagesIn))).toBe(2 * maxTenants)
 })

@@ -1,7 +1,7 @@
 import { chmodSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { load } from '../../src/cli/config/load.ts'
+import { loadAsStart } from '../../src/cli/config/load.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { godwit } from './godwit.ts'
 
@@ -35,8 +35,8 @@ test('users, rules and tenants of one broker work at another', async () => {
   expect(readFileSync(config, 'utf8')).toContain(auth)
   expect([file, config].map((name) => statSync(name).mode & 0o777)).toEqual([0o600, 0o644])
 
-  const { auth: logIns, permissions, tenants } = load({ config }, {})
-  expect(logIns!.users!.users.get('ann')).toEqual(load({ config: source }, {}).auth!.users!.users.get('ann'))
+  const { auth: logIns, permissions, tenants } = loadAsStart({ config }, {})
+  expect(logIns!.users!.users.get('ann')).toEqual(loadAsStart({ config: source }, {}).auth!.users!.users.get('ann'))
   const { port } = await startBroker({ config: { auth: logIns, permissions, tenants } })
   for (const [topic, code] of Object.entries({ a: 0, b: 5 }))
     expect((await godwit(`pub -p ${port} -V 5 -q 1 -m x -u ann -P secret -t ${topic}`.split(' '))).code).toBe(code)
@@ -64,7 +64,7 @@ test('entries are replaced after confirmation, and removed only with --prune', a
 test.each(['', '# empty\n', '---\n'])('an import fills the empty configuration %j', async (text) => {
   const config = configFile(text)
   expect(await defs('import -', config, { tenants: { north: {} } })).toMatchObject({ code: 0 })
-  expect([...load({ config }, {}).tenants.named.keys()]).toEqual(['north'])
+  expect([...loadAsStart({ config }, {}).tenants.named.keys()]).toEqual(['north'])
 })
 
 test.each<[string, string, object | string]>([

@@ -1,10 +1,10 @@
 import { PassThrough, Writable } from 'node:stream'
-import type { Exit, Io, Screen, Signal } from '../../src/cli/io.ts'
+import type { Exit, Io, OutputStream, Signal } from '../../src/cli/io.ts'
 import { run } from '../../src/cli/program.ts'
 
 /** Records the output of a stream, and waits for further output. */
 class Transcript {
-  readonly screen: Screen
+  readonly screen: OutputStream
   #bytes = Buffer.alloc(0)
   #watchers = new Set<() => void>()
 

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { load } from '../../src/cli/config/load.ts'
+import { loadAsStart } from '../../src/cli/config/load.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { godwit } from './godwit.ts'
 
@@ -10,7 +10,7 @@ test('the configuration admits only users, and limits those who are not admins',
   const config = join(folder, 'godwit.yaml')
   expect((await godwit(['init', folder, '--user', 'ann'], { input: 'secret\n' })).code).toBe(0)
   await godwit(['users', 'add', 'lamp', '--config', config], { input: 'secret\n' })
-  const { auth, permissions, listeners } = load({ config }, {})
+  const { auth, permissions, listeners } = loadAsStart({ config }, {})
   expect(listeners.map(({ host }) => host)).toEqual(['127.0.0.1'])
   const { port } = await startBroker({ config: { auth, permissions } })
   for (const [flags, code] of [
@@ -24,7 +24,8 @@ test('the configuration admits only users, and limits those who are not admins',
 
 test('without a user the configuration is valid, and the printed command adds one', async () => {
   const folder = temporaryFolder()
-  const users = (): number | undefined => load({ config: join(folder, 'godwit.yaml') }, {}).auth?.users?.users.size
+  const users = (): number | undefined =>
+    loadAsStart({ config: join(folder, 'godwit.yaml') }, {}).auth?.users?.users.size
   const { err } = await godwit(['init', folder])
   expect(users()).toBe(0)
   await godwit(/users add .*/.exec(err)![0].split(' '), { input: 'secret' })

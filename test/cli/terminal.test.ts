@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { escapeControls, inertLines } from '../../src/cli/terminal.ts'
+import { escapeControls, escapeControlsInLines } from '../../src/cli/terminal.ts'
 
 for (const [text, one, lines] of [
   ['plain, ünïcödé, 日本 🚀', 'plain, ünïcödé, 日本 🚀', undefined],
@@ -11,5 +11,5 @@ for (const [text, one, lines] of [
 ] as const)
   test(JSON.stringify(text), () => {
     expect(escapeControls(text)).toBe(one)
-    expect(inertLines(text)).toBe(lines ?? one)
+    expect(escapeControlsInLines(text)).toBe(lines ?? one)
   })

@@ -41,7 +41,7 @@ interface Totals {
   readonly forwarded: ReadonlyMap<string, number>
 }
 
-/** Requests of several nodes share the sample of this time. */
+/** Requests within this time get the same sample. */
 const sharedMs = 500
 /** Measuring stops after this time without a request. */
 const idleMs = 5000
@@ -49,7 +49,7 @@ const idleMs = 5000
 /** The figures of this node since the previous sample. It reads counters, and visits no session. */
 export class LiveSampler {
   readonly #node: ScrapedNode & { readonly version: string }
-  /** Not that of the metrics, because reading resets the delays. */
+  /** Separate from the meter of the metrics, because reading resets the delays. */
   #meter = new ProcessMeter()
   #latest: { readonly totals: Totals; readonly sample: LiveSample } | undefined
   #stopTimer: (() => void) | undefined

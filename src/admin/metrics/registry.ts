@@ -16,7 +16,7 @@ export class MetricsText {
     for (const metric of metrics) {
       const { name, help, type } = metric
       const values = samplesOf(metric, figures)
-      // The broker has its own counters. The registry uses only these two members of a metric, which the types do not tell.
+      // The broker keeps the values, so no Gauge is needed. The registry uses only `name` and `get`, although its types ask for more.
       const read = { name, get: () => Promise.resolve({ name, help, type, values }) }
       this.#registry.registerMetric(read as unknown as Gauge)
     }

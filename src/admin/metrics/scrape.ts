@@ -31,7 +31,7 @@ export interface ScrapedNode {
 }
 
 /** Each tenant has ten time series, and there may be thousands of tenants. */
-export const mostTenants = 100
+export const maxTenants = 100
 
 /** The metrics of this node in the text format of Prometheus. */
 export async function scrape({ broker, control, refusals, measured, replica }: ScrapedNode): Promise<string> {
@@ -46,7 +46,7 @@ export async function scrape({ broker, control, refusals, measured, replica }: S
     refusals: refusals(),
     certificates: measured.certificates(),
     tenantCount: tenants.size,
-    tenants: busiestTenants(tenants, retained, mostTenants),
+    tenants: busiestTenants(tenants, retained, maxTenants),
   })
   const { hosted } = broker.sources
   if (hosted.size > 0) answer.add(sourceMetrics, sourceFigures(hosted.values()))

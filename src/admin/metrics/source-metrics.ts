@@ -4,8 +4,8 @@ import { groupsOf, groupSummaryOf, type SourceSummary, summaryOf } from '../sour
 import { type Metric, metricsFrom } from './metric.ts'
 
 /** Clients can create queues, streams and groups, so the number and the length of labels are limited. */
-const mostLabels = 200
-const mostGroupLength = 256
+const maxLabels = 200
+const maxGroupLength = 256
 
 interface SourceFigures {
   readonly sources: readonly (readonly [address: string, summary: SourceSummary])[]
@@ -14,18 +14,18 @@ interface SourceFigures {
 
 /** Of the queues and streams with the most messages, and their groups with the largest lag. */
 export function sourceFigures(hosted: Iterable<HostedSource>): SourceFigures {
-  const largest = [...hosted].sort((a, b) => b.source.messages - a.source.messages).slice(0, mostLabels)
+  const largest = [...hosted].sort((a, b) => b.source.messages - a.source.messages).slice(0, maxLabels)
   const lags = largest.flatMap(({ source }) => (source instanceof MessageStream ? lagsOf(source) : []))
   return {
     sources: largest.map((one) => [one.source.address, summaryOf(one, '')]),
-    lags: lags.sort((a, b) => b[1] - a[1]).slice(0, mostLabels),
+    lags: lags.sort((a, b) => b[1] - a[1]).slice(0, maxLabels),
   }
 }
 
 function lagsOf(stream: MessageStream): SourceFigures['lags'] {
   return groupsOf(stream)
     .map((reader) => groupSummaryOf(stream, reader))
-    .filter(({ group }) => group.length <= mostGroupLength)
+    .filter(({ group }) => group.length <= maxGroupLength)
     .map(({ group, lag }) => [`$share/${group}/${stream.address}`, lag])
 }
 

@@ -4,7 +4,7 @@ import { actionsOf, type Policy, type Statement, whoText } from '../../access/ru
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import { type ListedUser, userSummary } from '../../access/user-summary.ts'
 import { pageQuery, pageSchema } from '../pages.ts'
-import { malformed, refusing } from '../problem.ts'
+import { malformed, parseField } from '../problem.ts'
 import { route, type Route } from '../route.ts'
 
 const sources = ['users', 'mosquitto'] as const
@@ -129,6 +129,6 @@ function testRules({ policies, users }: AccessInUse, query: z.output<typeof ques
   const { user, action, client, retain, will } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
   const subject = { user, groups: users?.get(user)?.groups ?? [], clientId: client }
-  const answer = refusing('topic', () => answerOf(policies, subject, query))
+  const answer = parseField('topic', () => answerOf(policies, subject, query))
   return answerRecord(query, subject, answer)
 }

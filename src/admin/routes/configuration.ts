@@ -14,7 +14,7 @@ const levels = z.object({
   ),
 })
 
-const longestSeconds = 7 * 86_400
+const maxSeconds = 7 * 86_400
 
 /** The configuration of a node. */
 export function configurationRoutes(configuration: ConfigurationControl): readonly Route[] {
@@ -63,12 +63,7 @@ export function logRoutes(logs: LogLevels): readonly Route[] {
       body: z.strictObject({
         level: z.enum([...logLevels, 'configured']).describe('`configured` returns to the level of the configuration.'),
         component: z.enum(['all', ...logComponents]).default('all'),
-        seconds: z
-          .int()
-          .min(1)
-          .max(longestSeconds)
-          .optional()
-          .describe('Time after which the configured level returns.'),
+        seconds: z.int().min(1).max(maxSeconds).optional().describe('Time after which the configured level returns.'),
       }),
       answer: levels,
       handle: ({ body: { level, component, seconds } }) => {

@@ -37,7 +37,7 @@ import { topicRoute } from './topics.ts'
 import { traceRoutes } from './traces.ts'
 
 /** The parts of a node that the admin API shows and changes. */
-export interface Administered {
+export interface AdminParts {
   readonly broker: Broker
   readonly control: ClusterControl
   readonly refusals: () => Refusals
@@ -56,7 +56,7 @@ export interface Administered {
 }
 
 /** All routes of the admin API. */
-export function adminRoutes(node: Administered): readonly Route[] {
+export function adminRoutes(node: AdminParts): readonly Route[] {
   const { broker, control, refusals, version } = node
   const sessions = new SessionAdmin(broker, node.name)
   const publishing = new AdminPublishing(broker)

@@ -60,7 +60,7 @@ export function messageRoutes(
 ): readonly Route[] {
   const { sessions, ledger } = broker
   const sampler = new BusiestSampler(broker)
-  const few = z.coerce.number().int().min(1).max(100).default(10)
+  const topLimit = z.coerce.number().int().min(1).max(100).default(10)
   return [
     route({
       method: 'GET',
@@ -136,7 +136,7 @@ export function messageRoutes(
       summary: 'The clients and topics with the most messages since the previous request',
       scope: 'read',
       nodes: 'all',
-      query: z.object({ limit: few }),
+      query: z.object({ limit: topLimit }),
       answer: busiestParts,
       handle: ({ query }) => sampler.read(query.limit),
     }),

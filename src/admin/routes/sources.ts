@@ -16,7 +16,7 @@ export const removed = z.object({ messages: z.int().describe('Messages that were
 type Removed = z.output<typeof removed>
 type Named = { readonly path: z.output<typeof parameters> }
 
-/** For a route that the node answers which takes the new messages. */
+/** Options of a route that is answered by the node that stores new messages. */
 export function onActiveNode(admin: SourceAdmin) {
   return { parameters, nodes: 'first', hosts: ({ path }: Named) => admin.nodesOf(path.name).slice(-1) } as const
 }

@@ -5,7 +5,7 @@ import type { StreamReader } from '../../streams/reader.ts'
 import { parseStart, startRule } from '../../streams/start.ts'
 import type { MessageStream } from '../../streams/stream.ts'
 import { mergePages, pageQuery, pageSchema, selectPage, shortKey } from '../pages.ts'
-import { AdminProblem, missing, refusing } from '../problem.ts'
+import { AdminProblem, missing, parseField } from '../problem.ts'
 import { route, type Route } from '../route.ts'
 import type { SessionAdmin } from '../sessions.ts'
 import { groupsOf, groupSummary, type GroupSummary, groupSummaryOf } from '../sources/figures.ts'
@@ -143,7 +143,7 @@ function findGroup(stream: MessageStream, name: string): StreamReader {
 }
 
 function seek(stream: MessageStream, name: string, start: StreamStart): GroupSummary {
-  const reader = refusing('group', () => stream.seekGroup(name, start))
+  const reader = parseField('group', () => stream.seekGroup(name, start))
   return groupSummaryOf(stream, reader)
 }
 
@@ -155,7 +155,7 @@ function earlier(stream: MessageStream, { group, messages = 0, seconds }: z.outp
   return { atMs: (hasNext ? log.atMs : context.clock.wall()) - seconds * 1000 }
 }
 
-/** Members would create the group again at once, and skip its messages. */
+/** Refuses a group with members: they would create it again at once, and skip its messages. */
 function deleteGroup(stream: MessageStream, name: string): GroupSummary {
   const reader = findGroup(stream, name)
   const summary = groupSummaryOf(stream, reader)

@@ -3,7 +3,7 @@ import { traceKinds, type TraceTarget, type Tracing } from '../../broker/trace.t
 import { parseFilter } from '../../mqtt/topic.ts'
 import { dateOf } from '../../platform/host.ts'
 import { positionOf, positions } from '../positions.ts'
-import { AdminProblem, refusing } from '../problem.ts'
+import { AdminProblem, parseField } from '../problem.ts'
 import { route, type Route } from '../route.ts'
 
 const target = {
@@ -43,8 +43,8 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
         payloads: z.boolean().default(false),
       }),
       answer: z.object({ next: z.int().describe('Position for `after`.') }),
-      handle: ({ body: { seconds, payloads, ...about } }) => {
-        const checked = checkedTarget(about)
+      handle: ({ body: { seconds, payloads, ...requested } }) => {
+        const checked = checkedTarget(requested)
         if (!tracing.start(checked, seconds, payloads))
           throw new AdminProblem(409, 'too-many-traces', 'ten traces are active: wait for the end of one')
         return { next: tracing.read(checked, Infinity).next }
@@ -63,8 +63,8 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
         missed: z.boolean().describe('Later steps than `after` are no longer in memory.'),
         running: z.boolean().describe('False: the trace has ended, or was not started on this node.'),
       }),
-      handle: ({ query: { after, ...about } }) => {
-        const { steps, ...rest } = tracing.read(checkedTarget(about), positionOf(after, node) ?? 0)
+      handle: ({ query: { after, ...requested } }) => {
+        const { steps, ...rest } = tracing.read(checkedTarget(requested), positionOf(after, node) ?? 0)
         return { ...rest, steps: steps.map(({ wallMs, ...one }) => ({ at: dateOf(wallMs).toISOString(), ...one })) }
       },
     }),
@@ -72,7 +72,7 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
 }
 
 /** @throws AdminProblem 400 */
-function checkedTarget(about: TraceTarget): TraceTarget {
-  if (about.kind !== 'topic') return about
-  return { kind: 'topic', value: refusing('value', () => parseFilter(about.value)).filter }
+function checkedTarget(requested: TraceTarget): TraceTarget {
+  if (requested.kind !== 'topic') return requested
+  return { kind: 'topic', value: parseField('value', () => parseFilter(requested.value)).filter }
 }

@@ -11,7 +11,7 @@ import { settingsOf } from './settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.
 
-const mostConsumers = 1000
+const maxConsumers = 1000
 
 const deliveryFields = {
   consumers: z.int(),
@@ -47,7 +47,7 @@ export const sourceDetails = sourceSummary.extend({
         prefetch: z.int(),
       }),
     )
-    .describe(`The first ${mostConsumers} consumers.`),
+    .describe(`The first ${maxConsumers} consumers.`),
 })
 
 export const groupSummary = z.object({
@@ -64,8 +64,8 @@ export type GroupSummary = z.output<typeof groupSummary>
 export function summaryOf({ source, state }: HostedSource, node: string): SourceSummary {
   const { address, definition, messages, bytes, received } = source
   const readers = readersOf(source)
-  // Single readers come and go, so a sum of their counts would not only grow.
-  const lasting = source instanceof MessageStream ? groupsOf(source) : readers
+  // Readers without a group are temporary. Counters that included them could decrease.
+  const permanent = source instanceof MessageStream ? groupsOf(source) : readers
   return {
     name: address.slice(address.indexOf('/') + 1),
     node,
@@ -74,8 +74,8 @@ export function summaryOf({ source, state }: HostedSource, node: string): Source
     ...{ filter: definition.filter, messages, bytes, received },
     consumers: sum(readers, ({ members }) => members.all.length),
     inFlight: sum(readers, ({ inFlight }) => inFlight),
-    acknowledged: sum(lasting, ({ acknowledged }) => acknowledged),
-    redelivered: sum(lasting, ({ redelivered }) => redelivered),
+    acknowledged: sum(permanent, ({ acknowledged }) => acknowledged),
+    redelivered: sum(permanent, ({ redelivered }) => redelivered),
   }
 }
 
@@ -88,7 +88,7 @@ export function detailsOf(hosted: HostedSource, node: string): SourceDetails {
     storedBytes: source.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
     ...(source instanceof MessageStream && { firstOffset: source.offsetOf('earliest') }),
     settings: settingsOf(state.definition),
-    clients: members.slice(0, mostConsumers).map(({ request, inFlight }) => ({
+    clients: members.slice(0, maxConsumers).map(({ request, inFlight }) => ({
       client: clientIdOf(request.client),
       node: request.node || node,
       group: request.group,

@@ -5,7 +5,7 @@ import type { Definition } from '../../queues/definition.ts'
 import type { Source } from '../../queues/source.ts'
 import { type MessageContent, RequestMessageReader } from '../messages.ts'
 import { type Page, type PageRequest, selectPage } from '../pages.ts'
-import { AdminProblem, malformed, missing, refusing } from '../problem.ts'
+import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
 import { detailsOf, type SourceDetails, type SourceSummary, summaryOf } from './figures.ts'
 
@@ -83,7 +83,7 @@ export class SourceAdmin<Kind extends Source = Source> {
     this.#refuseFullDisk()
     if (hosted.source.rejects) throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
-    const named = refusing('topic', () => parts.topics.named(topic))
+    const named = parseField('topic', () => parts.topics.named(topic))
     const message = new RequestMessageReader(this.broker).message(named, false, content)
     if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
     message.persistent = parts.store.next !== 0

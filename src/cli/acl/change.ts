@@ -7,7 +7,7 @@ import { changeOwned } from '../../platform/files/owned-file.ts'
 import type { AclChangeFlags, AclSetFlags } from '../acl.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { confirm } from '../confirm.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { withRule } from './rules-text.ts'
@@ -25,11 +25,11 @@ interface RuleArguments {
 /** `godwit acl set`. @throws CliError, ConfigError; the file is unchanged then */
 export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
   const written = { effect, who: whoOf(flags), ...rest }
-  const rule = checked(written)
-  const file = open(flags, io)
+  const rule = parseRule(written)
+  const file = readRulesFile(flags, io)
   const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
   if (same >= 0 && flags.rule === undefined) return note(io, `rule ${same + 1} is the same, so nothing was changed`)
-  const old = flags.rule === undefined ? undefined : described(file, flags.rule)
+  const old = flags.rule === undefined ? undefined : describeRule(file, flags.rule)
   const at = flags.rule === undefined ? file.rules.length : flags.rule - 1
   const text = withRule(file.text, at, written)
   verify(file, text, file.rules.toSpliced(at, 1, rule))
@@ -38,13 +38,13 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   if (flags.dryRun) return void io.stdout.write(text)
   await save(file, text)
   if (old) note(io, `removed ${old}`)
-  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})\n${reminder}`)
+  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})\n${reloadHint}`)
 }
 
 /** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
 export async function removeRule(number: number, flags: AclChangeFlags, io: Io): Promise<void> {
-  const file = open(flags, io)
-  const old = described(file, number)
+  const file = readRulesFile(flags, io)
+  const old = describeRule(file, number)
   if (file.rules.length === 1 && !hasAclFile(file))
     throw new CliError(
       Exit.refused,
@@ -55,10 +55,10 @@ export async function removeRule(number: number, flags: AclChangeFlags, io: Io):
   if (flags.dryRun) return void io.stdout.write(text)
   await confirm(io, `Remove ${old}?`, flags.yes)
   await save(file, text)
-  note(io, `removed ${old}\n${reminder}`)
+  note(io, `removed ${old}\n${reloadHint}`)
 }
 
-const reminder = 'a running broker applies this after godwit config reload, or SIGHUP'
+const reloadHint = 'a running broker applies this after godwit config reload, or SIGHUP'
 
 function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
   const who = {
@@ -69,20 +69,20 @@ function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): stri
   }
   const isNamed = Object.keys(who).length > 0
   if (isNamed === (everybody ?? false))
-    throw usage('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')
+    throw usageError('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')
   return isNamed ? who : 'everybody'
 }
 
-function checked(written: object): Rule {
+function parseRule(written: object): Rule {
   const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
   if (data) return data as Rule
   const issue = error.issues[0]!
-  throw usage(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
+  throw usageError(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
 }
 
-function open({ config }: AclChangeFlags, { env }: Io): RulesFile {
+function readRulesFile({ config }: AclChangeFlags, { env }: Io): RulesFile {
   const source = config ?? env['GODWIT_CONFIG']
-  if (!source) throw usage('name the configuration: --config FILE')
+  if (!source) throw usageError('name the configuration: --config FILE')
   const file = readConfigFile(source)
   return { ...file, rules: (file.values.permissions ?? []) as Rule[] }
 }
@@ -91,7 +91,7 @@ function hasAclFile({ values }: RulesFile): boolean {
   return values.auth?.mosquitto?.acl_file !== undefined
 }
 
-function described({ rules, source }: RulesFile, number: number): string {
+function describeRule({ rules, source }: RulesFile, number: number): string {
   const rule = rules[number - 1]
   if (!rule) throw new CliError(Exit.notFound, `${source} has no rule ${number}; godwit acl ls shows the numbers`)
   return `rule ${number} (${escapeControls(ruleText(rule))})`

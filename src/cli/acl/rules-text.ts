@@ -9,12 +9,12 @@ const style = { lineWidth: 0, singleQuote: true, flowCollectionPadding: false }
  * @param rule undefined, to remove it
  */
 export function withRule(text: string, at: number, rule: object | undefined): string {
-  const whole = text === '' || text.endsWith('\n') ? text : `${text}\n`
-  const document = parseDocument(whole, { keepSourceTokens: true, uniqueKeys: false })
+  const terminated = text === '' || text.endsWith('\n') ? text : `${text}\n`
+  const document = parseDocument(terminated, { keepSourceTokens: true, uniqueKeys: false })
   const list = document.get('permissions')
   const root = document.contents
   if (isSeq(list) && !list.flow && isMap(root)) {
-    const changed = spliced(whole, list, at, rule)
+    const changed = spliced(terminated, list, at, rule)
     if (rule || list.items.length > 1) return changed
     const [start] = root.items.find(({ value }) => value === list)!.key.range
     return changed.slice(0, lineStart(changed, start)) + changed.slice(lineEnd(changed, start))
@@ -22,7 +22,7 @@ export function withRule(text: string, at: number, rule: object | undefined): st
   const canAppend =
     !document.directives.docEnd &&
     (root === null || (root.srcToken?.type === 'block-map' && root.srcToken.indent === 0))
-  if (rule && !list && canAppend) return `${whole}permissions:\n${ruleLines(rule, 2)}`
+  if (rule && !list && canAppend) return `${terminated}permissions:\n${ruleLines(rule, 2)}`
   return formatted(document, at, rule)
 }
 

@@ -5,12 +5,12 @@ import { faultText } from '../../config/files.ts'
 import { policiesOf } from '../../config/permissions.ts'
 import { ConfigError } from '../../config/problem.ts'
 import type { AclSourceFlags } from '../acl.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
 
 interface Rules {
-  /** That of `permissions` comes first. */
+  /** The policy of `permissions` comes before that of an acl_file. */
   readonly policies: readonly Policy[]
   readonly config?: Config
 }
@@ -18,11 +18,12 @@ interface Rules {
 /** Reads the rules that the flags name. @throws ConfigError, or CliError when they name none */
 export function readRules({ config: name, aclFile }: AclSourceFlags, { env }: Io): Rules {
   if (aclFile === undefined) {
-    if (name === undefined && !env['GODWIT_CONFIG']) throw usage('name the rules: --config FILE or --acl-file FILE')
+    if (name === undefined && !env['GODWIT_CONFIG'])
+      throw usageError('name the rules: --config FILE or --acl-file FILE')
     const config = loadConfig({ flags: { config: name }, env, readFile: readTextFile })
     return { policies: policiesOf(config), config }
   }
-  if (name !== undefined) throw usage('use either --config or --acl-file')
+  if (name !== undefined) throw usageError('use either --config or --acl-file')
   const problems: AclProblem[] = []
   let policy: Policy | undefined
   try {

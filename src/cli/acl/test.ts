@@ -1,6 +1,6 @@
 import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../access/rule-test.ts'
 import type { AclTestFlags } from '../acl.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
@@ -12,7 +12,7 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
   const groups = config?.auth?.users?.users.get(question.user)?.groups ?? []
   const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
   const { retain, will } = flags
-  if (question.action === 'sub' && (retain || will)) throw usage('--retain and --will need pub')
+  if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
   const answer = checked(() => answerOf(policies, subject, { ...question, retain, will }))
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
   else {
@@ -26,7 +26,7 @@ function checked<T>(run: () => T): T {
   try {
     return run()
   } catch (fault) {
-    throw usage((fault as Error).message)
+    throw usageError((fault as Error).message)
   }
 }
 

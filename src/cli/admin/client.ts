@@ -43,8 +43,8 @@ export class AdminRefusal extends CliError {
 /** Default time limit for an answer. */
 const timeoutMs = 15_000
 
-/** More than a cluster of a thousand nodes needs. */
-const mostBytes = 16 * 1024 * 1024
+/** Enough for the status of a cluster with a thousand nodes. */
+const maxAnswerBytes = 16 * 1024 * 1024
 
 /** Client of a node's admin API. */
 export class AdminClient {
@@ -61,7 +61,8 @@ export class AdminClient {
     const flags = withContext(given, env)
     const data = dataDirectory(flags.data, env)
     const tokenFile = flags.tokenFile ?? (env['GODWIT_ADMIN_TOKEN_FILE'] || tokenFileOf(data))
-    const url = flags.admin === undefined ? await announced(data) : new URL(`http://${adminAddress(flags.admin)}`)
+    const url =
+      flags.admin === undefined ? await urlOfDataDirectory(data) : new URL(`http://${adminAddress(flags.admin)}`)
     try {
       return new AdminClient(url, readToken(tokenFile))
     } catch (fault) {
@@ -74,30 +75,30 @@ export class AdminClient {
   }
 
   get<T>(path: string): Promise<T> {
-    return this.#ask('GET', path, undefined, timeoutMs)
+    return this.#request('GET', path, undefined, timeoutMs)
   }
 
   /** Gets an answer that is not JSON. */
   async text(path: string): Promise<string> {
-    const { status, text } = await this.#exchange('GET', path, undefined, timeoutMs)
+    const { status, text } = await this.#send('GET', path, undefined, timeoutMs)
     return status === 200 ? text : this.#parse(status, text)
   }
 
-  /** @param mostMs time limit; Infinity for none */
-  post<T>(path: string, body: object, mostMs = timeoutMs): Promise<T> {
-    return this.#ask('POST', path, body, mostMs)
+  /** @param limitMs time limit; Infinity for none */
+  post<T>(path: string, body: object, limitMs = timeoutMs): Promise<T> {
+    return this.#request('POST', path, body, limitMs)
   }
 
   put<T>(path: string, body: object): Promise<T> {
-    return this.#ask('PUT', path, body, timeoutMs)
+    return this.#request('PUT', path, body, timeoutMs)
   }
 
   delete<T>(path: string): Promise<T> {
-    return this.#ask('DELETE', path, undefined, timeoutMs)
+    return this.#request('DELETE', path, undefined, timeoutMs)
   }
 
-  async #ask<T>(method: string, path: string, body: object | undefined, mostMs: number): Promise<T> {
-    const { status, text } = await this.#exchange(method, path, body, mostMs)
+  async #request<T>(method: string, path: string, body: object | undefined, limitMs: number): Promise<T> {
+    const { status, text } = await this.#send(method, path, body, limitMs)
     return this.#parse(status, text)
   }
 
@@ -111,24 +112,24 @@ export class AdminClient {
     }
     if (status === 200) return answer as T
     const { error, reason } = answer
-    const word = typeof error === 'string' ? error : String(status)
+    const code = typeof error === 'string' ? error : String(status)
     throw new AdminRefusal(
       exitOf(status),
-      word,
+      code,
       escapeControls(typeof reason === 'string' ? reason : `it answered ${status}`),
     )
   }
 
-  #exchange(
+  #send(
     method: string,
     path: string,
     body: object | undefined,
-    mostMs: number,
+    limitMs: number,
   ): Promise<{ status: number; text: string }> {
     return new Promise((resolve, reject) => {
       const { hostname, port, origin } = this.#url
       const json = body && JSON.stringify(body)
-      const asked = request({
+      const outgoing = request({
         host: withoutBrackets(hostname),
         port,
         method,
@@ -140,20 +141,20 @@ export class AdminClient {
           ...(json !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(json) }),
         },
       })
-      const late = () => asked.destroy(new CliError(Exit.timeout, `no answer from ${origin} in time`))
-      const timer = Number.isFinite(mostMs) ? setTimeout(late, mostMs) : undefined
+      const timeOut = () => outgoing.destroy(new CliError(Exit.timeout, `no answer from ${origin} in time`))
+      const timer = Number.isFinite(limitMs) ? setTimeout(timeOut, limitMs) : undefined
       const fail = (fault: Error): void => {
         clearTimeout(timer)
-        reject(fault instanceof CliError ? fault : new CliError(Exit.failure, failure(origin, fault)))
+        reject(fault instanceof CliError ? fault : new CliError(Exit.failure, failureText(origin, fault)))
       }
-      asked.on('error', fail)
-      asked.on('response', (response) => {
+      outgoing.on('error', fail)
+      outgoing.on('response', (response) => {
         const chunks: Buffer[] = []
         let bytes = 0
         response.on('data', (chunk: Buffer) => {
           bytes += chunk.length
           chunks.push(chunk)
-          if (bytes > mostBytes) asked.destroy(new Error('its answer is too long'))
+          if (bytes > maxAnswerBytes) outgoing.destroy(new Error('its answer is too long'))
         })
         response.on('end', () => {
           clearTimeout(timer)
@@ -161,18 +162,18 @@ export class AdminClient {
         })
         response.on('error', fail)
       })
-      asked.end(json)
+      outgoing.end(json)
     })
   }
 }
 
-function failure(origin: string, { code, message }: Error & { code?: string }): string {
+function failureText(origin: string, { code, message }: Error & { code?: string }): string {
   if (code === 'ECONNREFUSED') return `nothing answers at ${origin}: is the node running?`
   if (code === 'ECONNRESET') return `${origin} closed the connection without an answer: the node may have ended`
   return `${origin}: ${message}`
 }
 
-async function announced(data: string): Promise<URL> {
+async function urlOfDataDirectory(data: string): Promise<URL> {
   const text = await readAdminUrl(data)
   const url = text?.startsWith('http://') && URL.canParse(text) ? new URL(text) : undefined
   if (!url)

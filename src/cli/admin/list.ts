@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { pathWith } from '../../admin/requests.ts'
-import { whole } from '../flags.ts'
+import { integer } from '../flags.ts'
 import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
 import { countText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
@@ -26,7 +26,7 @@ const shownOnTerminal = 100
 
 export function listFlags(command: Command): Command {
   return command
-    .option('--limit <count>', `most lines (default: ${shownOnTerminal} on a terminal, else all)`, whole(1, 1e9))
+    .option('--limit <count>', `most lines (default: ${shownOnTerminal} on a terminal, else all)`, integer(1, 1e9))
     .option('--node <name>', 'only this node of the cluster')
     .option('--json', 'print each item as a line of JSON')
     .option('--no-headers', 'print no column names')
@@ -51,8 +51,8 @@ export async function showList<Row extends object>(
   let cursor: string | undefined
   let total = 0
   do {
-    const asked = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
-    const page = await client.get<PageAnswer<Row>>(pathWith(path, asked))
+    const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
+    const page = await client.get<PageAnswer<Row>>(pathWith(path, pageQuery))
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0
     const lines = flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)

@@ -1,5 +1,5 @@
 import type { ClusterStatus } from '../../admin/control.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
 
@@ -16,6 +16,6 @@ export async function clientForItems(
   const client = await AdminClient.of(flags, io.env)
   const { nodes } = await client.get<ClusterStatus>('/v1/cluster')
   if (flags.node === undefined && nodes.length > 1)
-    throw usage(`give --node, as each node has its own ids: ${list} shows both`)
+    throw usageError(`give --node, as each node has its own ids: ${list} shows both`)
   return client
 }

@@ -6,7 +6,7 @@ import { createFolder, sync } from '../../platform/files/file-system.ts'
 import { version } from '../../version.ts'
 import type { BackupFlags } from '../backup.ts'
 import { withFileFaults } from '../errors.ts'
-import { dataDirectory, usage } from '../flags.ts'
+import { dataDirectory, usageError } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { jsonLines } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
@@ -20,25 +20,25 @@ const maxCopies = 4
 export function create(directory: string, flags: BackupFlags, io: Io): Promise<void> {
   const source = resolve(dataDirectory(flags.data, io.env))
   if ((resolve(directory) + sep).startsWith(source + sep))
-    throw usage(`${directory} is inside the data directory: name a directory outside of it`)
+    throw usageError(`${directory} is inside the data directory: name a directory outside of it`)
   return withFileFaults(`create a backup in ${directory}`, async () => {
     if (!identityOf(source)) throw new CliError(Exit.data, `${source} contains no store: name one with --data`)
     const now = new Date()
     const backup = join(directory, timeName(now))
-    const draft = `${backup}.partial`
+    const partial = `${backup}.partial`
     createFolder(resolve(directory))
-    mkdirSync(draft, { mode: 0o700 })
+    mkdirSync(partial, { mode: 0o700 })
     try {
-      const { damage, ...content } = await withCopier(io, (copier) => copyStore(source, draft, copier))
+      const { damage, ...content } = await withCopier(io, (copier) => copyStore(source, partial, copier))
       const manifest = { created: now.toISOString(), version, source, sound: damage.length === 0, ...content }
-      writeManifest(draft, manifest)
-      sync(draft)
-      renameSync(draft, backup)
+      writeManifest(partial, manifest)
+      sync(partial)
+      renameSync(partial, backup)
       sync(directory)
       for (const line of damage) note(io, escapeControls(line))
       report(backup, manifest, flags, io)
     } finally {
-      rmSync(draft, { recursive: true, force: true })
+      rmSync(partial, { recursive: true, force: true })
     }
   })
 }
@@ -50,21 +50,21 @@ function report(backup: string, manifest: Manifest, { json }: BackupFlags, io: I
 }
 
 /**
- * A broker that restarts rewrites the ends of its files, which spoils a copy in progress. So the copy is repeated until it
+ * A broker that restarts rewrites the ends of its files, which corrupts a copy in progress. So the copy is repeated until it
  * is intact, or has the same damage twice: that is damage of the store.
  */
 async function copyStore(
   source: string,
-  draft: string,
+  partial: string,
   copier: FileCopier,
 ): Promise<StoreContent & Pick<Manifest, 'files'>> {
-  const target = join(draft, 'data')
+  const target = join(partial, 'data')
   let lastDamage = ''
   for (let attempt = 0; attempt < maxCopies; attempt++) {
     rmSync(target, { recursive: true, force: true })
     const files = await copySnapshot(source, target, copier)
     if (!files) continue
-    const content = await inspectStore(draft)
+    const content = await inspectStore(partial)
     const damage = content.damage.join('\n')
     if (damage === '' || damage === lastDamage) return { ...content, files }
     lastDamage = damage

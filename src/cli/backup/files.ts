@@ -80,7 +80,7 @@ export class FileCopier {
 export async function withCopier<T>(io: Io, work: (copier: FileCopier) => Promise<T>): Promise<T> {
   const copier = new FileCopier()
   const interrupted = interruption(io)
-  interrupted.asked.catch(() => (copier.interrupted = true))
+  interrupted.signalled.catch(() => (copier.interrupted = true))
   const progress = new Progress(io)
   progress.poll(() => `${bytesText(copier.bytesRead)} read`)
   try {

@@ -5,7 +5,7 @@ import { z } from 'zod'
 import { stateEntries } from '../../platform/files/data-snapshot.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { CliError, Exit } from '../io.ts'
-import { bytesText, many, sum } from '../text.ts'
+import { bytesText, plural, sum } from '../text.ts'
 
 // A backup is a directory:
 //
@@ -67,7 +67,7 @@ export function summaryOf(backup: string, { files, ...rest }: Manifest): BackupS
 
 export function contentText({ sessions, queued, retained, files }: Manifest): string {
   const size = bytesText(sum(files, ({ bytes }) => bytes))
-  return `${many(sessions, 'session')}, ${many(queued, 'queued message')}, ${many(retained, 'retained message')} (${size})`
+  return `${plural(sessions, 'session')}, ${plural(queued, 'queued message')}, ${plural(retained, 'retained message')} (${size})`
 }
 
 function checksumOf(manifest: Manifest): string {

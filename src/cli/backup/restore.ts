@@ -8,14 +8,14 @@ import { FolderLock, LockedError } from '../../platform/files/folder-lock.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../confirm.ts'
 import { withFileFaults } from '../errors.ts'
-import { dataDirectory, usage } from '../flags.ts'
+import { dataDirectory, usageError } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { timeName, withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest } from './manifest.ts'
 
 /** Inside the data directory, which may be a mount point and so cannot be renamed. */
-const draftName = 'restore.partial'
+const partialName = 'restore.partial'
 
 /** `godwit restore`. */
 export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<void> {
@@ -27,7 +27,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
   }
   return withFileFaults(`restore to ${data}`, async () => {
     const manifest = readManifest(backup)
-    if ((data + sep).startsWith(resolve(backup) + sep)) throw usage(`--data: ${data} is inside the backup`)
+    if ((data + sep).startsWith(resolve(backup) + sep)) throw usageError(`--data: ${data} is inside the backup`)
     await FolderLock.assertFree(join(data, 'lock')).catch(inUse)
     const replaces = checkTarget(data, flags.replace ?? false)
     if (!manifest.sound) note(io, 'warning: this is a backup of a damaged store; see godwit backup verify')
@@ -52,9 +52,9 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 /** @returns whether `data` has a store, or remains of one. @throws CliError when it must not be written to */
 function checkTarget(data: string, mayReplace: boolean): boolean {
   const names = namesIn(data)
-  const other = names.find((name) => !['lock', 'lost+found', draftName].includes(name))
+  const other = names.find((name) => !['lock', 'lost+found', partialName].includes(name))
   if (other === undefined) return false
-  const isStore = names.includes('store.json') || names.includes(draftName)
+  const isStore = names.includes('store.json') || names.includes(partialName)
   if (!isStore)
     throw new CliError(
       Exit.data,
@@ -74,29 +74,29 @@ async function readBackup(backup: string, manifest: Manifest, target: string | u
 }
 
 async function install(backup: string, manifest: Manifest, data: string, replaces: boolean, io: Io): Promise<void> {
-  const draft = join(data, draftName)
-  const removeDraft = (): void => rmSync(draft, { recursive: true, force: true })
-  removeDraft()
+  const partial = join(data, partialName)
+  const removePartial = (): void => rmSync(partial, { recursive: true, force: true })
+  removePartial()
   try {
     adoptOwner(data, join(data, 'lock'))
-    await readBackup(backup, manifest, draft, io)
-    adoptOwner(data, draft)
+    await readBackup(backup, manifest, partial, io)
+    adoptOwner(data, partial)
   } catch (fault) {
-    removeDraft()
+    removePartial()
     throw fault
   }
-  // store.json leaves first and arrives last, so no broker starts with a mix of two stores after a crash.
+  // store.json is moved away first and put in place last, so no broker starts with a mix of two stores after a crash.
   if (replaces) {
     const replaced = join(data, `replaced-${timeName(new Date())}`)
     createFolder(replaced)
-    // Without its mark, a start neither continues the copy in the replica nor overwrites the restored store.
+    // Without `replica-id`, a start neither continues the copy in the replica nor overwrites the restored store.
     if (existsSync(join(data, 'replica-id')))
       note(io, 'the previous store has a replica: delete it with godwit replica rm before you start the broker')
     move([...stateEntries.toReversed(), 'replica-id'], data, replaced)
     note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
   }
-  move(stateEntries, draft, data)
-  removeDraft()
+  move(stateEntries, partial, data)
+  removePartial()
 }
 
 function move(names: readonly string[], from: string, to: string): void {

@@ -3,8 +3,8 @@ import { Fleet } from './fleet.ts'
 import { connectFrame } from './frames.ts'
 import type { CommonOptions } from './options.ts'
 import type { BrokerAddress, Dial } from './socket.ts'
-import { Tally } from './tally.ts'
-import { type Ending, Watch } from './watch.ts'
+import { BenchCounters } from './counters.ts'
+import { type RunEnd, RunMonitor } from './monitor.ts'
 
 export interface BenchHost {
   readonly dial: (address: BrokerAddress, flushed: () => void) => Dial
@@ -12,11 +12,11 @@ export interface BenchHost {
   /** CPU time of this process so far. */
   readonly cpuUs: () => number
   /** Called at the start of a run with a function that returns its status. */
-  readonly begun: (status: () => string) => void
+  readonly onStart: (status: () => string) => void
 }
 
 export interface BenchOutcome {
-  readonly ending: Ending
+  readonly ending: RunEnd
   /** Nothing was lost, refused, dropped or out of order. */
   readonly ok: boolean
   readonly figures: Record<string, number | string>
@@ -26,8 +26,8 @@ export interface BenchOutcome {
 
 /** Common part of the three kinds of runs: the clients, the counters and the outcome. */
 export class Bench {
-  readonly tally = new Tally()
-  readonly watch: Watch
+  readonly counters = new BenchCounters()
+  readonly monitor: RunMonitor
   readonly fleet: Fleet
   readonly problems: string[] = []
   readonly #startUs: number
@@ -40,21 +40,23 @@ export class Bench {
   ) {
     this.#startUs = host.nowUs()
     this.#keepAliveSeconds = Math.min(65_535, Math.ceil(timeoutSeconds) * 2)
-    this.watch = new Watch(host.nowUs, timeoutSeconds)
+    this.monitor = new RunMonitor(host.nowUs, timeoutSeconds)
     const { protocolVersion, username, pw } = options
     const login = {
       version: protocolVersion,
       ...(username === undefined ? {} : { username }),
       ...(pw === undefined ? {} : { password: pw }),
     }
-    this.fleet = new Fleet(login, this.dial(options.port), this.tally, this.watch)
+    this.fleet = new Fleet(login, this.dial(options.port), this.counters, this.monitor)
 
-    host.begun(() => `${this.fleet.connected} connected, ${this.tally.sent} sent, ${this.tally.received} received`)
+    host.onStart(
+      () => `${this.fleet.connected} connected, ${this.counters.sent} sent, ${this.counters.received} received`,
+    )
   }
 
-  /** To another port of the same host. */
+  /** Connects to a port of the broker's host. */
   dial(port: number): Dial {
-    return this.host.dial({ host: this.options.host, port }, () => this.fleet.moved())
+    return this.host.dial({ host: this.options.host, port }, () => this.fleet.onActivity())
   }
 
   role(name: string, persistent = false): ClientRole {
@@ -62,25 +64,25 @@ export class Bench {
     return { connect: connectFrame(clientId, this.fleet.login, this.#keepAliveSeconds, persistent) }
   }
 
-  /** Since the run began. */
+  /** Seconds since the start of the run. */
   seconds(): number {
     return (this.host.nowUs() - this.#startUs) / 1e6
   }
 
-  problem(count: number, what: string): void {
+  addProblem(count: number, what: string): void {
     if (count > 0) this.problems.push(`${count} ${what}`)
   }
 
-  unconnected(): BenchOutcome {
+  connectFailure(): BenchOutcome {
     const { connected, refused, ending } = this.fleet
     return this.outcome(ending, { connected, refused })
   }
 
-  outcome(ending: Ending, figures: BenchOutcome['figures']): BenchOutcome {
+  outcome(ending: RunEnd, figures: BenchOutcome['figures']): BenchOutcome {
     this.fleet.end()
     const { refused, dropped, reasons } = this.fleet
-    this.problem(refused, 'clients were refused')
-    this.problem(dropped, 'clients lost their connection')
+    this.addProblem(refused, 'clients were refused')
+    this.addProblem(dropped, 'clients lost their connection')
     const ok = this.problems.length === 0 && reasons.size === 0
     for (const [why, times] of reasons) this.problems.push(times > 1 ? `${why} (${times} clients)` : why)
     if (ending === 'timeout') this.problems.push('time is up: --timeout allows more')

@@ -1,37 +1,38 @@
 import { parser } from 'mqtt-packet'
 import { type BenchVersion, disconnectFrame, type Login } from './frames.ts'
-import { Inspector } from './payload-checker.ts'
-import type { BenchSender, Wire } from './sender.ts'
-import type { Tally } from './tally.ts'
+import { PayloadChecker } from './payload-checker.ts'
+import type { BenchSender, BenchSocket } from './sender.ts'
+import type { BenchCounters } from './counters.ts'
 
 /** What the clients of a run share, and their events. */
 export interface ClientContext {
   readonly login: Login
-  readonly tally: Tally
+  readonly counters: BenchCounters
   nowUs(): number
   /** The client is connected and subscribed, or has disconnected if that is its role. */
   ready(): void
   /** The client could not connect, or lost its connection. */
   lost(client: BenchClient, why: string): void
   /** The client has received data, so more messages may be allowed in flight. */
-  moved(client: BenchClient): void
+  onActivity(client: BenchClient): void
 }
 
 export interface ClientRole {
-  /** What to send on connecting, and after CONNACK if it subscribes. */
+  /** Encoded packets: CONNECT, and the SUBSCRIBE that follows CONNACK. */
   readonly connect: Uint8Array
   readonly subscribe?: Uint8Array
   /** Resumes a session, which already has the subscription. */
   readonly resumes?: boolean
   /** Disconnects when it is ready, without reading messages, so that they stay in the queue of its session. */
   readonly leaves?: boolean
-  readonly inspector?: Inspector | undefined
+  readonly checker?: PayloadChecker | undefined
 }
 
+/** Acknowledgements for the chunk that is being processed. All clients share the buffer. */
 let acks = Buffer.allocUnsafeSlow(1 << 18)
 
 /**
- * A minimal MQTT client: it counts frames by their headers. Of a PUBLISH it reads only the packet id, and with an inspector
+ * A minimal MQTT client: it counts frames by their headers. Of a PUBLISH it reads only the packet id, and with a checker
  * the payload.   connecting → (subscribing →) ready | leaving → closed
  */
 export class BenchClient {
@@ -40,22 +41,22 @@ export class BenchClient {
   sender: BenchSender | undefined = undefined
   /** Receive maximum of the broker, from CONNACK (5.0). */
   receiveMaximum = 65_535
-  readonly #tally: Tally
+  readonly #counters: BenchCounters
   readonly #version: BenchVersion
   #acked = 0
 
   constructor(
     readonly role: ClientRole,
-    readonly wire: Wire,
+    readonly socket: BenchSocket,
     readonly context: ClientContext,
   ) {
-    this.#tally = context.tally
+    this.#counters = context.counters
     this.#version = context.login.version
   }
 
   /** The socket is open. */
   open(): void {
-    this.wire.write(this.role.connect)
+    this.socket.write(this.role.connect)
   }
 
   /** The socket was closed, or could not be opened. */
@@ -69,12 +70,12 @@ export class BenchClient {
   /** Closes the connection; this does not count as a loss. */
   end(): void {
     this.phase = 'closed'
-    this.wire.close()
+    this.socket.close()
   }
 
   /** Processes the complete frames in bytes[from … to). @returns the position of the first incomplete one */
   receive(bytes: Buffer, from: number, to: number): number {
-    this.#tally.lastUs = this.context.nowUs()
+    this.#counters.lastUs = this.context.nowUs()
     if (acks.length < to - from) acks = Buffer.allocUnsafeSlow(to - from)
     let at = from
     while (to - at >= 2) {
@@ -97,28 +98,28 @@ export class BenchClient {
       at = end
     }
     if (this.#acked > 0) {
-      this.wire.write(Buffer.from(acks.subarray(0, this.#acked)))
+      this.socket.write(Buffer.from(acks.subarray(0, this.#acked)))
       this.#acked = 0
     }
-    this.context.moved(this)
+    this.context.onActivity(this)
     return at
   }
 
   #published(bytes: Buffer, head: number, body: number, end: number): void {
     if (this.role.leaves) return
-    this.#tally.received++
-    if (head & 8) this.#tally.duplicates++
+    this.#counters.received++
+    if (head & 8) this.#counters.duplicates++
     const qos = (head >> 1) & 3
-    const inspector = this.role.inspector
-    if (qos === 0 && !inspector) return
+    const checker = this.role.checker
+    if (qos === 0 && !checker) return
     let at = body + 2 + ((bytes[body]! << 8) | bytes[body + 1]!)
     if (qos > 0) {
       this.#acknowledge(qos === 1 ? 0x40 : 0x50, bytes, at)
       at += 2
     }
-    if (!inspector) return
+    if (!checker) return
     if (this.#version === 5) at = afterProperties(bytes, at)
-    inspector.see(bytes, at, end)
+    checker.check(bytes, at, end)
   }
 
   #acknowledge(head: number, bytes: Buffer, idAt: number): void {
@@ -144,31 +145,30 @@ export class BenchClient {
       case 6:
         return this.#acknowledge(0x70, bytes, body)
       case 13:
-        this.#tally.pongs++
+        this.#counters.pongs++
         return
       default:
-        return this.#onConnack(bytes.subarray(at, end))
+        return this.#decode(bytes.subarray(at, end))
     }
   }
 
   /** Decodes the rare packets CONNACK, SUBACK and DISCONNECT with mqtt-packet. */
-  #onConnack(frame: Buffer): void {
+  #decode(frame: Buffer): void {
     const reader = parser({ protocolVersion: this.#version })
-    reader.on('error', (error: Error) => this.#leave(`it sent invalid MQTT: ${error.message}`))
+    reader.on('error', (error: Error) => this.#fail(`it sent invalid MQTT: ${error.message}`))
     reader.on('packet', (packet) => {
       if (packet.cmd === 'connack') {
         const code = (this.#version === 5 ? packet.reasonCode : packet.returnCode) ?? 0
-        if (code !== 0) return this.#leave(`it refused the connection with code ${code}`)
+        if (code !== 0) return this.#fail(`it refused the connection with code ${code}`)
         this.receiveMaximum = packet.properties?.receiveMaximum ?? 65_535
         if (!this.role.subscribe || (this.role.resumes && packet.sessionPresent)) return this.#ready()
         this.phase = 'subscribing'
-        this.wire.write(this.role.subscribe)
+        this.socket.write(this.role.subscribe)
       } else if (packet.cmd === 'suback') {
         const code = packet.granted[0]
-        if (typeof code === 'number' && code >= 0x80)
-          return this.#leave(`it refused the subscription with code ${code}`)
+        if (typeof code === 'number' && code >= 0x80) return this.#fail(`it refused the subscription with code ${code}`)
         this.#ready()
-      } else if (packet.cmd === 'disconnect') this.#leave(`it disconnected with reason ${packet.reasonCode ?? 0}`)
+      } else if (packet.cmd === 'disconnect') this.#fail(`it disconnected with reason ${packet.reasonCode ?? 0}`)
     })
     reader.parse(frame)
   }
@@ -176,15 +176,15 @@ export class BenchClient {
   #ready(): void {
     if (this.role.leaves) {
       this.phase = 'leaving'
-      return this.wire.end(disconnectFrame(this.#version))
+      return this.socket.end(disconnectFrame(this.#version))
     }
     this.phase = 'ready'
     this.context.ready()
   }
 
-  #leave(why: string): void {
+  #fail(why: string): void {
     this.closed(why)
-    this.wire.close()
+    this.socket.close()
   }
 }
 

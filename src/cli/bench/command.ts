@@ -1,5 +1,5 @@
 import { Command, Option } from 'commander'
-import { decimal, protocolVersion, qos, usage, whole } from '../flags.ts'
+import { decimal, protocolVersion, qos, usageError, integer } from '../flags.ts'
 import { CliError, Exit, note, type Io, silenced } from '../io.ts'
 import { Progress } from '../progress.ts'
 import type { BenchHost, BenchOutcome } from './bench.ts'
@@ -9,9 +9,9 @@ import type { SubscribeOptions } from './options.ts'
 import { exitOf, render } from './report.ts'
 import { tcpDial } from './socket.ts'
 
-const mostClients = 1_000_000
-const mostMessages = 1e12
-const longestSeconds = 86_400
+const maxClients = 1_000_000
+const maxMessages = 1e12
+const maxSeconds = 86_400
 
 /** `godwit bench`: a load generator for any MQTT broker. */
 export function benchCommand(io: Io): Command {
@@ -24,22 +24,27 @@ export function benchCommand(io: Io): Command {
 }
 
 function pubCommand(io: Io): Command {
-  return publishing(verb('pub', 'publish as fast as possible, and count the messages that arrive'))
-    .option('-C, --count <n>', 'number of messages', whole(1, mostMessages), 1_000_000)
-    .option('--warmup <n>', 'number of messages before the measurement', whole(0, mostMessages), 0)
-    .option('--window <n>', 'messages of one publisher that are in transit at the same time', whole(1, 65_535), 1000)
+  return publishFlags(subcommand('pub', 'publish as fast as possible, and count the messages that arrive'))
+    .option('-C, --count <n>', 'number of messages', integer(1, maxMessages), 1_000_000)
+    .option('--warmup <n>', 'number of messages before the measurement', integer(0, maxMessages), 0)
+    .option('--window <n>', 'messages of one publisher that are in transit at the same time', integer(1, 65_535), 1000)
     .option('-q, --qos <qos>', 'QoS of the messages', qos, 0)
     .action((flags: PublishFlags) => publish('pub', io, flags))
 }
 
 function latencyCommand(io: Io): Command {
-  return publishing(
-    verb('latency', 'publish at a constant rate, and measure the latency of messages and acknowledgements'),
+  return publishFlags(
+    subcommand('latency', 'publish at a constant rate, and measure the latency of messages and acknowledgements'),
   )
-    .option('--rate <n>', 'messages per second of all publishers together', whole(1, 10_000_000), 1000)
-    .option('--seconds <s>', 'duration of the measurement', decimal(0.001, longestSeconds), 10)
-    .option('--warmup-seconds <s>', 'time before the measurement', decimal(0, longestSeconds), 1)
-    .option('--window <n>', 'messages of one publisher that are in transit at the same time', whole(1, 65_535), 65_535)
+    .option('--rate <n>', 'messages per second of all publishers together', integer(1, 10_000_000), 1000)
+    .option('--seconds <s>', 'duration of the measurement', decimal(0.001, maxSeconds), 10)
+    .option('--warmup-seconds <s>', 'time before the measurement', decimal(0, maxSeconds), 1)
+    .option(
+      '--window <n>',
+      'messages of one publisher that are in transit at the same time',
+      integer(1, 65_535),
+      65_535,
+    )
     .option('-q, --qos <qos>', 'QoS of the messages', qos, 1)
     .action((flags: LatencyFlags) => {
       const { rate, seconds, warmupSeconds } = flags
@@ -50,64 +55,64 @@ function latencyCommand(io: Io): Command {
 }
 
 function subCommand(io: Io): Command {
-  return verb('sub', 'subscribe, and count the messages that arrive')
+  return subcommand('sub', 'subscribe, and count the messages that arrive')
     .option('-t, --filter <filter>', 'topic filter', '#')
-    .option('-S, --subscribers <n>', 'number of clients', whole(1, mostClients), 1)
-    .option('--seconds <s>', 'duration of the measurement', decimal(0.001, longestSeconds), 10)
-    .option('-C, --count <n>', 'end after this number of messages instead', whole(1, mostMessages))
+    .option('-S, --subscribers <n>', 'number of clients', integer(1, maxClients), 1)
+    .option('--seconds <s>', 'duration of the measurement', decimal(0.001, maxSeconds), 10)
+    .option('-C, --count <n>', 'end after this number of messages instead', integer(1, maxMessages))
     .option('-q, --qos <qos>', 'QoS of the subscription', qos, 0)
     .option(
       '--persistent',
       'resume the sessions of an earlier bench pub --persistent, with their queues; needs the same --prefix',
     )
     .action((options: SubscribeOptions) =>
-      conclude('sub', io, options, async (host) => (await import('./idle.ts')).runSubscribe(options, host)),
+      runAndReport('sub', io, options, async (host) => (await import('./idle.ts')).runSubscribe(options, host)),
     )
 }
 
 function connCommand(io: Io): Command {
-  return verb('conn', 'open idle connections, and count those that are lost')
-    .option('-n, --connections <n>', 'number of clients', whole(1, mostClients), 1000)
-    .option('--hold <s>', 'time for which the connections are held', decimal(0, longestSeconds), 5)
+  return subcommand('conn', 'open idle connections, and count those that are lost')
+    .option('-n, --connections <n>', 'number of clients', integer(1, maxClients), 1000)
+    .option('--hold <s>', 'time for which the connections are held', decimal(0, maxSeconds), 5)
     .action((options: ConnectOptions) =>
-      conclude('conn', io, options, async (host) => (await import('./idle.ts')).runConnect(options, host)),
+      runAndReport('conn', io, options, async (host) => (await import('./idle.ts')).runConnect(options, host)),
     )
 }
 
 /** A subcommand with the common options. As with Mosquitto's clients, -h is the host. */
-function verb(name: string, description: string): Command {
+function subcommand(name: string, description: string): Command {
   const version = new Option('-V, --protocol-version <version>', 'mqttv311 or mqttv5')
     .argParser(protocolVersion)
     .default(4 satisfies BenchVersion, 'mqttv311')
   return new Command(name)
     .description(description)
     .option('-h, --host <host>', 'host name or address of the broker', '127.0.0.1')
-    .option('-p, --port <port>', 'port of the broker', whole(1, 65_535), 1883)
+    .option('-p, --port <port>', 'port of the broker', integer(1, 65_535), 1883)
     .addOption(version)
     .option('-u, --username <name>', 'user name')
     .option('-P, --pw <password>', 'password; other users of this machine can see it')
     .option('--prefix <text>', 'prefix of client ids and topics', 'bench')
-    .option('--at-once <n>', 'number of clients that connect at the same time', whole(1, 10_000), 200)
-    .option('--timeout <s>', 'time limit, in addition to --seconds and --hold', decimal(0.001, longestSeconds), 60)
+    .option('--at-once <n>', 'number of clients that connect at the same time', integer(1, 10_000), 200)
+    .option('--timeout <s>', 'time limit, in addition to --seconds and --hold', decimal(0.001, maxSeconds), 60)
     .option('--json', 'print the result as a line of JSON')
     .option('--quiet', 'print no notes on stderr')
     .option('--no-headers', 'print no column names in a pipe')
 }
 
-function publishing(command: Command): Command {
+function publishFlags(command: Command): Command {
   const subscribers =
     'number of subscribing clients (default: 1, with pairs one for each publisher; pairs accepts any multiple of that)'
   return command
     .addOption(new Option('--mode <mode>', 'which subscribers receive which messages').choices(modes).default('pairs'))
-    .option('-n, --publishers <n>', 'number of publishing clients', whole(1, mostClients), 1)
-    .option('-S, --subscribers <n>', subscribers, whole(0, mostClients))
+    .option('-n, --publishers <n>', 'number of publishing clients', integer(1, maxClients), 1)
+    .option('-S, --subscribers <n>', subscribers, integer(0, maxClients))
     .option(
       '--sub-port <port>',
       'port for the subscribers, to connect them to another node of a cluster',
-      whole(1, 65_535),
+      integer(1, 65_535),
     )
     .option('--sub-qos <qos>', 'QoS of the subscriptions (default: that of --qos)', qos)
-    .option('--size <bytes>', 'size of the payload', whole(0, 100_000_000), 64)
+    .option('--size <bytes>', 'size of the payload', integer(0, 100_000_000), 64)
     .option('--persistent', 'use persistent sessions for the subscribers')
     .option(
       '--offline',
@@ -117,7 +122,7 @@ function publishing(command: Command): Command {
     .option(
       '--settle <s>',
       'time without any message after which missing ones count as lost',
-      decimal(0.001, longestSeconds),
+      decimal(0.001, maxSeconds),
       3,
     )
 }
@@ -131,11 +136,11 @@ async function publish(name: string, io: Io, flags: PublishFlags): Promise<void>
   const { mode, publishers, subscribers = mode === 'pairs' ? publishers : 1, subQos = flags.qos } = flags
   const options = { ...flags, subscribers, subQos }
   const fault = faultOf(options)
-  if (fault !== undefined) throw usage(fault)
-  await conclude(name, io, options, async (host) => new (await import('./run.ts')).PublishRun(options, host).run())
+  if (fault !== undefined) throw usageError(fault)
+  await runAndReport(name, io, options, async (host) => new (await import('./run.ts')).PublishRun(options, host).run())
 }
 
-async function conclude(
+async function runAndReport(
   name: string,
   given: Io,
   options: CommonOptions,
@@ -150,7 +155,7 @@ async function conclude(
       const { user, system } = process.cpuUsage()
       return user + system
     },
-    begun: (status) => progress.poll(status),
+    onStart: (status) => progress.poll(status),
   }).finally(() => progress.end())
   io.stdout.write(render(name, outcome, options, io.stdout.isTTY ?? false))
   for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)

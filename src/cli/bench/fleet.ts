@@ -1,8 +1,8 @@
 import { BenchClient, type ClientContext, type ClientRole } from './client.ts'
 import type { Login } from './frames.ts'
 import type { Dial } from './socket.ts'
-import type { Tally } from './tally.ts'
-import type { Ending, Watch } from './watch.ts'
+import type { BenchCounters } from './counters.ts'
+import type { RunEnd, RunMonitor } from './monitor.ts'
 
 /** Time limit without any progress while clients connect. */
 const connectSettleSeconds = 10
@@ -15,19 +15,19 @@ export class Fleet implements ClientContext {
   refused = 0
   dropped = 0
   /** How connecting ended. */
-  ending: Ending = 'done'
+  ending: RunEnd = 'done'
   /** Why clients were lost, and how many for each reason. */
   readonly reasons = new Map<string, number>()
   /** Called when a client has received data, and without a client when a socket has sent all of its data. */
-  moved: (client?: BenchClient) => void = () => {}
+  onActivity: (client?: BenchClient) => void = () => {}
   #dialed = 0
   #dialNext: () => void = () => {}
 
   constructor(
     readonly login: Login,
     readonly dial: Dial,
-    readonly tally: Tally,
-    readonly watch: Watch,
+    readonly counters: BenchCounters,
+    readonly monitor: RunMonitor,
   ) {}
 
   /**
@@ -53,7 +53,7 @@ export class Fleet implements ClientContext {
     }
     this.#dialNext()
     const isDone = (): boolean => settled() === dialed() && (dialed() === count || allRefused())
-    const ending = await this.watch.until(isDone, settled, connectSettleSeconds)
+    const ending = await this.monitor.until(isDone, settled, connectSettleSeconds)
     this.#dialNext = () => {}
     if (ending !== 'done') {
       this.ending = ending
@@ -67,13 +67,13 @@ export class Fleet implements ClientContext {
   }
 
   nowUs(): number {
-    return this.watch.nowUs()
+    return this.monitor.nowUs()
   }
 
   ready(): void {
     this.connected++
     this.#dialNext()
-    this.watch.poke()
+    this.monitor.check()
   }
 
   lost(client: BenchClient, why: string): void {
@@ -81,7 +81,7 @@ export class Fleet implements ClientContext {
     else this.refused++
     this.#count(why, 1)
     this.#dialNext()
-    this.watch.poke()
+    this.monitor.check()
   }
 
   #count(why: string, times: number): void {

@@ -49,7 +49,7 @@ export function disconnectFrame(version: BenchVersion): Buffer {
   return disconnectFrames[version]
 }
 
-/** Offsets in the payload of a measured message, see `BenchSender` and `Inspector`. */
+/** Offsets in the payload of a measured message, see `BenchSender` and `PayloadChecker`. */
 export const stampAt = 0 // float64, microseconds of the run's clock
 export const publisherAt = 8 // uint32
 export const sequenceAt = 12 // uint32, from 1
@@ -62,7 +62,7 @@ interface BatchOptions {
   readonly version: BenchVersion
   readonly payloadBytes: number
   /** Size of the batch, unless a single frame is larger. */
-  readonly mostBytes: number
+  readonly maxBytes: number
 }
 
 /** A batch of identical PUBLISH frames. Publishers write it at once, or copy it and set packet ids. */
@@ -75,7 +75,7 @@ export class FrameBatch {
   readonly idAt: number
   readonly payloadAt: number
 
-  constructor({ topic, qos, version, payloadBytes, mostBytes }: BatchOptions) {
+  constructor({ topic, qos, version, payloadBytes, maxBytes }: BatchOptions) {
     this.qos = qos
     const payload = Buffer.alloc(payloadBytes, 'x')
     const frame = generate(
@@ -83,7 +83,7 @@ export class FrameBatch {
       { protocolVersion: version },
     )
     this.frameBytes = frame.length
-    this.frames = Math.max(1, Math.floor(mostBytes / frame.length))
+    this.frames = Math.max(1, Math.floor(maxBytes / frame.length))
     this.bytes = Buffer.alloc(this.frames * frame.length, frame)
     this.payloadAt = frame.length - payloadBytes
     this.idAt = this.payloadAt - (version === 5 ? 1 : 0) - 2

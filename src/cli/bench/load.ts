@@ -1,6 +1,6 @@
 import { pingFrame } from './frames.ts'
 import type { BenchSender } from './sender.ts'
-import type { Tally } from './tally.ts'
+import type { BenchCounters } from './counters.ts'
 
 /** Most messages of one publisher in one turn of the event loop: brokers read 64 KiB at a time. */
 const perTurn = 500
@@ -10,7 +10,7 @@ const perTurn = 500
  * With QoS 0, which has no acknowledgements, the window of all publishers limits the undelivered messages, so that the result
  * shows what the broker delivers, not what it buffers.
  */
-export class Pump {
+export class WindowedLoad {
   readonly #left: number[]
   #scheduled = false
   #first = 0
@@ -20,14 +20,14 @@ export class Pump {
     messages: number,
     /** How many subscribers get each message. */
     readonly deliveries: number,
-    readonly tally: Tally,
+    readonly counters: BenchCounters,
   ) {
     this.#left = senders.map(() => messages)
   }
 
-  /** A window may have opened, or a socket drained. @param sender whose acknowledgements came */
+  /** A window may have opened, or a socket drained. @param sender the one that has received acknowledgements */
   readonly wake = (sender?: BenchSender): void => {
-    if (sender && sender.batch.qos > 0) return void this.#some(sender)
+    if (sender && sender.batch.qos > 0) return void this.#send(sender)
 
     if (this.#scheduled) return
     this.#scheduled = true
@@ -40,27 +40,27 @@ export class Pump {
     const count = this.senders.length
     for (let i = 0; i < count && room > 0; i++) {
       const at = (this.#first + i) % count
-      room -= this.#some(this.senders[at]!, room)
+      room -= this.#send(this.senders[at]!, room)
     }
     this.#first = (this.#first + 1) % count
   }
 
   /** @returns how many messages it wrote. */
-  #some(sender: BenchSender, room = Number.POSITIVE_INFINITY): number {
+  #send(sender: BenchSender, room = Number.POSITIVE_INFINITY): number {
     const left = this.#left[sender.index]!
     if (left === 0) return 0
     const written = sender.send(Math.min(left, perTurn, room))
     this.#left[sender.index] = left - written
     // Without subscribers, PINGRESP shows that the broker has read all earlier packets.
-    if (written === left && this.deliveries === 0) sender.wire.write(pingFrame)
+    if (written === left && this.deliveries === 0) sender.socket.write(pingFrame)
     return written
   }
 
   #room(): number {
-    const { deliveries, tally, senders } = this
+    const { deliveries, counters, senders } = this
     const { batch, window } = senders[0]!
     if (batch.qos > 0 || deliveries === 0) return Number.POSITIVE_INFINITY
-    return window * senders.length - (tally.sent - Math.floor(tally.received / deliveries))
+    return window * senders.length - (counters.sent - Math.floor(counters.received / deliveries))
   }
 }
 
@@ -68,7 +68,7 @@ export class Pump {
  * Publishes at a constant rate, even if the broker is too slow. Messages contain the time at which they were due, so that
  * waiting for a slow broker counts as latency. It polls without timers, which are up to a millisecond late.
  */
-export class Pacer {
+export class ConstantRateLoad {
   #sent = 0
   #running = false
 

@@ -1,6 +1,6 @@
 import { orderBytes, publisherAt, sequenceAt, stampAt, stampBytes } from './frames.ts'
 import { Histogram } from './histogram.ts'
-import { Tally } from './tally.ts'
+import { BenchCounters } from './counters.ts'
 
 export interface PayloadCheckerOptions {
   /** Number of publishers whose order is checked; 0: none. */
@@ -11,27 +11,27 @@ export interface PayloadCheckerOptions {
 }
 
 /** Reads the time stamps and sequence numbers in the payloads that one subscriber gets. */
-export class Inspector {
-  readonly #tally: Tally
+export class PayloadChecker {
+  readonly #counters: BenchCounters
   readonly #options: PayloadCheckerOptions
   /** The highest sequence number by publisher. */
   readonly #latest: Uint32Array
 
-  constructor(tally: Tally, options: PayloadCheckerOptions) {
-    this.#tally = tally
+  constructor(counters: BenchCounters, options: PayloadCheckerOptions) {
+    this.#counters = counters
     this.#options = options
     this.#latest = new Uint32Array(options.publishers)
   }
 
-  see(bytes: Buffer, from: number, to: number): void {
+  check(bytes: Buffer, from: number, to: number): void {
     const { latency, countsGaps } = this.#options
-    if (latency && to - from >= stampBytes) latency.record(this.#tally.lastUs - bytes.readDoubleLE(from + stampAt))
+    if (latency && to - from >= stampBytes) latency.record(this.#counters.lastUs - bytes.readDoubleLE(from + stampAt))
     if (this.#latest.length === 0 || to - from < orderBytes) return
     const publisher = bytes.readUInt32LE(from + publisherAt)
     const sequence = bytes.readUInt32LE(from + sequenceAt)
     const latest = this.#latest[publisher]
-    if (latest === undefined || sequence <= latest) return void this.#tally.outOfOrder++
-    if (countsGaps) this.#tally.gaps += sequence - latest - 1
+    if (latest === undefined || sequence <= latest) return void this.#counters.outOfOrder++
+    if (countsGaps) this.#counters.gaps += sequence - latest - 1
     this.#latest[publisher] = sequence
   }
 }

@@ -9,9 +9,9 @@ export interface ReportOptions {
 }
 
 /** Output for stdout: a line of JSON, a table for a terminal, or tab-separated values for a pipe. */
-export function render(verb: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
+export function render(command: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
   const { figures, ok, ending } = outcome
-  if (options.json) return jsonLines([{ bench: verb, ok, ending, ...figures }])
+  if (options.json) return jsonLines([{ bench: command, ok, ending, ...figures }])
   const rows = Object.entries(figures)
   if (!terminal) {
     const lines = rows.map(([name, value]) => `${name}\t${value}`)
@@ -21,7 +21,7 @@ export function render(verb: string, outcome: BenchOutcome, options: ReportOptio
   return table(cells, new Set([1]))
 }
 
-/** Ok, failure when something was lost or refused, timeout when time was up. */
+/** A run fails when a client or message was lost or refused. */
 export function exitOf(outcome: BenchOutcome): Exit {
   return outcome.ending === 'timeout' ? Exit.timeout : outcome.ok ? Exit.ok : Exit.failure
 }

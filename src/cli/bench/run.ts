@@ -2,11 +2,11 @@ import { Bench, type BenchHost, type BenchOutcome, round } from './bench.ts'
 import type { BenchClient, ClientRole } from './client.ts'
 import { FrameBatch, subscribeFrame } from './frames.ts'
 import { Histogram } from './histogram.ts'
-import { Pacer, Pump } from './load.ts'
+import { ConstantRateLoad, WindowedLoad } from './load.ts'
 import { deliveriesOf, filterOf, type BenchPublishOptions, topicOf } from './options.ts'
-import { Inspector } from './payload-checker.ts'
+import { PayloadChecker } from './payload-checker.ts'
 import { BenchSender } from './sender.ts'
-import type { Ending } from './watch.ts'
+import type { RunEnd } from './monitor.ts'
 
 const batchBytes = 65_536
 
@@ -14,7 +14,7 @@ type Figures = BenchOutcome['figures']
 
 /** One load: the warm-up, or the measurement. */
 interface Phase {
-  readonly ending: Ending
+  readonly ending: RunEnd
   /** Of all publishers. */
   readonly messages: number
   readonly seconds: number
@@ -47,7 +47,7 @@ export class PublishRun {
     await bench.fleet.connect(subscribers, atOnce, (index) => this.#subscriberRole(index), bench.dial(subPort))
     const clients = await bench.fleet.connect(publishers, atOnce, (index) => bench.role(`p${index}`))
     const connectSeconds = bench.seconds()
-    if (bench.fleet.connected < publishers + subscribers) return bench.unconnected()
+    if (bench.fleet.connected < publishers + subscribers) return bench.connectFailure()
     const senders = clients.map((client, index) => (client.sender = this.#sender(client, index)))
     const phase = await this.#measure(senders)
     this.#reportProblems(phase)
@@ -62,19 +62,19 @@ export class PublishRun {
       ...this.#bench.role(`s${index}`, offline || persistent),
       leaves: offline,
       subscribe: subscribeFrame(filterOf(mode, prefix, index, publishers), subQos, protocolVersion),
-      inspector: latency || order ? new Inspector(this.#bench.tally, checks) : undefined,
+      checker: latency || order ? new PayloadChecker(this.#bench.counters, checks) : undefined,
     }
   }
 
-  #sender({ wire, receiveMaximum }: BenchClient, index: number): BenchSender {
+  #sender({ socket, receiveMaximum }: BenchClient, index: number): BenchSender {
     const { mode, prefix, publishers, qos, protocolVersion: version, size, window, order = false } = this.#options
     // With many publishers, smaller batches limit the memory.
-    const mostBytes = Math.min(batchBytes, Math.max(4096, (64 * batchBytes) / publishers))
+    const maxBytes = Math.min(batchBytes, Math.max(4096, (64 * batchBytes) / publishers))
     return new BenchSender({
       index,
-      wire,
-      batch: new FrameBatch({ topic: topicOf(mode, prefix, index), qos, version, payloadBytes: size, mostBytes }),
-      tally: this.#bench.tally,
+      socket,
+      batch: new FrameBatch({ topic: topicOf(mode, prefix, index), qos, version, payloadBytes: size, maxBytes }),
+      counters: this.#bench.counters,
       window: Math.min(window, receiveMaximum),
       numbered: order,
       ackLatency: this.#latency?.ack,
@@ -86,7 +86,7 @@ export class PublishRun {
     const { warmup, count, publishers } = this.#options
     const first = warmup > 0 ? await this.#load(senders, Math.ceil(warmup / publishers)) : undefined
     if (first && first.ending !== 'done') return first
-    this.#bench.tally.reset()
+    this.#bench.counters.reset()
     this.#latency?.delivery.clear()
     this.#latency?.ack.clear()
     return this.#load(senders, Math.floor(count / publishers))
@@ -94,28 +94,28 @@ export class PublishRun {
 
   async #load(senders: readonly BenchSender[], perSender: number): Promise<Phase> {
     const { rate, settle } = this.#options
-    const { tally, watch, fleet, host } = this.#bench
+    const { counters, monitor, fleet, host } = this.#bench
     const messages = perSender * senders.length
     const [startUs, startCpuUs] = [host.nowUs(), host.cpuUs()]
     const load =
       rate === undefined
-        ? new Pump(senders, perSender, this.#deliveries, tally)
-        : new Pacer(senders, messages, rate, host.nowUs)
-    fleet.moved = (client) => {
+        ? new WindowedLoad(senders, perSender, this.#deliveries, counters)
+        : new ConstantRateLoad(senders, messages, rate, host.nowUs)
+    fleet.onActivity = (client) => {
       load.wake(client?.sender)
-      watch.poke()
+      monitor.check()
     }
     load.wake()
-    const progress = (): number => tally.sent + tally.received + tally.acked + tally.pongs
-    const ending = await watch.until(() => this.#isDone(messages), progress, settle)
-    fleet.moved = () => {}
-    if (load instanceof Pacer) load.stop()
-    const seconds = Math.max(1, (tally.lastUs || host.nowUs()) - startUs) / 1e6
+    const progress = (): number => counters.sent + counters.received + counters.acked + counters.pongs
+    const ending = await monitor.until(() => this.#isDone(messages), progress, settle)
+    fleet.onActivity = () => {}
+    if (load instanceof ConstantRateLoad) load.stop()
+    const seconds = Math.max(1, (counters.lastUs || host.nowUs()) - startUs) / 1e6
     return { ending, messages, seconds, cpuShare: (host.cpuUs() - startCpuUs) / Math.max(1, host.nowUs() - startUs) }
   }
 
   #isDone(messages: number): boolean {
-    const { sent, received, acked, rejected, pongs } = this.#bench.tally
+    const { sent, received, acked, rejected, pongs } = this.#bench.counters
     if (sent < messages || received < messages * this.#deliveries) return false
     if (this.#options.qos > 0) return acked + rejected >= messages
     return this.#deliveries > 0 || pongs >= this.#options.publishers
@@ -124,21 +124,21 @@ export class PublishRun {
   #reportProblems({ messages }: Phase): void {
     const { qos, subQos } = this.#options
     const bench = this.#bench
-    const { sent, received, acked, rejected, strayAcks, outOfOrder, gaps } = bench.tally
+    const { sent, received, acked, rejected, strayAcks, outOfOrder, gaps } = bench.counters
     const missing = messages * this.#deliveries - received
     const allowsDuplicates = qos === 1 && subQos > 0
-    bench.problem(missing, 'messages were not delivered')
-    if (qos > 0) bench.problem(sent - acked - rejected, 'messages were not acknowledged')
-    if (!allowsDuplicates) bench.problem(-missing, 'messages were delivered twice')
-    bench.problem(rejected, 'messages were acknowledged with an error')
-    bench.problem(strayAcks, 'acknowledgements were for no message in flight')
-    bench.problem(outOfOrder, 'messages came out of order')
-    bench.problem(gaps, 'messages were missing when a later one came')
+    bench.addProblem(missing, 'messages were not delivered')
+    if (qos > 0) bench.addProblem(sent - acked - rejected, 'messages were not acknowledged')
+    if (!allowsDuplicates) bench.addProblem(-missing, 'messages were delivered twice')
+    bench.addProblem(rejected, 'messages were acknowledged with an error')
+    bench.addProblem(strayAcks, 'acknowledgements were for no message in flight')
+    bench.addProblem(outOfOrder, 'messages came out of order')
+    bench.addProblem(gaps, 'messages were missing when a later one came')
   }
 
   #figures({ messages, seconds, cpuShare }: Phase, connectSeconds: number): Figures {
     const { mode, qos, publishers, subscribers, size: sizeBytes, window, offline } = this.#options
-    const { sent, acked, received, duplicates, outOfOrder } = this.#bench.tally
+    const { sent, acked, received, duplicates, outOfOrder } = this.#bench.counters
     const expected = messages * this.#deliveries
     const queued = acked * this.#copies
     return {

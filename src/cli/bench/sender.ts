@@ -1,8 +1,8 @@
 import { type FrameBatch, publisherAt, sequenceAt, stampAt } from './frames.ts'
 import { Histogram } from './histogram.ts'
-import type { Tally } from './tally.ts'
+import type { BenchCounters } from './counters.ts'
 
-export interface Wire {
+export interface BenchSocket {
   write(bytes: Uint8Array): void
   /** Bytes that the kernel has not taken yet. */
   readonly pendingBytes: number
@@ -25,8 +25,8 @@ export interface SenderOptions {
   /** Number of the publisher. */
   readonly index: number
   readonly batch: FrameBatch
-  readonly wire: Wire
-  readonly tally: Tally
+  readonly socket: BenchSocket
+  readonly counters: BenchCounters
   /** QoS 1 and 2: how many messages may wait for their acknowledgement. */
   readonly window: number
   /** Writes the publisher and a sequence number into each payload. */
@@ -39,24 +39,24 @@ export interface SenderOptions {
 export class BenchSender {
   readonly index: number
   readonly batch: FrameBatch
-  readonly wire: Wire
+  readonly socket: BenchSocket
   readonly window: number
   sent = 0
   inFlight = 0
-  readonly #tally: Tally
+  readonly #counters: BenchCounters
   readonly #ackLatency: Histogram | undefined
   readonly #states: Uint8Array
-  /** When the message of a packet id was due, where that is measured. */
+  /** The due time of each message by packet id; empty unless latency is measured. */
   readonly #dueUs: Float64Array
   readonly #numbered: boolean
   #packetId = 0
 
-  constructor({ index, batch, wire, tally, window, numbered, ackLatency }: SenderOptions) {
+  constructor({ index, batch, socket, counters, window, numbered, ackLatency }: SenderOptions) {
     this.index = index
     this.batch = batch
-    this.wire = wire
+    this.socket = socket
     this.window = window
-    this.#tally = tally
+    this.#counters = counters
     this.#ackLatency = ackLatency
     this.#states = new Uint8Array(batch.qos > 0 ? lastId + 1 : 0)
     this.#dueUs = new Float64Array(ackLatency && batch.qos > 0 ? lastId + 1 : 0)
@@ -64,39 +64,39 @@ export class BenchSender {
   }
 
   /**
-   * Writes `most` messages, or as many as the window and the socket have room for.
+   * Writes `count` messages, or as many as the window and the socket have room for.
    * @param stampUs written into each payload when given
    * @returns how many were written
    */
-  send(most: number, stampUs?: number): number {
+  send(count: number, stampUs?: number): number {
     const { batch } = this
-    let left = most
-    while (left > 0 && this.wire.pendingBytes < fullBytes) {
+    let left = count
+    while (left > 0 && this.socket.pendingBytes < fullBytes) {
       const frames = this.#room(Math.min(left, batch.frames))
       if (frames === 0) break
       const plain = batch.bytes.subarray(0, frames * batch.frameBytes)
       const same = batch.qos === 0 && !this.#numbered && stampUs === undefined
-      this.wire.write(same ? plain : this.#fill(Buffer.from(plain), frames, stampUs))
+      this.socket.write(same ? plain : this.#fill(Buffer.from(plain), frames, stampUs))
       this.sent += frames
       left -= frames
     }
-    this.#tally.sent += most - left
-    return most - left
+    this.#counters.sent += count - left
+    return count - left
   }
 
-  /** @param type the packet's: 4 PUBACK, 5 PUBREC, 7 PUBCOMP. @returns whether a PUBREL is due. */
+  /** @param type packet type: 4 PUBACK, 5 PUBREC, 7 PUBCOMP. @returns whether a PUBREL is due. */
   acknowledged(type: number, id: number, reason: number): boolean {
     if (this.#states[id] !== type) {
-      this.#tally.strayAcks++
+      this.#counters.strayAcks++
       return false
     }
-    if (reason >= 0x80) this.#tally.rejected++
+    if (reason >= 0x80) this.#counters.rejected++
     else if (type === pubrec) {
       this.#states[id] = pubcomp
       return true
     } else {
-      this.#tally.acked++
-      this.#ackLatency?.record(this.#tally.lastUs - this.#dueUs[id]!)
+      this.#counters.acked++
+      this.#ackLatency?.record(this.#counters.lastUs - this.#dueUs[id]!)
     }
     this.#states[id] = free
     this.inFlight--

@@ -1,6 +1,6 @@
 import net from 'node:net'
 import type { BenchClient } from './client.ts'
-import type { Wire } from './sender.ts'
+import type { BenchSocket } from './sender.ts'
 
 export interface BrokerAddress {
   readonly host: string
@@ -11,7 +11,7 @@ export interface BrokerAddress {
 const perSource = 20_000
 
 /** Opens a connection, passes it to `attach`, and its data to the returned client. */
-export type Dial = (index: number, attach: (wire: Wire) => BenchClient) => void
+export type Dial = (index: number, attach: (socket: BenchSocket) => BenchClient) => void
 
 // All sockets read into one buffer. An incomplete frame is copied in front of the next bytes of its connection, so
 // that frames are always contiguous and reads allocate nothing.
@@ -20,10 +20,10 @@ export type Dial = (index: number, attach: (wire: Wire) => BenchClient) => void
 const headroomBytes = 1 << 17
 const readBytes = 1 << 18
 
-/** @param flushed called when the kernel took everything that a wire was given */
+/** @param flushed called when a write has been passed to the kernel */
 export function tcpDial(address: BrokerAddress, flushed: () => void): Dial {
-  const slab = Buffer.allocUnsafeSlow(headroomBytes + readBytes)
-  const reading = slab.subarray(headroomBytes)
+  const buffer = Buffer.allocUnsafeSlow(headroomBytes + readBytes)
+  const reading = buffer.subarray(headroomBytes)
   const local = net.isIP(address.host) === 4 && address.host.startsWith('127.')
 
   return (index, attach) => {
@@ -32,11 +32,11 @@ export function tcpDial(address: BrokerAddress, flushed: () => void): Dial {
       const end = headroomBytes + count
       if (rest !== undefined && rest.length > headroomBytes) {
         const joined = Buffer.concat([rest, reading.subarray(0, count)])
-        rest = keep(joined, client.receive(joined, 0, joined.length), joined.length)
+        rest = copyRest(joined, client.receive(joined, 0, joined.length), joined.length)
       } else {
         const from = headroomBytes - (rest?.length ?? 0)
-        if (rest) slab.set(rest, from)
-        rest = keep(slab, client.receive(slab, from, end), end)
+        if (rest) buffer.set(rest, from)
+        rest = copyRest(buffer, client.receive(buffer, from, end), end)
       }
       return true
     }
@@ -62,7 +62,7 @@ export function tcpDial(address: BrokerAddress, flushed: () => void): Dial {
   }
 }
 
-function keep(bytes: Buffer, from: number, to: number): Buffer | undefined {
+function copyRest(bytes: Buffer, from: number, to: number): Buffer | undefined {
   return from === to ? undefined : Buffer.from(bytes.subarray(from, to))
 }
 

@@ -3,7 +3,7 @@ import { pathWith } from '../../admin/requests.ts'
 import { parseEndpoint } from '../client/endpoint.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { CliError, Exit, type Io } from '../io.ts'
-import { bytesText, many, sum } from '../text.ts'
+import { bytesText, plural, sum } from '../text.ts'
 import type { CheckMeasurement } from './result.ts'
 import { type Sample, samplesOf } from '../admin/samples.ts'
 
@@ -20,8 +20,8 @@ export interface ConnectFlags {
 
 /** Time for a connection, log-in included. A broker that refuses it, or does not answer, is critical. */
 export async function connection(url: string, flags: ConnectFlags, io: Io): Promise<CheckMeasurement> {
-  const [{ connected }, { clientSettings }] = await Promise.all([
-    import('../client/connected.ts'),
+  const [{ withConnection }, { clientSettings }] = await Promise.all([
+    import('../client/connection.ts'),
     import('../client/settings.ts'),
   ])
   const given = { ...flags, url: parseEndpoint(url), tls: true, keepalive: 60, qos: 0 } as const
@@ -29,7 +29,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
   const startMs = performance.now()
   let tookMs = 0
   try {
-    await connected(settings, io, { reconnect: false, waitSeconds: flags.timeout }, () => {
+    await withConnection(settings, io, { reconnect: false, waitSeconds: flags.timeout }, () => {
       tookMs = performance.now() - startMs
       return Promise.resolve()
     })
@@ -51,7 +51,7 @@ export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasuremen
     text:
       state === 'evicted'
         ? 'the other nodes have evicted this one: restart it'
-        : `${lost.length} of ${many(members.length, 'node')} not reachable${names}`,
+        : `${lost.length} of ${plural(members.length, 'node')} not reachable${names}`,
     name: 'unreachable',
     value: lost.length,
     unit: '',
@@ -59,7 +59,7 @@ export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasuremen
   }
 }
 
-/** A node that should be there, and to which this one has no link (version 0). */
+/** A member of the cluster to which this node has no link. Version 0 means no link. */
 export function isUnreachable({ state, version }: ClusterStatus['nodes'][number]): boolean {
   return state === 'suspect' || state === 'dead' || (state === 'alive' && version === 0)
 }
@@ -77,12 +77,12 @@ export async function queue(flags: NodeFlags & { readonly client?: string }, io:
   if (id === undefined) {
     const samples = await scraped(flags, io)
     const value = valueOf(samples, 'godwit_queued_messages', 'this node has no such metric')
-    return { text: `${many(value, 'message')} queued`, name: 'queued', value, unit: '' }
+    return { text: `${plural(value, 'message')} queued`, name: 'queued', value, unit: '' }
   }
   const admin = await AdminClient.of(flags, io.env)
   const path = pathWith(`/v1/sessions/${encodeURIComponent(id)}`, { node: flags.node })
   const { queued } = await admin.get<{ readonly queued: number }>(path)
-  return { text: `${many(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
+  return { text: `${plural(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
 }
 
 const dayMs = 86_400_000

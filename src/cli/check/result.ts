@@ -40,7 +40,7 @@ export function performanceData(
 }
 
 /** Prints the line of a check, and sets the exit code. */
-export function conclude(io: Io, check: string, state: CheckState, text: string, data = ''): void {
+export function printResult(io: Io, check: string, state: CheckState, text: string, data = ''): void {
   const tail = data === '' ? '' : ` | ${data}`
   // A bar would begin the performance data.
   io.stdout.write(

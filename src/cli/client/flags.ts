@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import { InvalidArgumentError, Option, type Command } from 'commander'
 import type { QoS } from '../../mqtt/topic.ts'
-import { gathered, qos, reading, topicName, whole } from '../flags.ts'
+import { repeated, qos, flagParser, topicName, integer } from '../flags.ts'
 import { parseEndpoint, parseProxy, type Endpoint, type Proxy } from './endpoint.ts'
 import { tlsFlags, type TlsFlags } from './tls.ts'
 import { explainUnsupported } from './unsupported.ts'
@@ -44,13 +44,13 @@ export function clientFlags(command: Command, defaultVersion = 'mqttv311'): Comm
     )
     .addOption(
       new Option('-p, --port <port>', 'port of the broker (default: 1883, with TLS 8883, with --ws 8083 and 8084)')
-        .argParser(whole(1, 65_535))
+        .argParser(integer(1, 65_535))
         .conflicts('url'),
     )
     .option(
       '-L, --url <url>',
       'mqtt[s]://[user[:password]@]host[:port][/topic] or ws[s]://…[/path]',
-      reading(parseEndpoint),
+      flagParser(parseEndpoint),
     )
     .addOption(new Option('--ws', 'connect by WebSocket, with the path /mqtt').conflicts('url'))
     .addOption(
@@ -66,7 +66,7 @@ export function clientFlags(command: Command, defaultVersion = 'mqttv311'): Comm
     .option(
       '--proxy <url>',
       'connect through a SOCKS5 proxy: socks5h://[user[:password]@]host[:port]',
-      reading(parseProxy),
+      flagParser(parseProxy),
     )
     .option('-A, --bind-address <address>', 'address of this machine to connect from', address)
     .option('--nodelay', "send small messages at once (turns Nagle's algorithm off)")
@@ -82,15 +82,15 @@ export function clientFlags(command: Command, defaultVersion = 'mqttv311'): Comm
     .option(
       '-V, --protocol-version <version>',
       `mqttv31, mqttv311 or mqttv5 (default: ${defaultVersion})`,
-      reading(protocolVersion),
+      flagParser(protocolVersion),
     )
-    .option('-k, --keepalive <seconds>', 'keep alive; 0 turns it off', whole(0, 65_535), 60)
+    .option('-k, --keepalive <seconds>', 'keep alive; 0 turns it off', integer(0, 65_535), 60)
     .option('-c, --disable-clean-session', 'keep the session of this client id after the end; needs -i')
     .option('-x, --session-expiry-interval <seconds>', 'time for which the session is kept (mqttv5)', sessionExpiry)
     .option(
       '-D, --property <command name value...>',
       'MQTT 5 property, such as: -D publish content-type text/plain',
-      gathered,
+      repeated,
     )
     .option('--will-topic <topic>', 'topic of the will', topicName)
     .option('--will-payload <text>', 'payload of the will')
@@ -120,7 +120,7 @@ const versions = new Map<string, 3 | 4 | 5>([
 ])
 
 function sessionExpiry(text: string): number {
-  return text === '-1' || text === '∞' ? forever : whole(0, forever)(text)
+  return text === '-1' || text === '∞' ? forever : integer(0, forever)(text)
 }
 
 function address(text: string): string {

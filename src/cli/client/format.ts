@@ -1,16 +1,16 @@
 import { compactJson } from './json-text.ts'
 import { userProperties, type ReceivedMessage } from './message.ts'
-import { conversions, several } from './strftime.ts'
+import { conversions, joinConversions } from './strftime.ts'
 
-// mosquitto_sub's -F: `%t %p\n`. Parsed once into parts; a part is a fixed text, or makes one out of each message.
+// mosquitto_sub's -F: `%t %p\n`. It is parsed once into parts: literal texts, and fields of the message.
 
 /** Formats a message. Undefined: the payload is not what the part needs, such as JSON. */
-type Make = (message: ReceivedMessage) => string | Buffer | undefined
+type FormatField = (message: ReceivedMessage) => string | Buffer | undefined
 
 interface FormatPart {
-  readonly make: Make
+  readonly format: FormatField
   /** Whether it has text from clients. */
-  readonly foreign: boolean
+  readonly isFromClient: boolean
   /** The letter after %; undefined for other parts. */
   readonly field?: string
 }
@@ -28,7 +28,7 @@ export const payloadNeeds: Record<string, string> = {
 }
 
 const property =
-  (name: string): Make =>
+  (name: string): FormatField =>
   ({ packet }) => {
     const value = (packet.properties as Record<string, unknown> | undefined)?.[name]
     if (Buffer.isBuffer(value)) return value
@@ -36,7 +36,7 @@ const property =
     return Array.isArray(value) ? value.join(' ') : ((value as string | number | undefined)?.toString() ?? '')
   }
 
-const fields: Record<string, Make> = {
+const fields: Record<string, FormatField> = {
   t: ({ topic }) => topic,
   p: ({ payload }) => payload,
   q: ({ packet }) => String(packet.qos),
@@ -45,12 +45,13 @@ const fields: Record<string, Make> = {
   m: ({ packet }) => String(packet.messageId ?? 0),
   x: ({ payload }) => payload.toString('hex'),
   X: ({ payload }) => payload.toString('hex').toUpperCase(),
-  I: ({ at }) => `${several('F', '', at)}T${several('T z', '', at)}`,
-  U: ({ at }) => several('s N', '.', at),
-  j: (message) => record(message, message.payload.length === 0 ? 'null' : JSON.stringify(message.payload.toString())),
+  I: ({ at }) => `${joinConversions('F', '', at)}T${joinConversions('T z', '', at)}`,
+  U: ({ at }) => joinConversions('s N', '.', at),
+  j: (message) =>
+    jsonRecord(message, message.payload.length === 0 ? 'null' : JSON.stringify(message.payload.toString())),
   J: (message) => {
     const payload = message.payload.length === 0 ? 'null' : message.payload.toString()
-    return isJson(payload) ? record(message, compactJson(payload)) : undefined
+    return isJson(payload) ? jsonRecord(message, compactJson(payload)) : undefined
   },
   A: property('topicAlias'),
   C: property('contentType'),
@@ -66,11 +67,11 @@ const fields: Record<string, Make> = {
   f: float(4, 6),
   d: float(8, 6),
 }
-const chosenByClient = new Set('tpjJCDPR')
-// What mosquitto_sub pads with zeros, pads at all, and cuts.
+const clientFields = new Set('tpjJCDPR')
+// The fields for which mosquitto_sub supports the flag 0, a width, and a maximum width.
 const zeroPadded = new Set('AEFdflmSxX')
-const wide = new Set('ACEFIdflmpRStxX')
-const cut = new Set('CIRt')
+const padding = new Set('ACEFIdflmpRStxX')
+const truncated = new Set('CIRt')
 
 const escapes: Record<string, string> = {
   '\\': '\\',
@@ -89,41 +90,42 @@ const piece = /%([-0]*)([0-9]*)(?:\.([0-9]+)([ -/:-@[-`{-~](?=[xX]))?)?(.)|@(.)|
 /** Parses a format. @throws Error that names the unknown part */
 export function parseFormat(text: string): Format {
   const parts: FormatPart[] = []
-  const fixed = (literal: string): void => void parts.push({ make: () => literal, foreign: false })
-  for (const [whole, flags = '', width, precision, separator, field, timeField, escape, trailing] of text.matchAll(
+  const fixed = (literal: string): void => void parts.push({ format: () => literal, isFromClient: false })
+  for (const [source, flags = '', width, precision, separator, field, timeField, escape, trailing] of text.matchAll(
     piece,
   )) {
     if (trailing !== undefined) throw new Error(`"${trailing}" at the end is incomplete`)
-    if (escape !== undefined) fixed(found(escapes, escape, whole))
+    if (escape !== undefined) fixed(lookUp(escapes, escape, source))
     else if (timeField === '@') fixed('@')
     else if (timeField !== undefined) {
-      const format = found(conversions, timeField, whole)
-      parts.push({ make: ({ at }) => format(at), foreign: false })
+      const format = lookUp(conversions, timeField, source)
+      parts.push({ format: ({ at }) => format(at), isFromClient: false })
     } else if (field === '%') fixed('%')
     else if (field !== undefined) {
-      const most = precision === undefined ? undefined : Number(precision)
-      const make = most === undefined ? found(fields, field, whole) : precise(field, most, separator, whole)
+      const maxWidth = precision === undefined ? undefined : Number(precision)
+      const format =
+        maxWidth === undefined ? lookUp(fields, field, source) : withPrecision(field, maxWidth, separator, source)
       const fit = padded(
-        wide.has(field) ? Number(width) : 0,
-        cut.has(field) && most !== undefined ? most : Infinity,
+        padding.has(field) ? Number(width) : 0,
+        truncated.has(field) && maxWidth !== undefined ? maxWidth : Infinity,
         flags.includes('-'),
         flags.includes('0') && zeroPadded.has(field),
       )
-      const shaped = width || most !== undefined
-      const foreign = chosenByClient.has(field)
-      parts.push({ make: shaped ? (message) => fit(make(message)) : make, foreign, field })
-    } else fixed(whole)
+      const hasWidth = width || maxWidth !== undefined
+      const isFromClient = clientFields.has(field)
+      parts.push({ format: hasWidth ? (message) => fit(format(message)) : format, isFromClient, field })
+    } else fixed(source)
   }
   return { parts }
 }
 
 /** A field with a precision, which is a number of decimals, or the length of groups of hexadecimal digits. */
-function precise(field: string, precision: number, separator = ' ', whole: string): Make {
-  const make = found(fields, field, whole)
+function withPrecision(field: string, precision: number, separator = ' ', source: string): FormatField {
+  const format = lookUp(fields, field, source)
   if (field === 'f' || field === 'd') return float(field === 'f' ? 4 : 8, precision)
-  if ((field !== 'x' && field !== 'X') || precision === 0) return make
+  if ((field !== 'x' && field !== 'X') || precision === 0) return format
   return (message) => {
-    const digits = make(message) as string
+    const digits = format(message) as string
     const groups = Array.from({ length: Math.ceil(digits.length / precision) }, (_, at) =>
       digits.slice(at * precision, (at + 1) * precision),
     )
@@ -131,35 +133,35 @@ function precise(field: string, precision: number, separator = ' ', whole: strin
   }
 }
 
-function float(bytes: 4 | 8, decimals: number): Make {
+function float(bytes: 4 | 8, decimals: number): FormatField {
   return ({ payload }) => {
     if (payload.length !== bytes) return undefined
     return (bytes === 4 ? payload.readFloatLE() : payload.readDoubleLE()).toFixed(decimals)
   }
 }
 
-function found<T>(table: Record<string, T>, key: string, whole: string): T {
+function lookUp<T>(table: Record<string, T>, key: string, source: string): T {
   const entry = Object.hasOwn(table, key) ? table[key] : undefined
-  if (entry === undefined) throw new Error(`"${whole}" is unknown`)
+  if (entry === undefined) throw new Error(`"${source}" is unknown`)
   return entry
 }
 
 // Payloads without padding stay bytes, because they may not be UTF-8.
 function padded(
-  least: number,
-  most: number,
+  minWidth: number,
+  maxWidth: number,
   left: boolean,
   zero: boolean,
 ): (value: string | Buffer | undefined) => string | Buffer | undefined {
   return (value) => {
-    if (value === undefined || (value.length >= least && value.length <= most)) return value
-    const text = value.toString().slice(0, most)
-    return left ? text.padEnd(least) : text.padStart(least, zero ? '0' : ' ')
+    if (value === undefined || (value.length >= minWidth && value.length <= maxWidth)) return value
+    const text = value.toString().slice(0, maxWidth)
+    return left ? text.padEnd(minWidth) : text.padStart(minWidth, zero ? '0' : ' ')
   }
 }
 
 // mosquitto_sub's names, in the order in which the properties came.
-const recorded = new Map([
+const jsonNames = new Map([
   ['contentType', 'content-type'],
   ['userProperties', 'user-properties'],
   ['correlationData', 'correlation-data'],
@@ -168,16 +170,16 @@ const recorded = new Map([
   ['messageExpiryInterval', 'message-expiry-interval'],
 ])
 
-function record(message: ReceivedMessage, payload: string): string {
+function jsonRecord(message: ReceivedMessage, payload: string): string {
   const { topic, packet, at } = message
   const properties = Object.entries(packet.properties ?? {}).flatMap(([key, value]) => {
-    const name = recorded.get(key)
+    const name = jsonNames.get(key)
     if (name === undefined) return []
     if (key === 'userProperties') return [[name, Object.fromEntries(userProperties(message))]]
     return [[name, Buffer.isBuffer(value) ? value.toString() : typeof value === 'boolean' ? Number(value) : value]]
   })
   const head = {
-    tst: `${several('F', '', at)}T${several('T', '', at)}.${several('N', '', at).slice(0, 6)}${several('z', '', at)}`,
+    tst: `${joinConversions('F', '', at)}T${joinConversions('T', '', at)}.${joinConversions('N', '', at).slice(0, 6)}${joinConversions('z', '', at)}`,
     topic,
     qos: packet.qos,
     retain: packet.retain ? 1 : 0,

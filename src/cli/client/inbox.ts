@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
-import { type Screen, whenClosed } from '../io.ts'
+import { type OutputStream, whenClosed } from '../io.ts'
 import type { Receive } from './link.ts'
 import type { Printer } from './printer.ts'
 
@@ -27,12 +27,12 @@ export class Inbox {
   readonly #settings: InboxSettings
   readonly #filtersOut: readonly string[]
   readonly #print: Printer
-  readonly #stdout: Screen
+  readonly #stdout: OutputStream
   #left: number
-  #over = false
+  #isFinished = false
   #end!: () => void
 
-  constructor(settings: InboxSettings, print: Printer, stdout: Screen) {
+  constructor(settings: InboxSettings, print: Printer, stdout: OutputStream) {
     this.#settings = settings
     this.#filtersOut = settings.filterOut.map((text) => parseFilter(text).filter)
     this.#left = settings.count
@@ -43,7 +43,7 @@ export class Inbox {
   }
 
   readonly receive: Receive = (topic, packet, client) => {
-    if (this.#over) return false
+    if (this.#isFinished) return false
     const { stale, retainedOnly, removeRetained, share } = this.#settings
     if (retainedOnly && !packet.retain) {
       this.#finish()
@@ -64,7 +64,7 @@ export class Inbox {
   }
 
   #finish(): void {
-    this.#over = true
+    this.#isFinished = true
     // Not before this message has been acknowledged.
     setImmediate(this.#end)
   }

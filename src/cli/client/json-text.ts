@@ -1,5 +1,5 @@
-// JSON as text: numbers keep their digits, which JSON.parse would round. No expression here has to match a long text at once,
-// because the stack of regular expressions overflows.
+// Formats JSON without parsing it, because JSON.parse would round large numbers. Regular expressions get only short texts,
+// because long ones overflow their stack.
 
 /** Valid JSON without the space between its tokens. */
 export function compactJson(text: string): string {
@@ -16,7 +16,7 @@ export function prettyJson(text: string): string {
   const add = (token: string): void => {
     if (token === '}' || token === ']') open.pop()
     if (token === '}' || before === '{' || (before === ',' && open.at(-1) === '{'))
-      pretty += `\n${'\t'.repeat(Math.min(open.length, mostTabs))}`
+      pretty += `\n${'\t'.repeat(Math.min(open.length, maxTabs))}`
     else if (before === ',') pretty += ' '
     pretty += token === ':' ? ':\t' : token
     if (token === '{' || token === '[') open.push(token)
@@ -30,7 +30,7 @@ export function prettyJson(text: string): string {
 }
 
 // Deeper levels are not indented further: the text of a small payload with many levels would be very long.
-const mostTabs = 32
+const maxTabs = 32
 
 /** The strings, with their quotes, and what is between them. */
 function* splitAtStrings(text: string): Generator<string, void> {

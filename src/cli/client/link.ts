@@ -41,11 +41,11 @@ export class ClientLink {
   readonly lost: Promise<never>
   readonly #settings: ClientSettings
   #fault: Error | undefined
-  #text: string | undefined
-  #disconnected: number | undefined
+  #reasonString: string | undefined
+  #disconnectCode: number | undefined
   #closing = false
 
-  /** `receive` is there before the first packet: a broker may send what a session has waiting right after CONNACK. */
+  /** @param receive passed here, because a broker may send the queued messages of a session directly after CONNACK */
   constructor(settings: ClientSettings, io: Io, receive: Receive | undefined, reconnect: boolean) {
     this.#settings = settings
     const open = (): Duplex => {
@@ -66,7 +66,7 @@ export class ClientLink {
     this.ready = new Promise((resolve, reject) => {
       this.client.once('connect', () => resolve())
       this.client.once('close', () =>
-        reject(connectFault(settings.route.endpoint, settings.version, this.#fault, this.#text)),
+        reject(connectFault(settings.route.endpoint, settings.version, this.#fault, this.#reasonString)),
       )
     })
     this.lost = this.ready.then(
@@ -119,10 +119,10 @@ export class ClientLink {
       client.stream.destroy()
     })
     client.on('packetreceive', (packet) => {
-      if (packet.cmd === 'connack') this.#text = packet.properties?.reasonString
+      if (packet.cmd === 'connack') this.#reasonString = packet.properties?.reasonString
       if (packet.cmd === 'disconnect') {
-        this.#disconnected = packet.reasonCode ?? 0
-        this.#text = packet.properties?.reasonString
+        this.#disconnectCode = packet.reasonCode ?? 0
+        this.#reasonString = packet.properties?.reasonString
       }
     })
     if (!this.#settings.debug) return
@@ -144,19 +144,19 @@ export class ClientLink {
     const { route, version } = this.#settings
     const url = endpointUrl(route.endpoint)
     return new Promise((_resolve, reject) => {
-      let away = false
+      let isReconnecting = false
       client.on('connect', () => {
-        away = false
+        isReconnecting = false
         note(io, `connected to ${url} again`)
       })
       client.on('close', () => {
         if (this.#closing) return
-        const code = this.#disconnected ?? codeOf(this.#fault)
-        const why = code === undefined ? causeOf(this.#fault) : reasonWords(code, version, this.#text)
-        if (reconnect && (code === undefined || passing.has(code))) {
-          if (!away) note(io, `lost the connection to ${url}: ${why}; trying again every second`)
-          away = true
-          this.#fault = this.#disconnected = this.#text = undefined
+        const code = this.#disconnectCode ?? codeOf(this.#fault)
+        const why = code === undefined ? causeOf(this.#fault) : reasonWords(code, version, this.#reasonString)
+        if (reconnect && (code === undefined || temporaryReasons.has(code))) {
+          if (!isReconnecting) note(io, `lost the connection to ${url}: ${why}; trying again every second`)
+          isReconnecting = true
+          this.#fault = this.#disconnectCode = this.#reasonString = undefined
           return
         }
         reject(new CliError(code === undefined ? Exit.failure : Exit.refused, `lost the connection to ${url}: ${why}`))
@@ -166,7 +166,7 @@ export class ClientLink {
 }
 
 // Temporary refusals, after which a new attempt can succeed; 3 is "server unavailable" of 3.1.1.
-const passing = new Set<number>([
+const temporaryReasons = new Set<number>([
   3,
   Reason.serverUnavailable,
   Reason.serverBusy,

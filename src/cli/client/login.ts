@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import type { Io } from '../io.ts'
-import { topicName, usage } from '../flags.ts'
+import { topicName, usageError } from '../flags.ts'
 import { type Endpoint, parseEndpoint } from './endpoint.ts'
 import type { ClientFlags } from './flags.ts'
 import { clientSettings, type ClientSettings } from './settings.ts'
@@ -20,7 +20,7 @@ export function loginFlags(command: Command): Command {
 /** @throws CliError */
 export function loginSettings(url: string, flags: LoginFlags, { env }: Io): ClientSettings {
   const given = { ...flags, url: endpointOf(url), keepalive: 60, qos: 0, nodelay: true } as const
-  if (given.url.topic !== undefined) throw usage('the URL must not contain a topic: use --prefix')
+  if (given.url.topic !== undefined) throw usageError('the URL must not contain a topic: use --prefix')
   return clientSettings(given, env, { name: 'check', properties: [] })
 }
 
@@ -28,7 +28,7 @@ function endpointOf(url: string): Endpoint {
   try {
     return parseEndpoint(url)
   } catch (fault) {
-    throw usage(`the URL is not valid. ${(fault as Error).message}`)
+    throw usageError(`the URL is not valid. ${(fault as Error).message}`)
   }
 }
 

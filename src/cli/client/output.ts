@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander'
-import { reading } from '../flags.ts'
+import { flagParser } from '../flags.ts'
 import { note, type Io } from '../io.ts'
 import { parseFormat, type Format } from './format.ts'
 import { createPrinter, type Printer } from './printer.ts'
@@ -20,7 +20,7 @@ export function outputFlags(command: Command): Command {
     .option('-v, --verbose', 'print the topic before the payload')
     .addOption(
       new Option('-F, --format <format>', 'output format, such as "%t %p"; see below; overrides -v').argParser(
-        reading(parseFormat),
+        flagParser(parseFormat),
       ),
     )
     .addOption(new Option('--json', 'print each message as a line of JSON').conflicts(['format', 'verbose']))

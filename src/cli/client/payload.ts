@@ -1,10 +1,10 @@
 import { readFileSync, statSync } from 'node:fs'
 import { Option, type Command } from 'commander'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { lineBatches, wholeInput } from '../input.ts'
 import type { Io } from '../io.ts'
 import { readWith } from '../read-file.ts'
-import { mostBytes } from './publisher.ts'
+import { maxPacketBytes } from './publisher.ts'
 
 /** The values of `payloadFlags`, by commander's names. */
 export interface PayloadFlags {
@@ -15,7 +15,7 @@ export interface PayloadFlags {
   readonly nullMessage?: true
 }
 
-/** Adds the flags that say what to send, of which a command line has one. */
+/** Adds the flags that say what to send, which exclude each other. */
 export function payloadFlags(command: Command): Command {
   const sources = [
     new Option('-m, --message <text>', 'send this text'),
@@ -38,19 +38,19 @@ export async function singlePayload(flags: PayloadFlags, io: Io): Promise<Buffer
   if (flags.stdinFile) return wholeInput(io.stdin)
   if (flags.stdinLine) return undefined
   if (flags.file === undefined)
-    throw usage('name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)')
+    throw usageError('name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)')
   return readWith(flags.file, readPayload)
 }
 
-/** The lines of stdin, in batches. `over` closes stdin, which would keep the process running. */
-export function stdinLines(io: Io, over: AbortSignal): AsyncGenerator<readonly Buffer[]> {
-  over.addEventListener('abort', () => io.stdin.destroy())
+/** The lines of stdin, in batches. `ended` closes stdin, which would keep the process running. */
+export function stdinLines(io: Io, ended: AbortSignal): AsyncGenerator<readonly Buffer[]> {
+  ended.addEventListener('abort', () => io.stdin.destroy())
   return lineBatches(io.stdin)
 }
 
 function readPayload(file: string): Buffer {
   // Checked before reading, because Node cannot read files of 2 GiB.
   const { size } = statSync(file)
-  if (size > mostBytes) throw new Error(`it has ${size} bytes, and an MQTT packet ${mostBytes} at most`)
+  if (size > maxPacketBytes) throw new Error(`it has ${size} bytes, and an MQTT packet ${maxPacketBytes} at most`)
   return readFileSync(file)
 }

@@ -1,4 +1,4 @@
-import { escapeControls, inertLines } from '../terminal.ts'
+import { escapeControls, escapeControlsInLines } from '../terminal.ts'
 import { payloadNeeds, type Format } from './format.ts'
 import { prettyJson } from './json-text.ts'
 import { jsonLine, type ReceivedMessage } from './message.ts'
@@ -19,26 +19,27 @@ export interface PrinterSettings {
 /** What to write for a message. */
 export type Printer = (message: ReceivedMessage) => Buffer | string
 
-/** @param complain called for messages that do not fit the format; the other parts of it are still printed */
-export function createPrinter(settings: PrinterSettings, complain: (text: string) => void): Printer {
+/** @param onMismatch called for messages that do not fit the format; the other parts of it are still printed */
+export function createPrinter(settings: PrinterSettings, onMismatch: (text: string) => void): Printer {
   const { json, format, pretty, verbose, bare, terminal } = settings
   const newline = bare ? '' : '\n'
-  const show = (value: string | Buffer): string | Buffer => (terminal ? inertLines(value.toString()) : value)
-  // JSON escapes C0 itself; what is left to escape is legal inside its strings in that same form.
+  const show = (value: string | Buffer): string | Buffer => (terminal ? escapeControlsInLines(value.toString()) : value)
+  // JSON has no C0 controls. The others occur only in its strings, where their escapes are valid JSON.
   if (json)
     return (message) => {
       const text = pretty ? prettyJson(jsonLine(message)) : jsonLine(message)
-      return (terminal ? inertLines(text) : text) + newline
+      return (terminal ? escapeControlsInLines(text) : text) + newline
     }
   if (format) {
     return (message) => {
       const pieces: (string | Buffer)[] = []
-      for (const { make, foreign, field = '' } of format.parts) {
-        const made = make(message)
-        const value = pretty && made !== undefined && /[jJ]/.test(field) ? prettyJson(made.toString()) : made
+      for (const { format: formatPart, isFromClient, field = '' } of format.parts) {
+        const formatted = formatPart(message)
+        const value =
+          pretty && formatted !== undefined && /[jJ]/.test(field) ? prettyJson(formatted.toString()) : formatted
         if (value === undefined)
-          complain(`the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
-        else pieces.push(foreign ? show(value) : value)
+          onMismatch(`the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
+        else pieces.push(isFromClient ? show(value) : value)
       }
       return joined([...pieces, newline])
     }

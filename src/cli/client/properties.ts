@@ -73,10 +73,10 @@ export function parseProperties(words: readonly string[], allowed: readonly Prop
 function propertyValue(kind: Exclude<ClientPropertyType, 'pair'>, text: string, what: string): unknown {
   if (kind === 'text') return text
   if (kind === 'binary') return Buffer.from(text)
-  const [least, most] = ranges[kind]
+  const [min, max] = ranges[kind]
   const value = Number(text)
-  if (!/^[0-9]+$/.test(text) || value < least || value > most) {
-    throw new Error(`${what} is a whole number from ${least} to ${most}, not "${text}"`)
+  if (!/^[0-9]+$/.test(text) || value < min || value > max) {
+    throw new Error(`${what} is a whole number from ${min} to ${max}, not "${text}"`)
   }
   return kind === 'flag' ? value === 1 : value
 }

@@ -24,14 +24,14 @@ export class Publisher {
   readonly #options: IClientPublishOptions
   readonly #window: number
   /** Largest payload that the broker accepts, in bytes. */
-  readonly #largest: number
-  /** Whose limit that is. */
-  readonly #taker: string
+  readonly #maxPayloadBytes: number
+  /** For error messages: `MQTT` or `this broker`. */
+  readonly #limitSource: string
   readonly #version: 3 | 4 | 5
-  #open = 0
+  #inFlight = 0
   #aliased = false
   /** Bytes of the longest payload so far. */
-  #longest = 0
+  #largestSentBytes = 0
   #refusal: CliError | undefined
   #wake: (() => void) | undefined
 
@@ -44,9 +44,9 @@ export class Publisher {
     this.#version = client.options.protocolVersion ?? 4
     // MQTT 5.0, 3.3.4-7: never more than the server's Receive Maximum, which mqtt.js leaves to us.
     this.#window = qos === 0 ? 1 : Math.min(window, server?.receiveMaximum ?? 65_535)
-    const packetBytes = server?.maximumPacketSize ?? mostBytes
-    this.#largest = packetBytes - Buffer.byteLength(publication.topic) - headerBytes
-    this.#taker = server?.maximumPacketSize === undefined ? 'MQTT' : 'this broker'
+    const packetBytes = server?.maximumPacketSize ?? maxPacketBytes
+    this.#maxPayloadBytes = packetBytes - Buffer.byteLength(publication.topic) - headerBytes
+    this.#limitSource = server?.maximumPacketSize === undefined ? 'MQTT' : 'this broker'
     if (qos > (server?.maximumQoS ?? 2)) throw refused(`this broker accepts QoS ${server?.maximumQoS} at most`)
     if (retain && server?.retainAvailable === false) throw refused('this broker does not support retained messages')
   }
@@ -54,35 +54,35 @@ export class Publisher {
   /** Sends a message. Await a returned promise before the next one; it rejects when a message was refused. */
   send(payload: Buffer): Promise<void> | undefined {
     if (this.#refusal) return Promise.reject(this.#refusal)
-    if (payload.length > this.#largest) {
-      const key = this.#taker === 'MQTT' ? '' : ` (${limitKey})`
-      const limit = `${this.#taker} accepts ${this.#largest} at most${key}`
+    if (payload.length > this.#maxPayloadBytes) {
+      const key = this.#limitSource === 'MQTT' ? '' : ` (${limitKey})`
+      const limit = `${this.#limitSource} accepts ${this.#maxPayloadBytes} at most${key}`
       return Promise.reject(refused(`a message of ${payload.length} bytes: ${limit}`))
     }
-    this.#longest = Math.max(this.#longest, payload.length)
+    this.#largestSentBytes = Math.max(this.#largestSentBytes, payload.length)
     // A topic alias stands for the topic from the second message on (MQTT 5.0, 3.3.2.3.4).
     const topic = this.#aliased ? '' : this.#publication.topic
     this.#aliased = this.#publication.properties?.['topicAlias'] !== undefined
-    this.#open++
+    this.#inFlight++
     this.#client.publish(topic, payload, this.#options, (fault, packet) => this.#settled(fault, packet))
-    return this.#open < this.#window ? undefined : this.#until(() => this.#open < this.#window)
+    return this.#inFlight < this.#window ? undefined : this.#until(() => this.#inFlight < this.#window)
   }
 
   /** Resolves when all messages are sent or acknowledged. Rejects when one was refused. */
   async finished(): Promise<void> {
-    if (this.#open > 0) await this.#until(() => this.#open === 0)
+    if (this.#inFlight > 0) await this.#until(() => this.#inFlight === 0)
     if (this.#refusal) throw this.#refusal
-    // QoS 0 has no acknowledgement, and before MQTT 5 brokers do not announce their limit: a later answer shows that the message was read.
-    if (this.#options.qos === 0 && this.#longest >= longBytes) await this.#answered()
+    // QoS 0 has no acknowledgement, and before MQTT 5 brokers do not announce their limit: PINGRESP shows that the broker has read the message.
+    if (this.#options.qos === 0 && this.#largestSentBytes >= largeBytes) await this.#ping()
   }
 
   /** A hint that a message may have been too long, which brokers do not report before MQTT 5. */
-  get suspicion(): string {
-    if (this.#longest < longBytes || this.#taker !== 'MQTT') return ''
-    return `; a message of ${this.#longest} bytes may be over its limit (${limitKey}, ${defaultLimits.packetBytes} by default)`
+  get sizeHint(): string {
+    if (this.#largestSentBytes < largeBytes || this.#limitSource !== 'MQTT') return ''
+    return `; a message of ${this.#largestSentBytes} bytes may be over its limit (${limitKey}, ${defaultLimits.packetBytes} by default)`
   }
 
-  #answered(): Promise<void> {
+  #ping(): Promise<void> {
     return new Promise((resolve) => {
       const listen = (packet: Packet): void => {
         if (packet.cmd !== 'pingresp') return
@@ -100,7 +100,7 @@ export class Publisher {
   }
 
   #settled(fault: Error | undefined, packet: Packet | undefined): void {
-    this.#open--
+    this.#inFlight--
     if (fault) this.#refusal ??= this.#refusalOf(fault, packet)
     else this.done++
     const wake = this.#wake
@@ -120,10 +120,10 @@ export class Publisher {
 const headerBytes = 10
 
 /** The longest packet of MQTT. */
-export const mostBytes = 268_435_460
+export const maxPacketBytes = 268_435_460
 
 /** Payloads from here on may be over a broker's limit. */
-const longBytes = 65_536
+const largeBytes = 65_536
 
 const limitKey = 'godwit: limits.packetBytes'
 

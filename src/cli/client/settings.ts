@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
-import { topicName, usage } from '../flags.ts'
+import { topicName, usageError } from '../flags.ts'
 import { CliError, Exit, silenced, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
 import { defaultPort, webSocketPath, withoutBrackets, type Endpoint } from './endpoint.ts'
@@ -38,12 +38,13 @@ export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientK
   const properties = readProperties(flags.property ?? [], kind.properties)
   const needsVersion5 = (flags.property && '-D') ?? (flags.sessionExpiryInterval === undefined ? undefined : '-x')
   const version = flags.protocolVersion ?? (needsVersion5 ? 5 : (kind.version ?? 4))
-  if (version !== 5 && needsVersion5) throw usage(`${needsVersion5} needs -V mqttv5`)
-  if (flags.disableCleanSession && !flags.id) throw usage('-c needs -i: a session is found by its client id')
+  if (version !== 5 && needsVersion5) throw usageError(`${needsVersion5} needs -V mqttv5`)
+  if (flags.disableCleanSession && !flags.id) throw usageError('-c needs -i: a session is found by its client id')
   const route = routeOf(flags, env)
   const username = flags.username ?? route.endpoint.username
   const password = flags.pw ?? (flags.pwFile === undefined ? route.endpoint.password : firstLine(flags.pwFile))
-  if (password !== undefined && username === undefined && version !== 5) throw usage('a password needs a user name: -u')
+  if (password !== undefined && username === undefined && version !== 5)
+    throw usageError('a password needs a user name: -u')
   const connect = { ...properties.connect }
   const expiry = flags.sessionExpiryInterval ?? (flags.disableCleanSession ? forever : undefined)
   if (expiry !== undefined) connect['sessionExpiryInterval'] ??= expiry
@@ -88,9 +89,9 @@ function routeOf(flags: ClientFlags, env: Io['env']): ConnectionRoute {
   const secure = endpoint.protocol === 'mqtts' || endpoint.protocol === 'wss'
   const tlsFlag = tlsFlagOf(flags)
   if (!secure && tlsFlag && flags.tls) {
-    if (flags.url) throw usage(`${endpoint.protocol}:// does not use TLS: make it ${endpoint.protocol}s://`)
-    if (flags.unix) throw usage(`${tlsFlag} cannot be used with --unix, which does not use TLS`)
-    throw usage(`${tlsFlag} needs TLS: turn it on with --cafile, --capath, --tls-use-os-certs or -L mqtts://HOST`)
+    if (flags.url) throw usageError(`${endpoint.protocol}:// does not use TLS: make it ${endpoint.protocol}s://`)
+    if (flags.unix) throw usageError(`${tlsFlag} cannot be used with --unix, which does not use TLS`)
+    throw usageError(`${tlsFlag} needs TLS: turn it on with --cafile, --capath, --tls-use-os-certs or -L mqtts://HOST`)
   }
   return {
     endpoint,
@@ -116,7 +117,7 @@ function will(flags: ClientFlags, properties: PropertySets): Pick<IClientOptions
   const { willTopic: topic, willPayload: payload = '', willQos = 0, willRetain: retain = false } = flags
   if (topic !== undefined) return { will: { topic, payload, qos: willQos, retain, properties: properties.will ?? {} } }
   if (flags.willPayload !== undefined || flags.willQos || retain || properties.will)
-    throw usage('a will needs --will-topic')
+    throw usageError('a will needs --will-topic')
   return {}
 }
 
@@ -124,7 +125,7 @@ function readProperties(words: readonly string[], allowed: readonly PropertyComm
   try {
     return parseProperties(words, allowed)
   } catch (fault) {
-    throw usage(`-D: ${(fault as Error).message}`)
+    throw usageError(`-D: ${(fault as Error).message}`)
   }
 }
 
@@ -136,10 +137,10 @@ function firstLine(file: string): string {
 export function publishTopic(flag: string | undefined, { route }: ClientSettings): string {
   const fromUrl = route.endpoint.topic
   if (flag !== undefined) return flag
-  if (fromUrl === undefined) throw usage('name a topic: -t TOPIC')
+  if (fromUrl === undefined) throw usageError('name a topic: -t TOPIC')
   try {
     return topicName(fromUrl)
   } catch (fault) {
-    throw usage(`-L: ${(fault as Error).message}`)
+    throw usageError(`-L: ${(fault as Error).message}`)
   }
 }

@@ -20,7 +20,7 @@ export interface ConnectionRoute {
   readonly noDelay: boolean
 }
 
-/** Opens a connection. The stream buffers what is written before it is there. */
+/** Opens a connection. The stream buffers what is written before it is connected. */
 export function openStream(route: ConnectionRoute, version: 3 | 4 | 5): Duplex {
   const { protocol } = route.endpoint
   if (protocol === 'mqtt' || protocol === 'mqtts') return openSocket(route)

@@ -12,57 +12,57 @@ export const conversions: Record<string, (at: Date) => string> = {
   A: (at) => days[at.getDay()]!,
   b: (at) => months[at.getMonth()]!.slice(0, 3),
   B: (at) => months[at.getMonth()]!,
-  c: (at) => several('a b e T Y', ' ', at),
-  C: (at) => two(Math.floor(at.getFullYear() / 100)),
-  d: (at) => two(at.getDate()),
-  D: (at) => several('m d y', '/', at),
+  c: (at) => joinConversions('a b e T Y', ' ', at),
+  C: (at) => twoDigits(Math.floor(at.getFullYear() / 100)),
+  d: (at) => twoDigits(at.getDate()),
+  D: (at) => joinConversions('m d y', '/', at),
   e: (at) => String(at.getDate()).padStart(2),
-  F: (at) => several('Y m d', '-', at),
-  g: (at) => two(isoWeek(at).year % 100),
+  F: (at) => joinConversions('Y m d', '-', at),
+  g: (at) => twoDigits(isoWeek(at).year % 100),
   G: (at) => String(isoWeek(at).year),
-  h: (at) => several('b', '', at),
-  H: (at) => two(at.getHours()),
-  I: (at) => two(hour12(at)),
+  h: (at) => joinConversions('b', '', at),
+  H: (at) => twoDigits(at.getHours()),
+  I: (at) => twoDigits(hour12(at)),
   j: (at) => String(dayOfYear(at) + 1).padStart(3, '0'),
   k: (at) => String(at.getHours()).padStart(2),
   l: (at) => String(hour12(at)).padStart(2),
-  m: (at) => two(at.getMonth() + 1),
-  M: (at) => two(at.getMinutes()),
+  m: (at) => twoDigits(at.getMonth() + 1),
+  M: (at) => twoDigits(at.getMinutes()),
   n: () => '\n',
   N: (at) => `${String(at.getMilliseconds()).padStart(3, '0')}000000`,
   p: (at) => (at.getHours() < 12 ? 'AM' : 'PM'),
   P: (at) => (at.getHours() < 12 ? 'am' : 'pm'),
-  r: (at) => `${several('I M S', ':', at)} ${several('p', '', at)}`,
-  R: (at) => several('H M', ':', at),
+  r: (at) => `${joinConversions('I M S', ':', at)} ${joinConversions('p', '', at)}`,
+  R: (at) => joinConversions('H M', ':', at),
   s: (at) => String(Math.floor(at.getTime() / 1000)),
-  S: (at) => two(at.getSeconds()),
+  S: (at) => twoDigits(at.getSeconds()),
   t: () => '\t',
-  T: (at) => several('H M S', ':', at),
+  T: (at) => joinConversions('H M S', ':', at),
   u: (at) => String(at.getDay() || 7),
-  U: (at) => two(Math.floor((dayOfYear(at) + 7 - at.getDay()) / 7)),
-  V: (at) => two(isoWeek(at).week),
+  U: (at) => twoDigits(Math.floor((dayOfYear(at) + 7 - at.getDay()) / 7)),
+  V: (at) => twoDigits(isoWeek(at).week),
   w: (at) => String(at.getDay()),
-  W: (at) => two(Math.floor((dayOfYear(at) + 7 - ((at.getDay() + 6) % 7)) / 7)),
-  x: (at) => several('D', '', at),
-  X: (at) => several('T', '', at),
-  y: (at) => two(at.getFullYear() % 100),
+  W: (at) => twoDigits(Math.floor((dayOfYear(at) + 7 - ((at.getDay() + 6) % 7)) / 7)),
+  x: (at) => joinConversions('D', '', at),
+  X: (at) => joinConversions('T', '', at),
+  y: (at) => twoDigits(at.getFullYear() % 100),
   Y: (at) => String(at.getFullYear()),
   z: (at) => {
     const minutes = -at.getTimezoneOffset()
-    return `${minutes < 0 ? '-' : '+'}${two(Math.floor(Math.abs(minutes) / 60))}${two(Math.abs(minutes) % 60)}`
+    return `${minutes < 0 ? '-' : '+'}${twoDigits(Math.floor(Math.abs(minutes) / 60))}${twoDigits(Math.abs(minutes) % 60)}`
   },
   Z: (at) => /[^ ]+$/.exec(at.toLocaleTimeString('en-US', { timeZoneName: 'short' }))![0],
 }
 
-/** Several conversions with a separator: `several('Y m d', '-', at)`. */
-export function several(letters: string, separator: string, at: Date): string {
+/** Several conversions with a separator: `joinConversions('Y m d', '-', at)`. */
+export function joinConversions(letters: string, separator: string, at: Date): string {
   return letters
     .split(' ')
     .map((letter) => conversions[letter]!(at))
     .join(separator)
 }
 
-function two(value: number): string {
+function twoDigits(value: number): string {
   return String(value).padStart(2, '0')
 }
 

@@ -6,7 +6,7 @@ import { faultText } from '../../config/files.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { isEncrypted } from '../../platform/tls/contexts.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readFile, readWith } from '../read-file.ts'
 
@@ -60,7 +60,7 @@ const names = [
 /** Reads the files that the flags name. @throws CliError when they cannot be used */
 export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptions {
   const { cafile, capath, tlsUseOsCerts, cert, key, insecure, ciphers, tlsAlpn, tlsKeylog } = flags
-  if ((cert === undefined) !== (key === undefined)) throw usage('--cert and --key go together')
+  if ((cert === undefined) !== (key === undefined)) throw usageError('--cert and --key go together')
   if (ciphers !== undefined) checkCiphers(ciphers)
   if (tlsKeylog !== undefined) checkWritable(tlsKeylog)
   const authorities = [
@@ -104,13 +104,13 @@ function checkCiphers(ciphers: string): void {
   try {
     tls.createSecureContext({ ciphers })
   } catch (fault) {
-    throw usage(`--ciphers ${ciphers}: ${tlsErrorText(fault as Error)}`)
+    throw usageError(`--ciphers ${ciphers}: ${tlsErrorText(fault as Error)}`)
   }
 }
 
 function checkWritable(file: string): void {
   try {
-    // Whoever has the keys can read the traffic.
+    // Only the owner may read the file, because its keys decrypt the traffic.
     writeFileSync(file, '', { flag: 'a', mode: 0o600 })
   } catch (fault) {
     throw new CliError(Exit.failure, `cannot write ${file}: ${faultText(fault)}`)
@@ -133,7 +133,7 @@ function certificatesIn(folder: string): readonly string[] {
   return [...found]
 }
 
-/** Empty for what cannot hold certificates for us: binary and unreadable files, folders, pipes and dangling links. */
+/** Empty for entries that contain no usable certificates: binary and unreadable files, folders, pipes and dangling links. */
 function textOf(file: string): string {
   try {
     const stat = statSync(file)

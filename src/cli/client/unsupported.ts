@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 
 // Flags of Mosquitto's clients that godwit does not support: what they are for, and what to use instead.
 const psk = 'pre-shared keys are not supported: use --cert FILE --key FILE, or -u NAME --pw-file FILE over TLS'
@@ -21,9 +21,9 @@ export function explainUnsupported(command: Command): Command {
     const option = new Option(name).hideHelp()
     command.addOption(option)
     command.on(`option:${option.name()}`, (value: string | null) => {
-      // The default form of keys, which is the only one here.
+      // PEM is the default of Mosquitto, and the only format of keys that godwit reads.
       if (value === 'pem' && option.name() === 'keyform') return
-      throw usage(`${option.long ?? option.short}: ${explanation}`)
+      throw usageError(`${option.long ?? option.short}: ${explanation}`)
     })
   }
   return command

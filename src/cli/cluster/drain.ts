@@ -4,7 +4,7 @@ import { decimal } from '../flags.ts'
 import { CliError, Exit, interruptible, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
 import { Progress } from '../progress.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 
@@ -40,7 +40,7 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
   progress.poll(() => statusText(client))
   const answer = await interruptible(io, request).finally(() => progress.end())
   if (flags.json) printJson(io, answer)
-  else note(io, `${many(answer.moved, 'session')} moved`)
+  else note(io, `${plural(answer.moved, 'session')} moved`)
   const failure = failureText(answer)
   if (failure !== undefined) throw new CliError(Exit.failure, failure)
   if (!flags.json) note(io, 'the node has left the cluster, and stops')
@@ -49,14 +49,14 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
 /** Ignores errors: the node may stop at any moment, and the drain request returns the result. */
 async function statusText(client: AdminClient): Promise<string | undefined> {
   const status = await client.get<ClusterStatus>('/v1/cluster').catch(() => undefined)
-  return status && `draining: ${many(status.clients, 'client')}, ${many(status.sessions, 'session')} remaining`
+  return status && `draining: ${plural(status.clients, 'client')}, ${plural(status.sessions, 'session')} remaining`
 }
 
 /** Why the node has not left the cluster; undefined if it has. */
 function failureText({ remaining, waiting, sources = [] }: DrainAnswer): string | undefined {
   if (remaining > 0)
-    return `${many(remaining, 'session')} could not be moved: the node still has them, and has not left the cluster; try again, or see its log`
-  const queues = waiting.map(({ node, messages }) => `${many(messages, 'message')} for ${escapeControls(node)}`)
+    return `${plural(remaining, 'session')} could not be moved: the node still has them, and has not left the cluster; try again, or see its log`
+  const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)
   if (queues.length > 0)
     return `${queues.join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`
   return sources.length > 0 ? stayingText(sources) : undefined

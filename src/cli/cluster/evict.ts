@@ -3,7 +3,7 @@ import type { ClusterStatus, Evicted } from '../../admin/control.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
-import { bytesText, many } from '../text.ts'
+import { bytesText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 
@@ -24,13 +24,13 @@ export function evictCommand(io: Io): Command {
       const name = escapeControls(node)
       if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
       const { queueMessages, queueBytes, state } = found
-      const queue = `${many(queueMessages, 'message')} (${bytesText(queueBytes)})`
+      const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
       const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here?`
       await confirm(io, question, flags.yes)
       const answer = await client.post<{ node: string; lost: Evicted }>('/v1/cluster/evict', { node })
       if (flags.json) return printJson(io, answer)
       const { messages, bytes } = answer.lost
-      note(io, `${name} was evicted; ${many(messages, 'message')} (${bytesText(bytes)}) dropped`)
+      note(io, `${name} was evicted; ${plural(messages, 'message')} (${bytesText(bytes)}) dropped`)
       note(io, 'if it is still running, restart it: it may not know that it was evicted')
     })
 }

@@ -1,6 +1,6 @@
 import { Option } from 'commander'
 import { isNodeName } from '../../platform/identity/cluster-names.ts'
-import { reading, usage } from '../flags.ts'
+import { flagParser, usageError } from '../flags.ts'
 import type { Io } from '../io.ts'
 
 export function directoryOption(): Option {
@@ -10,11 +10,11 @@ export function directoryOption(): Option {
 /** @throws CliError when neither the flag nor the environment names the cluster directory */
 export function directoryOf(flag: string | undefined, { env }: Io): string {
   const path = flag ?? env['GODWIT_CLUSTER_DIRECTORY']
-  if (!path) throw usage('name the directory of the cluster: --cluster DIR (godwit cluster init creates it)')
+  if (!path) throw usageError('name the directory of the cluster: --cluster DIR (godwit cluster init creates it)')
   return path
 }
 
-export const nodeName = reading((text: string): string => {
+export const nodeName = flagParser((text: string): string => {
   if (isNodeName(text)) return text
   throw new Error('A node name has up to 63 lowercase letters, digits and inner hyphens')
 })

@@ -2,7 +2,7 @@ import { Command } from 'commander'
 import { parseHostPort } from '../../config/host-port.ts'
 import { openDataFolder } from '../../platform/files/data-folder.ts'
 import { expiryOf, joinCluster } from '../../platform/identity/node-identity.ts'
-import { reading, usage } from '../flags.ts'
+import { flagParser, usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
@@ -28,7 +28,7 @@ interface JoinFlags {
 export function joinCommand(io: Io): Command {
   return new Command('join')
     .description('get or update the certificate of a node on a machine without the cluster directory')
-    .argument('<address>', 'cluster address of a node that was started with --cluster', reading(checkedAddress))
+    .argument('<address>', 'cluster address of a node that was started with --cluster', flagParser(checkedAddress))
     .option('--join-token <token>', 'token from godwit cluster token')
     .option('--node <name>', 'name of this node; required with a token', nodeName)
     .option('--data <directory>', 'data directory of this node (default: GODWIT_DATA)')
@@ -39,8 +39,8 @@ export function joinCommand(io: Io): Command {
 
 async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
   const { joinToken, data = io.env['GODWIT_DATA'] } = flags
-  if (!data) throw usage('name the data directory of this node: --data DIR')
-  if (joinToken !== undefined && flags.node === undefined) throw usage('name this node: --node NAME')
+  if (!data) throw usageError('name the data directory of this node: --data DIR')
+  if (joinToken !== undefined && flags.node === undefined) throw usageError('name this node: --node NAME')
   // Takes the lock: a running node would keep its old certificate, but count as updated in a key rotation.
   const folder = await openDataFolder(data, joinToken !== undefined)
   const identity = await joinCluster({ address, joinToken, node: flags.node, data }).finally(() => folder.close())

@@ -4,7 +4,7 @@ import { pathWith } from '../../admin/requests.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 
@@ -43,8 +43,8 @@ export function leaveCommand(io: Io): Command {
           io,
           `${escapeControls(address)} stays on the node: its messages are not available until the node is started again`,
         )
-      if (sessions > 0) note(io, `${many(sessions, 'session')} with ${many(messages, 'message')} remain on it`)
+      if (sessions > 0) note(io, `${plural(sessions, 'session')} with ${plural(messages, 'message')} remain on it`)
       for (const { node, messages } of waiting)
-        note(io, `${many(messages, 'message')} for ${escapeControls(node)} remain on it`)
+        note(io, `${plural(messages, 'message')} for ${escapeControls(node)} remain on it`)
     })
 }

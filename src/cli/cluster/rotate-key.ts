@@ -1,7 +1,7 @@
 import { Argument, Command } from 'commander'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../platform/identity/key-rotation.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
@@ -49,7 +49,7 @@ export function rotateKeyCommand(io: Io): Command {
 async function rotate(step: RotationStep | 'status', { cluster, without, json }: RotateFlags, io: Io): Promise<void> {
   const path = directoryOf(cluster, io)
   if (step !== 'status') await rotateKey(path, step, without ?? [])
-  else if (without) throw usage('--without needs a step: prepare, switch or finish')
+  else if (without) throw usageError('--without needs a step: prepare, switch or finish')
   const directory = new ClusterDirectory(path)
   const nodes = directory.nodes()
   const next = nextStep(directory)

@@ -2,7 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
 import type { TableReport, Verified } from '../../admin/control.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, numbers, rowsText, type ShowFlags, showFlags } from '../output.ts'
@@ -32,14 +32,14 @@ export function routesCommand(io: Io): Command {
 }
 
 /** Number of comparisons, so that updates in transit do not count as differences. */
-const looks = 10
+const maxAttempts = 10
 const pauseMs = 500
 
 async function verified(client: AdminClient): Promise<Routes> {
-  for (let look = 1; ; look++) {
+  for (let attempt = 1; ; attempt++) {
     const routes = await client.get<Routes>('/v1/cluster/routes?verify')
     const { differences = [] } = routes.verified ?? {}
-    if (look === looks || !differences.some(({ behind }) => behind)) return routes
+    if (attempt === maxAttempts || !differences.some(({ behind }) => behind)) return routes
     await wait(pauseMs)
   }
 }
@@ -51,9 +51,9 @@ function checkTables({ asked, silent, differences }: Verified, io: Io): void {
     note(io, `the table of ${escapeControls(owner)}: ${escapeControls(peer)} ${how}`)
   }
   for (const node of silent) note(io, `${escapeControls(node)} does not answer`)
-  if (differences.length > 0) throw new CliError(Exit.failure, `${many(differences.length, 'table')} differ`)
-  if (silent.length > 0) throw new CliError(Exit.failure, `${many(silent.length, 'node')} could not be asked`)
-  note(io, `all tables are the same on this node and ${many(asked.length, 'other')}`)
+  if (differences.length > 0) throw new CliError(Exit.failure, `${plural(differences.length, 'table')} differ`)
+  if (silent.length > 0) throw new CliError(Exit.failure, `${plural(silent.length, 'node')} could not be asked`)
+  note(io, `all tables are the same on this node and ${plural(asked.length, 'other')}`)
 }
 
 const columns: readonly Column<TableReport>[] = [

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { ClusterStatus } from '../../admin/control.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Io } from '../io.ts'
-import { bytesText, many } from '../text.ts'
+import { bytesText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../output.ts'
@@ -30,13 +30,13 @@ function summary({
 }: ClusterStatus): string {
   const who = clusterId === undefined ? 'a single node' : `cluster ${escapeControls(clusterId)}`
   const losses = [
-    ...(evicted > 0 ? [`${many(evicted, 'message')} dropped with evicted nodes`] : []),
-    ...(unserved > 0 ? [`${many(unserved, 'message')} for shared subscriptions without a member`] : []),
-    ...(offline > 0 ? [`${many(offline, 'message')} for clients of unreachable nodes`] : []),
+    ...(evicted > 0 ? [`${plural(evicted, 'message')} dropped with evicted nodes`] : []),
+    ...(unserved > 0 ? [`${plural(unserved, 'message')} for shared subscriptions without a member`] : []),
+    ...(offline > 0 ? [`${plural(offline, 'message')} for clients of unreachable nodes`] : []),
   ]
   const lost = losses.length > 0 ? `lost since the start: ${losses.join(', ')}\n` : ''
   const gone = state === 'evicted' ? 'the other nodes have evicted this node: restart it\n' : ''
-  return `${who}, ${escapeControls(state)}; here ${many(clients, 'client')}, ${many(sessions, 'session')}\n${gone}${lost}\n`
+  return `${who}, ${escapeControls(state)}; here ${plural(clients, 'client')}, ${plural(sessions, 'session')}\n${gone}${lost}\n`
 }
 
 const columns: readonly Column<NodeStatus>[] = [

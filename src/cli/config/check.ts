@@ -9,7 +9,7 @@ import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { TlsContexts } from '../../platform/tls/contexts.ts'
 import { Exit, CliError, type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
-import { load } from './load.ts'
+import { loadAsStart } from './load.ts'
 
 /** `godwit config check`. @throws ConfigError; with `--json` a CliError with the same exit code */
 export async function check(flags: Flags & { readonly json?: true }, io: Io): Promise<void> {
@@ -17,7 +17,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   let problems: readonly Problem[] = []
   let warnings: readonly Problem[] = []
   try {
-    const config = load(flags, io.env)
+    const config = loadAsStart(flags, io.env)
     ;({ problems, warnings } = await checkNamedFiles(config))
   } catch (fault) {
     if (!(fault instanceof ConfigError)) throw fault

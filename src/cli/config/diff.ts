@@ -3,7 +3,7 @@ import { changesOf, needsRestart, settingsOf } from '../../config/settings.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { load } from './load.ts'
+import { loadAsStart } from './load.ts'
 import { valueText } from './show.ts'
 
 /**
@@ -26,7 +26,7 @@ export async function diff(
 
 function settingsIn(file: string): readonly Setting[] {
   const flags = { config: file }
-  return settingsOf(load(flags, {}), { flags, env: {} })
+  return settingsOf(loadAsStart(flags, {}), { flags, env: {} })
 }
 
 async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {

@@ -8,7 +8,7 @@ import { Exit, type Io } from '../io.ts'
 import { readTextFile, readTextPieces, readWith } from '../read-file.ts'
 
 /** Loads a configuration as `godwit start` does. @throws ConfigError */
-export function load(flags: Flags, env: Io['env']): Config {
+export function loadAsStart(flags: Flags, env: Io['env']): Config {
   return loadConfig({ flags, env, readFile: readTextFile, readPieces: readTextPieces, memory: availableMemory() })
 }
 

@@ -3,7 +3,7 @@ import { pathWith } from '../../admin/requests.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { printJson, rowsText, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { changeColumns } from './diff.ts'
 
@@ -31,10 +31,10 @@ export async function reload(flags: ReloadFlags, io: Io): Promise<void> {
   if (rows.length > 0) io.stdout.write(rowsText(rows, changeColumns, flags, io))
   const would = dryRun ? 'would ' : ''
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
-  note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${many(disconnected, 'client')}`)
+  note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${plural(disconnected, 'client')}`)
   if (clients.length > 0)
     note(io, `  ${clients.map(escapeControls).join(', ')}${clients.length < disconnected ? ' and others' : ''}`)
   const are = subscriptions === 1 ? 'is' : 'are'
-  note(io, `${many(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
+  note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
   if (!dryRun && restart.length > 0) note(io, 'some changes need a restart of the node')
 }

@@ -3,11 +3,11 @@ import type { Flags } from '../../config/overrides.ts'
 import { settingsOf } from '../../config/settings.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
 import type { Io } from '../io.ts'
-import { load } from './load.ts'
+import { loadAsStart } from './load.ts'
 
 /** `godwit config show`. @throws ConfigError */
 export function show(flags: Flags & ShowFlags, io: Io): void {
-  const settings = settingsOf(load(flags, io.env), { flags, env: io.env })
+  const settings = settingsOf(loadAsStart(flags, io.env), { flags, env: io.env })
   printRows(settings, columns, flags, io)
 }
 

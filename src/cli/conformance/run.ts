@@ -2,7 +2,7 @@ import { type Column, printRows } from '../output.ts'
 import { endpointUrl } from '../client/endpoint.ts'
 import type { ClientSettings } from '../client/settings.ts'
 import type { ConformanceFlags } from '../conformance.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
 import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
@@ -30,14 +30,14 @@ type VersionSupport = BrokerFeatures | UnsupportedFeature
 /** `godwit conformance`. */
 export async function conformance(settings: ClientSettings, flags: ConformanceFlags, io: Io): Promise<void> {
   const plan = planOf(flags)
-  if (plan.length === 0) throw usage('--only matches no check')
+  if (plan.length === 0) throw usageError('--only matches no check')
   const support = new Map<number, VersionSupport>()
   for (const { version } of plan) if (!support.has(version)) support.set(version, await probe(settings, version, flags))
   const rows: CheckRow[] = []
   const stop = new AbortController()
   const interrupted = interruption(io)
   // The running check still cleans up, unless a second signal ends the process.
-  interrupted.asked.catch((fault: unknown) => {
+  interrupted.signalled.catch((fault: unknown) => {
     interrupted.stop()
     stop.abort(fault)
   })

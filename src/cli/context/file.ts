@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { hostPortText, parseHostPort } from '../../config/host-port.ts'
 import type { AdminFlags } from '../admin/client.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 
 /** How to reach the admin listener of a node. */
@@ -14,8 +14,8 @@ const context = z.strictObject({
 })
 export type Context = Readonly<z.output<typeof context>>
 
-const book = z.strictObject({ current: z.string().exactOptional(), contexts: z.record(z.string(), context) })
-export type ContextBook = z.output<typeof book>
+const fileSchema = z.strictObject({ current: z.string().exactOptional(), contexts: z.record(z.string(), context) })
+export type ContextsFile = z.output<typeof fileSchema>
 
 /** The file with the contexts of the user; undefined when the environment names no folder. */
 function fileOf(env: Io['env']): string | undefined {
@@ -25,7 +25,7 @@ function fileOf(env: Io['env']): string | undefined {
 }
 
 /** @throws CliError when the file is damaged */
-export function readContexts(env: Io['env']): ContextBook {
+export function readContexts(env: Io['env']): ContextsFile {
   const file = fileOf(env)
   let text: string
   try {
@@ -36,13 +36,13 @@ export function readContexts(env: Io['env']): ContextBook {
     throw new CliError(Exit.failure, `cannot read ${file}: ${(fault as Error).message}`)
   }
   try {
-    return book.parse(JSON.parse(text))
+    return fileSchema.parse(JSON.parse(text))
   } catch {
     throw new CliError(Exit.config, `${file} is damaged: correct or delete it, and add the contexts again`)
   }
 }
 
-export function writeContexts(contexts: ContextBook, env: Io['env']): void {
+export function writeContexts(contexts: ContextsFile, env: Io['env']): void {
   const file = fileOf(env)
   if (file === undefined) throw new CliError(Exit.failure, 'set HOME or XDG_CONFIG_HOME: contexts are stored there')
   try {
@@ -62,7 +62,7 @@ export function writeContexts(contexts: ContextBook, env: Io['env']): void {
 export function withContext(flags: AdminFlags, env: Io['env']): AdminFlags {
   const { data, admin, tokenFile, context } = flags
   if (data !== undefined || admin !== undefined) {
-    if (context !== undefined) throw usage('--context names the node, so leave out --data and --admin')
+    if (context !== undefined) throw usageError('--context names the node, so leave out --data and --admin')
     return flags
   }
   const name = context ?? (env['GODWIT_CONTEXT'] || undefined)
@@ -74,7 +74,7 @@ export function withContext(flags: AdminFlags, env: Io['env']): AdminFlags {
 }
 
 /** @throws CliError */
-export function contextNamed(name: string, contexts: ContextBook['contexts']): Context {
+export function contextNamed(name: string, contexts: ContextsFile['contexts']): Context {
   if (Object.hasOwn(contexts, name)) return contexts[name]!
   throw new CliError(Exit.notFound, `there is no context ${JSON.stringify(name)}: see godwit context ls`)
 }
@@ -82,6 +82,6 @@ export function contextNamed(name: string, contexts: ContextBook['contexts']): C
 /** Checks and normalizes the value of --admin. @throws CliError */
 export function adminAddress(text: string): string {
   const address = parseHostPort(text)
-  if (typeof address === 'string') throw usage(`--admin: ${JSON.stringify(text)}: ${address}`)
+  if (typeof address === 'string') throw usageError(`--admin: ${JSON.stringify(text)}: ${address}`)
   return hostPortText(address)
 }

@@ -4,10 +4,10 @@ import { withFileFaults } from '../errors.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { confirm } from '../confirm.ts'
 import type { DefsFlags } from '../defs.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { many } from '../text.ts'
-import { inertLines } from '../terminal.ts'
+import { plural } from '../text.ts'
+import { escapeControlsInLines } from '../terminal.ts'
 import { changesBetween, type DefinitionChange, detailOf } from './definitions.ts'
 import { readDefinitions, readInstallation } from './read.ts'
 import { prepareChanges } from './write.ts'
@@ -16,11 +16,11 @@ import { prepareChanges } from './write.ts'
 export async function exportDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
   const { config, definitions } = readInstallation(flags.config, false, io)
   if (config.values.auth?.mosquitto) note(io, 'the users and rules in the files of auth.mosquitto are not exported')
-  const text = inertLines(`${JSON.stringify({ schemaVersion: 1, ...definitions }, undefined, 2)}\n`)
+  const text = escapeControlsInLines(`${JSON.stringify({ schemaVersion: 1, ...definitions }, undefined, 2)}\n`)
   if (file === '-') return void io.stdout.write(text)
   await withFileFaults(`write ${file}`, async () => {
     const existing = statSync(file, { throwIfNoEntry: false })
-    if (existing && !existing.isFile()) throw usage(`${file} is not a regular file; - stands for stdout`)
+    if (existing && !existing.isFile()) throw usageError(`${file} is not a regular file; - stands for stdout`)
     if (existing) await confirm(io, `Replace ${file}?`, flags.yes)
     await changeOwned(file, () => text)
   })
@@ -44,11 +44,11 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (changes.length === 0) return note(io, 'nothing to change')
   const write = prepareChanges(installation, changes)
   print(changes, flags, io)
-  if (flags.dryRun) return note(io, `would make ${many(changes.length, 'change')}`)
+  if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
   const lost = changes.filter(({ action }) => action !== 'add').length
-  if (lost > 0) await confirm(io, `Replace or remove ${many(lost, 'definition')}?`, flags.yes)
+  if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
   await withFileFaults('import the definitions', write)
-  note(io, `made ${many(changes.length, 'change')}; for a running broker: ${io.invocation} config reload`)
+  note(io, `made ${plural(changes.length, 'change')}; for a running broker: ${io.invocation} config reload`)
 }
 
 type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }

@@ -10,7 +10,7 @@ import { didYouMean } from '../../config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { decodeText, readText } from '../../platform/files/read-file.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
@@ -28,7 +28,7 @@ export interface Installation {
 /** @param usersOptional the users file need not exist yet. @throws CliError, ConfigError */
 export function readInstallation(given: string | undefined, usersOptional: boolean, io: Io): Installation {
   const file = given ?? io.env['GODWIT_CONFIG']
-  if (!file || file === '-') throw usage('name the configuration file: --config FILE')
+  if (!file || file === '-') throw usageError('name the configuration file: --config FILE')
   const config = readConfigFile(file)
   const usersFile = usersFileOf(config)
   const users = usersFile === undefined ? [] : [...readUsers(usersFile, usersOptional)]

@@ -44,12 +44,12 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
     created: new Date().toISOString(),
     godwit: version,
     system: { node: versions.node, platform, arch, memoryBytes: availableMemory().bytes },
-    findings: findings.map(({ level, subject, message, harmless = message }) => ({
+    findings: findings.map(({ level, subject, message, redacted = message }) => ({
       level,
       subject,
-      message: harmless,
+      message: redacted,
     })),
-    settings: config ? settingsOf(config, { flags, env }).flatMap(harmlessSetting) : [],
+    settings: config ? settingsOf(config, { flags, env }).flatMap(redactedSetting) : [],
     variables: Object.keys(env).filter((name) => name.startsWith('GODWIT_')),
     ...(client && { metrics: await metrics(client), sessions: await sessions(client, hash) }),
   }
@@ -65,7 +65,7 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
 const choices = new Set([...keysOf()].filter(({ schema }) => 'enum' in schema).map(({ key }) => key))
 
 /** Other texts, such as names of files, users, tenants and topics, are left out. */
-function harmlessSetting({ key, value, source }: Setting): readonly object[] {
+function redactedSetting({ key, value, source }: Setting): readonly object[] {
   if (/^(permissions|tenants)\b/.test(key)) return []
   const isChoice = choices.has(key.replace(/\.\d+/g, '[]'))
   const isShown =

@@ -7,17 +7,17 @@ import { checkNamedFiles } from '../config/check.ts'
 import type { Finding } from './finding.ts'
 
 const dayMs = 86_400_000
-const soonDays = 21
+const warningDays = 21
 
 /** Checks the configuration, the files that it names, and its certificates. */
 export async function configurationFindings(config: Config): Promise<readonly Finding[]> {
   const { problems, warnings } = await checkNamedFiles(config)
   const findings: Finding[] = []
-  if (problems.length > 0) findings.push(mistakes(problems))
+  if (problems.length > 0) findings.push(problemsFinding(problems))
   else findings.push({ level: 'ok', subject: 'configuration', message: 'it is valid' })
   if (warnings.length > 0)
     findings.push({
-      ...mistakes(warnings),
+      ...problemsFinding(warnings),
       level: 'warning',
       advice: 'correct these places; the broker starts in spite of them',
     })
@@ -35,8 +35,8 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
   return findings
 }
 
-/** Messages contain values, which may be secrets in the wrong place. */
-export function mistakes(problems: readonly Problem[]): Finding {
+/** The messages quote values, which may be secrets, so the support bundle gets only the positions. */
+export function problemsFinding(problems: readonly Problem[]): Finding {
   const places = problems.map(({ line, column }) =>
     line === undefined ? 'a flag, variable or file' : `${line}:${column}`,
   )
@@ -45,7 +45,7 @@ export function mistakes(problems: readonly Problem[]): Finding {
     subject: 'configuration',
     message: firstProblems(problems).join('; '),
     advice: 'correct these places; godwit config check shows them, too',
-    harmless: `mistakes at ${places.slice(0, 20).join(', ')}`,
+    redacted: `mistakes at ${places.slice(0, 20).join(', ')}`,
   }
 }
 
@@ -57,7 +57,7 @@ export function expiry(url: string, expiresMs: number): Finding {
   const days = Math.floor((expiresMs - Date.now()) / dayMs)
   const date = new Date(expiresMs).toISOString().slice(0, 10)
   const subject = 'certificate'
-  if (days >= soonDays) return { level: 'ok', subject, message: `that of ${url} expires on ${date}` }
+  if (days >= warningDays) return { level: 'ok', subject, message: `that of ${url} expires on ${date}` }
   return {
     level: days < 0 ? 'error' : 'warning',
     subject,

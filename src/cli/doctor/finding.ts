@@ -7,5 +7,5 @@ export interface Finding {
   /** What to do. */
   readonly advice?: string
   /** The text for the support bundle, when the message may contain secrets. */
-  readonly harmless?: string
+  readonly redacted?: string
 }

@@ -18,9 +18,9 @@ import { maxSockets } from '../../platform/process.ts'
 import { bytesText, countText } from '../text.ts'
 import type { Finding } from './finding.ts'
 
-const fewSockets = 8192
-const littleMemory = 256 * 2 ** 20
-const littleSpace = 2 * 2 ** 30
+const minSockets = 8192
+const minMemoryBytes = 256 * 2 ** 20
+const minFreeBytes = 2 * 2 ** 30
 const slowSyncMs = 20
 /** Clocks of file systems may differ a little. */
 const clockToleranceMs = 60_000
@@ -49,18 +49,18 @@ export function openFiles(sockets: number): Finding {
   const subject = 'open files'
   if (sockets === Infinity) return { level: 'ok', subject, message: 'no limit' }
   const message = `the limit of this shell allows ${countText(sockets)} connections`
-  if (sockets >= fewSockets) return { level: 'ok', subject, message }
+  if (sockets >= minSockets) return { level: 'ok', subject, message }
   return { level: 'warning', subject, message, advice: 'for more clients: ulimit -n 65536, or LimitNOFILE= in systemd' }
 }
 
 export function memory(limitBytes: number | undefined, available = availableMemory().bytes): Finding {
   const subject = 'memory'
-  if (available < littleMemory)
+  if (available < minMemoryBytes)
     return {
       level: 'warning',
       subject,
       message: `${bytesText(available)} are available`,
-      advice: `give the broker at least ${bytesText(littleMemory)}`,
+      advice: `give the broker at least ${bytesText(minMemoryBytes)}`,
     }
   if (limitBytes !== undefined && limitBytes > available)
     return {
@@ -87,7 +87,7 @@ function disk(data: string): readonly Finding[] {
   const { bavail, bsize } = statfsSync(data)
   const free = bavail * bsize
   findings.push(
-    free < littleSpace
+    free < minFreeBytes
       ? {
           level: 'warning',
           subject,
@@ -131,7 +131,7 @@ function syncMs(data: string): number {
   }
 }
 
-/** A clock that was set back shows in files from the future. */
+/** Detects a clock that was set back by modification times in the future. */
 export function clock(data: string | undefined, nowMs: number): Finding {
   const subject = 'clock'
   const times = data === undefined ? [] : readdirSync(data).map((name) => statSync(join(data, name)).mtimeMs)

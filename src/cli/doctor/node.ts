@@ -1,7 +1,7 @@
 import type { ClusterStatus } from '../../admin/control.ts'
 import { isUnreachable } from '../check/measure.ts'
 import type { AdminClient } from '../admin/client.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import type { Finding } from './finding.ts'
 
 const orphanedDays = 30
@@ -21,7 +21,7 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
       : {
           level: 'warning',
           subject: 'sessions',
-          message: `${many(total, 'session')} offline for more than ${orphanedDays} days`,
+          message: `${plural(total, 'session')} offline for more than ${orphanedDays} days`,
           advice: `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`,
         }
   return [running, orphaned, ...(nodes.length > 1 ? links(nodes) : [])]

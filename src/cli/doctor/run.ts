@@ -2,13 +2,13 @@ import { ConfigError } from '../../config/problem.ts'
 import { AdminClient } from '../admin/client.ts'
 import { dataDirectory } from '../flags.ts'
 import { type Column, jsonLines, rowsText } from '../output.ts'
-import { load } from '../config/load.ts'
+import { loadAsStart } from '../config/load.ts'
 import type { DoctorFlags } from '../doctor.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { writeBundle } from './bundle.ts'
 import type { Finding } from './finding.ts'
 import { machineFindings } from './machine.ts'
-import { configurationFindings, mistakes } from './configuration.ts'
+import { configurationFindings, problemsFinding } from './configuration.ts'
 import { nodeFindings } from './node.ts'
 
 /** `godwit doctor`. @throws CliError with exit code 1 when there is an error */
@@ -16,10 +16,10 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   const findings: Finding[] = []
   let config
   try {
-    config = load(flags, io.env)
+    config = loadAsStart(flags, io.env)
   } catch (fault) {
     if (!(fault instanceof ConfigError)) throw fault
-    findings.push(mistakes(fault.problems))
+    findings.push(problemsFinding(fault.problems))
   }
   const data = config?.data ?? dataDirectory(flags.data, io.env)
   const tokenFile = config?.admin?.tokenFile

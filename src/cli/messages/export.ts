@@ -5,7 +5,7 @@ import { finished } from 'node:stream/promises'
 import { faultText } from '../../config/files.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
 import { jsonLines } from '../output.ts'
-import { countText, many } from '../text.ts'
+import { countText, plural } from '../text.ts'
 import { Progress } from '../progress.ts'
 
 export interface ExportPage<Cursor> {
@@ -43,12 +43,12 @@ export async function exportMessages<Cursor>(
   try {
     await (to === undefined ? write(io.stdout) : writeFile(to, io, write))
   } catch (fault) {
-    // The reader of the pipe, such as `head`, has enough.
+    // A reader such as `head` has closed the pipe, which is no error.
     if ((fault as NodeJS.ErrnoException).code !== 'EPIPE') throw fault
   } finally {
     progress.end()
   }
-  if (to !== undefined || io.stderr.isTTY) note(io, `${many(count, 'message')} exported`)
+  if (to !== undefined || io.stderr.isTTY) note(io, `${plural(count, 'message')} exported`)
 }
 
 /** Replaces the file at the end, so that an incomplete export never looks like a complete one. */
@@ -58,14 +58,14 @@ async function writeFile(path: string, io: Io, write: (out: Writable) => Promise
   const part = isSpecial ? path : `${path}.part`
   const out = createWriteStream(part, { mode: 0o600 })
   const interrupted = interruption(io)
-  const whole = async (): Promise<void> => {
+  const writeAll = async (): Promise<void> => {
     await write(out)
     out.end()
     await finished(out)
   }
   try {
     // `finished` also rejects when the file cannot be opened.
-    await Promise.race([whole(), finished(out), interrupted.asked])
+    await Promise.race([writeAll(), finished(out), interrupted.signalled])
     if (!isSpecial) renameSync(part, path)
   } catch (fault) {
     out.destroy()

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { Accepted, AcceptOptions, RefusedMessage } from '../../admin/publishing.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { countText, many } from '../text.ts'
+import { countText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { Progress } from '../progress.ts'
 import { parseRecord } from './record.ts'
@@ -27,7 +27,7 @@ interface RecordFault {
 
 interface Batch {
   readonly messages: object[]
-  /** For each message. */
+  /** The line number of each message. */
   readonly lines: number[]
   readonly faults: RecordFault[]
   skipped: number
@@ -73,14 +73,14 @@ interface ImportTotals {
   accepted: number
   expired: number
   skipped: number
-  /** The first ones. */
+  /** The first `maxFaults` of `faultCount`. */
   readonly faults: RecordFault[]
   faultCount: number
   stopped: RecordFault | undefined
 }
 
-/** A file may have millions of mistakes. */
-const mostFaults = 20
+/** Invalid lines that are listed. A file may have millions. */
+const maxFaults = 20
 
 async function send(
   file: LineFile,
@@ -90,14 +90,14 @@ async function send(
 ): Promise<ImportTotals> {
   const totals: ImportTotals = { accepted: 0, expired: 0, skipped: 0, faults: [], faultCount: 0, stopped: undefined }
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
-    const answer = messages.length === 0 ? nothing : await target.send(messages, options)
+    const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options)
     const { accepted, expired, refused, stopped } = answer
     const faultOf = ({ index, reason }: RefusedMessage): RecordFault => ({ line: lines[index]!, message: reason })
     const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
     totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
     totals.expired += expired
     totals.skipped += skipped
-    totals.faults.push(...all.slice(0, mostFaults - totals.faults.length))
+    totals.faults.push(...all.slice(0, maxFaults - totals.faults.length))
     totals.faultCount += all.length
     progress.show(() => `${options.dryRun ? 'checked' : 'imported'}: ${countText(totals.accepted)}`)
     if (stopped === undefined) continue
@@ -107,7 +107,7 @@ async function send(
   return totals
 }
 
-const nothing: Accepted = { accepted: 0, expired: 0, refused: [] }
+const emptyAnswer: Accepted = { accepted: 0, expired: 0, refused: [] }
 
 function* batches(file: LineFile, { convert }: ImportTarget): Generator<Batch, void, void> {
   const empty = (): Batch => ({ messages: [], lines: [], faults: [], skipped: 0 })
@@ -144,16 +144,16 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
   progress.end()
   if (faultCount > 0) {
     for (const line of problems(file, faults, faultCount)) note(io, line)
-    note(io, `${many(faultCount, 'line')} left out`)
+    note(io, `${plural(faultCount, 'line')} left out`)
   }
-  if (expired > 0) note(io, `${many(expired, 'expired message')} left out`)
-  if (skipped > 0) note(io, `${many(skipped, 'message')} without the retain flag left out`)
-  note(io, `${many(accepted, 'message')} ${done}`)
+  if (expired > 0) note(io, `${plural(expired, 'expired message')} left out`)
+  if (skipped > 0) note(io, `${plural(skipped, 'message')} without the retain flag left out`)
+  note(io, `${plural(accepted, 'message')} ${done}`)
 }
 
 function invalid(file: LineFile, faults: readonly RecordFault[], count: number): CliError {
   const text = problems(file, faults, count).join('\n')
-  return new CliError(Exit.failure, `nothing was imported, as ${many(count, 'line')} cannot be used:\n${text}`)
+  return new CliError(Exit.failure, `nothing was imported, as ${plural(count, 'line')} cannot be used:\n${text}`)
 }
 
 function problems({ name }: LineFile, faults: readonly RecordFault[], count: number): readonly string[] {

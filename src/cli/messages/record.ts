@@ -3,8 +3,8 @@
 
 type JsonFields = Readonly<Record<string, unknown>>
 
-/** What exports tell about a message besides its content. */
-const informative = new Set([
+/** Fields of an export that are not part of the message. */
+const metadataFields = new Set([
   'schemaVersion',
   'time',
   'dup',
@@ -29,7 +29,7 @@ export function parseRecord(line: string): JsonFields {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw new Error('it is not a JSON object')
   const fields = value as JsonFields
   const { time, properties, ...rest } = 'payloadlen' in fields ? fromMosquitto(fields) : fields
-  const known = Object.fromEntries(Object.entries(rest).filter(([name]) => !informative.has(name)))
+  const known = Object.fromEntries(Object.entries(rest).filter(([name]) => !metadataFields.has(name)))
   return { ...known, ...withAbsoluteExpiry(properties, time) }
 }
 
@@ -47,7 +47,7 @@ function withAbsoluteExpiry(properties: unknown, time: unknown): JsonFields {
 function fromMosquitto({ tst, topic, qos, retain, payload, payloadlen, properties }: JsonFields): JsonFields {
   const isJson = typeof payload !== 'string' && payloadlen !== 0
   const text = payloadlen === 0 ? '' : isJson ? JSON.stringify(payload) : (payload as string)
-  // JSON loses its spaces, but text must be complete.
+  // mosquitto_sub removes white space from JSON, so only the length of a text payload can be checked.
   if (!isJson && Buffer.byteLength(text) !== payloadlen)
     throw new Error('payload: mosquitto_sub has not written all of it, as it is not text; use godwit sub --json')
   return {

@@ -15,7 +15,7 @@ export interface Line {
 
 /** A text file that is read in pieces, and can be read again. */
 export class LineFile {
-  /** For messages. */
+  /** The name in error messages. */
   readonly name: string
   readonly #path: string
   readonly #io: Io
@@ -30,13 +30,13 @@ export class LineFile {
   /** All lines that are not blank. @throws CliError */
   *lines(): Generator<Line, void, void> {
     let number = 1
-    let begun = ''
+    let partial = ''
     for (const piece of this.#pieces()) {
-      const lines = (begun + piece).split('\n')
-      begun = lines.pop()!
+      const lines = (partial + piece).split('\n')
+      partial = lines.pop()!
       for (const text of lines) yield* this.#line(number++, text)
     }
-    yield* this.#line(number, begun)
+    yield* this.#line(number, partial)
   }
 
   *#line(number: number, text: string): Generator<Line, void, void> {
@@ -86,7 +86,7 @@ export async function withTemporaryFile<T>(
   const interrupted = interruption(io)
   try {
     const path = join(folder, 'messages')
-    return await Promise.race([work(new LineFile(name, path, io), path), interrupted.asked])
+    return await Promise.race([work(new LineFile(name, path, io), path), interrupted.signalled])
   } finally {
     interrupted.stop()
     rmSync(folder, { recursive: true, force: true })

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { QueueItem } from '../../admin/queue.ts'
 import { AdminClient } from '../admin/client.ts'
 import { type Column, numbers, printRows, shortened, showFlags, type ShowFlags } from '../output.ts'
-import { whole } from '../flags.ts'
+import { integer } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { ageText, bytesText } from '../text.ts'
 import { nameOf, type QueueFlags, queuePage, searchOf, selectionFlags, sessionCommand } from './session.ts'
@@ -22,7 +22,7 @@ interface PeekFlags extends QueueFlags, ShowFlags {
 /** `godwit queue peek`. */
 export function peekCommand(io: Io): Command {
   const command = selectionFlags(sessionCommand('peek', 'list queued and in-flight messages, the oldest first'))
-    .option('--limit <count>', 'most messages', whole(1, 1e9), 100)
+    .option('--limit <count>', 'most messages', integer(1, 1e9), 100)
     .option('--payload', 'also show the payloads')
   return showFlags(command)
     .addHelpText('after', help)
@@ -35,8 +35,8 @@ async function peek(id: string, flags: PeekFlags, io: Io): Promise<void> {
   const items: QueueItem[] = []
   let from: number | undefined
   do {
-    const asked = { from, payload, limit: Math.min(limit - items.length, 1000) }
-    const page = await queuePage(client, nameOf(id, flags), searchOf(flags), asked)
+    const range = { from, payload, limit: Math.min(limit - items.length, 1000) }
+    const page = await queuePage(client, nameOf(id, flags), searchOf(flags), range)
     items.push(...page.items)
     from = page.next
   } while (from !== undefined && items.length < limit)

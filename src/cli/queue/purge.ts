@@ -2,9 +2,9 @@ import type { Command } from 'commander'
 import type { Purged } from '../../admin/queue.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { nameOf, type QueueFlags, searchOf, selectionFlags, sessionCommand } from './session.ts'
 
@@ -37,7 +37,8 @@ export function purgeCommand(io: Io): Command {
 
 async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
   const isSelected = flags.topic !== undefined || flags.olderThan !== undefined
-  if (isSelected === (flags.all === true)) throw usage('select messages with --topic or --older-than, or give --all')
+  if (isSelected === (flags.all === true))
+    throw usageError('select messages with --topic or --older-than, or give --all')
   const client = await AdminClient.of(flags, io.env)
   const run = async (dryRun: boolean): Promise<Purged> => {
     const request = { ...nameOf(id, flags), ...searchOf(flags), inflight: flags.inflight, dryRun }
@@ -53,12 +54,14 @@ async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
   }
   const found = flags.yes && !flags.dryRun ? undefined : await run(true)
   if (flags.dryRun) return report(found!, 'would be', io)
-  if (found && found.purged > 0) await confirm(io, `Delete ${many(found.purged, 'message')} for ${escapeControls(id)}?`)
+  if (found && found.purged > 0)
+    await confirm(io, `Delete ${plural(found.purged, 'message')} for ${escapeControls(id)}?`)
   const purged = found?.purged === 0 ? found : await run(false)
   report(purged, purged.purged === 1 ? 'was' : 'were', io)
 }
 
 function report({ purged, inflight }: Purged, verb: string, io: Io): void {
-  note(io, `${many(purged, 'message')} ${verb} deleted`)
-  if (inflight > 0) note(io, `${many(inflight, 'message')} in flight ${verb === 'would be' ? 'would stay' : 'stayed'}`)
+  note(io, `${plural(purged, 'message')} ${verb} deleted`)
+  if (inflight > 0)
+    note(io, `${plural(inflight, 'message')} in flight ${verb === 'would be' ? 'would stay' : 'stayed'}`)
 }

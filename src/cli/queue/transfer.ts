@@ -2,12 +2,12 @@ import type { Command } from 'commander'
 import type { Accepted, AcceptOptions } from '../../admin/publishing.ts'
 import type { SessionName } from '../../admin/sessions.ts'
 import { AdminClient } from '../admin/client.ts'
-import { topicName, usage } from '../flags.ts'
+import { topicName, usageError } from '../flags.ts'
 import { type Io, note, silenced } from '../io.ts'
 import { exportMessages } from '../messages/export.ts'
 import { importFlags, type ImportFlags, importLines, importMessages, type ImportTarget } from '../messages/import.ts'
 import { withTemporaryFile } from '../messages/source.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { nameOf, type QueueFlags, queuePage, searchOf, selectionFlags, sessionCommand } from './session.ts'
 
 const exportHelp = `
@@ -74,10 +74,11 @@ export function replayCommand(io: Io): Command {
 
 async function replay(id: string, flags: ReplayFlags, io: Io): Promise<void> {
   const { from, toTopic, toClient, topic, olderThan } = flags
-  if (toTopic !== undefined && toClient !== undefined) throw usage('give --to-topic or --to-client, not both')
+  if (toTopic !== undefined && toClient !== undefined) throw usageError('give --to-topic or --to-client, not both')
   if (from !== undefined && (topic ?? olderThan) !== undefined)
-    throw usage('--topic and --older-than select messages of the queue, not of a file')
-  if ((from ?? toTopic ?? toClient) === undefined) throw usage('say where to: --to-topic TOPIC or --to-client CLIENT')
+    throw usageError('--topic and --older-than select messages of the queue, not of a file')
+  if ((from ?? toTopic ?? toClient) === undefined)
+    throw usageError('say where to: --to-topic TOPIC or --to-client CLIENT')
   const client = await AdminClient.of(flags, io.env)
   const target =
     toTopic === undefined
@@ -91,25 +92,25 @@ async function replay(id: string, flags: ReplayFlags, io: Io): Promise<void> {
   })
 }
 
-/** @param quiet for the progress */
+/** @param progressIo for the progress */
 async function exportQueue(
   client: AdminClient,
   id: string,
   flags: QueueFlags,
   to: string | undefined,
-  quiet: Io,
+  progressIo: Io,
   io: Io,
 ): Promise<void> {
   let missing = 0
-  await exportMessages(to, quiet, async (from?: number) => {
+  await exportMessages(to, progressIo, async (from?: number) => {
     const page = await queuePage(client, nameOf(id, flags), searchOf(flags), { from, limit: 1000, payload: true })
-    // The client has received those that are released.
+    // A released QoS 2 message has already reached the client.
     const due = page.items.filter(({ state }) => state !== 'released')
     const items = due.filter(({ payload }) => payload !== undefined)
     missing += due.length - items.length
     return { ...page, items }
   })
-  if (missing > 0) note(io, `${many(missing, 'message')} left out: damaged, or not kept after it was sent`)
+  if (missing > 0) note(io, `${plural(missing, 'message')} left out: damaged, or not kept after it was sent`)
 }
 
 function sessionTarget(client: AdminClient, name: SessionName): ImportTarget {

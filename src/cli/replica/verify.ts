@@ -13,7 +13,7 @@ import { format } from '../../store/index/format.ts'
 import { inspectStore } from '../backup/verify.ts'
 import { withFileFaults } from '../errors.ts'
 import { CliError, Exit, interruption, type Io, note } from '../io.ts'
-import { bytesText, many } from '../text.ts'
+import { bytesText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { ask, type CopyFlags, type OpenCopy, withCopy } from './copy.ts'
 
@@ -26,7 +26,7 @@ export function verify(flags: CopyFlags, io: Io): Promise<void> {
       const folder = mkdtempSync(join(tmpdir(), 'godwit-replica-'))
       const interrupted = interruption(io)
       try {
-        await Promise.race([verifyIn(folder, open, flags, io), interrupted.asked])
+        await Promise.race([verifyIn(folder, open, flags, io), interrupted.signalled])
       } finally {
         interrupted.stop()
         removeFolder(folder)
@@ -64,7 +64,7 @@ async function verifyIn(folder: string, open: OpenCopy, { json }: CopyFlags, io:
     comparedBytes > 0
       ? `${bytesText(comparedBytes)} of its log were compared with ${open.data}, and are equal`
       : `it was not compared: ${open.data} does not have its log`
-  io.stdout.write(`the ${open.title} is intact: ${many(copy.files.length, 'file')}\n${escapeControls(compared)}\n`)
+  io.stdout.write(`the ${open.title} is intact: ${plural(copy.files.length, 'file')}\n${escapeControls(compared)}\n`)
 }
 
 /** Starts again when the broker has deleted a file meanwhile. `gap`: why the copy cannot be restored. */

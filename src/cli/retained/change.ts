@@ -5,11 +5,11 @@ import type { RetainedItem, RetainedPage } from '../../admin/retained.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
-import { duration, qos, topicFilter, topicName, usage } from '../flags.ts'
+import { duration, qos, topicFilter, topicName, usageError } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { Progress } from '../progress.ts'
-import { countText, many } from '../text.ts'
+import { countText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { type SearchFlags, searchFlags, searchOf } from './search.ts'
 
@@ -47,9 +47,9 @@ export function setCommand(io: Io): Command {
     .option('--content-type <type>', 'content type, such as application/json')
     .addHelpText('after', setHelp)
     .action(async (topic: string, text: string | undefined, flags: SetFlags) => {
-      if (text === undefined && io.stdin.isTTY) throw usage('give the payload behind the topic, or on stdin')
+      if (text === undefined && io.stdin.isTTY) throw usageError('give the payload behind the topic, or on stdin')
       const payload = text === undefined ? await wholeInput(io.stdin) : Buffer.from(text)
-      if (payload.length === 0) throw usage('an empty payload would delete the message; use godwit retained rm')
+      if (payload.length === 0) throw usageError('an empty payload would delete the message; use godwit retained rm')
       const client = await AdminClient.of(flags, io.env)
       const encoding = isUtf8(payload) ? 'utf8' : 'base64'
       const { tenant, expiresIn, contentType } = flags
@@ -83,8 +83,8 @@ async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void>
   const search = searchOf(filter, flags)
   const { total = 0 } = await client.get<RetainedPage>(pathWith('/v1/retained', { ...search, limit: 1 }))
   if (total === 0) throw new CliError(Exit.notFound, `no retained message matches ${escapeControls(filter)}`)
-  if (flags.dryRun) return note(io, `${many(total, 'retained message')} would be deleted`)
-  await confirm(io, `Delete ${many(total, 'retained message')}?`, flags.yes)
+  if (flags.dryRun) return note(io, `${plural(total, 'retained message')} would be deleted`)
+  await confirm(io, `Delete ${plural(total, 'retained message')}?`, flags.yes)
   const progress = new Progress(io)
   let deleted = 0
   let cursor: string | undefined
@@ -99,5 +99,5 @@ async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void>
   } finally {
     progress.end()
   }
-  note(io, `${many(deleted, 'retained message')} ${deleted === 1 ? 'was' : 'were'} deleted`)
+  note(io, `${plural(deleted, 'retained message')} ${deleted === 1 ? 'was' : 'were'} deleted`)
 }

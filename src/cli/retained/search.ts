@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { RetainedSearch } from '../../admin/retained.ts'
-import { duration, whole } from '../flags.ts'
+import { duration, integer } from '../flags.ts'
 
 /** Flags that select retained messages. */
 export interface SearchFlags {
@@ -16,8 +16,8 @@ export function searchFlags(command: Command): Command {
     .option('--tenant <name>', 'messages of this tenant, with topics as its clients see them')
     .option('--older-than <time>', 'set at least so long ago, such as 12h or 30d', duration())
     .option('--newer-than <time>', 'set at most so long ago', duration())
-    .option('--larger-than <bytes>', 'with a larger payload', whole(0, 1e9))
-    .option('--smaller-than <bytes>', 'with a smaller payload', whole(0, 1e9))
+    .option('--larger-than <bytes>', 'with a larger payload', integer(0, 1e9))
+    .option('--smaller-than <bytes>', 'with a smaller payload', integer(0, 1e9))
 }
 
 /** The search as the admin API takes it. */

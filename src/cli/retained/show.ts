@@ -7,7 +7,7 @@ import { topicFilter } from '../flags.ts'
 import { type Column, numbers, printJson, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
 import { ageText, bytesText } from '../text.ts'
-import { inertLines } from '../terminal.ts'
+import { escapeControlsInLines } from '../terminal.ts'
 import { type SearchFlags, searchFlags, searchOf } from './search.ts'
 
 const listHelp = `
@@ -55,6 +55,6 @@ export function getCommand(io: Io): Command {
       if (flags.json) return printJson(io, message)
       const payload = Buffer.from(message.payload!, message.encoding)
       // A pipe gets exactly the payload, which may be binary.
-      io.stdout.write(io.stdout.isTTY ? `${inertLines(payload.toString())}\n` : payload)
+      io.stdout.write(io.stdout.isTTY ? `${escapeControlsInLines(payload.toString())}\n` : payload)
     })
 }

@@ -53,7 +53,7 @@ export function importCommand(io: Io): Command {
           subscriptionIds: _,
           ...message
         }: Readonly<Record<string, unknown>>): object | undefined => {
-          // Other messages that `sub` has printed.
+          // The output of `sub` also contains messages that are not retained.
           if (retain === false) return undefined
           if (message['payload'] === '') throw new Error('payload: it is empty, which would delete the message')
           return { ...message, retain: true, ...(flags.tenant !== undefined && { tenant: flags.tenant }) }

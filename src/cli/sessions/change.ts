@@ -3,10 +3,10 @@ import type { SelectedSessions, SessionSummary } from '../../admin/sessions.ts'
 import { disconnectReasons, reasonName } from '../../mqtt/reason.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
-import { reading, usage } from '../flags.ts'
+import { flagParser, usageError } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
-import { many, sum } from '../text.ts'
+import { plural, sum } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { type FilterFlags, filterFlags, filterOf } from './filters.ts'
 
@@ -41,7 +41,7 @@ interface KickFlags extends SessionActionFlags {
 /** A change of one session or of many. */
 interface SessionAction {
   readonly path: 'disconnect' | 'delete'
-  /** `Delete`, and `deleted`. */
+  /** For questions and notes: `Delete` and `deleted`. */
   readonly verb: string
   readonly done: string
   readonly options: object
@@ -53,7 +53,7 @@ export function kickCommand(io: Io): Command {
     .option(
       '--reason-code <code>',
       'reason code for MQTT 5 clients: a number or a name such as serverBusy (default: administrativeAction)',
-      reading(parseReason),
+      flagParser(parseReason),
     )
     .option('--reason <text>', 'reason string for MQTT 5 clients')
     .addHelpText('after', kickHelp)
@@ -90,10 +90,10 @@ function changeSessions(
 ): Promise<void> {
   const { tenant, user, ...filter } = filterOf(flags)
   const filters = Object.values(filter).filter((value) => value !== undefined).length
-  if (id !== undefined && filters > 0) throw usage('give a client id or filters, not both')
+  if (id !== undefined && filters > 0) throw usageError('give a client id or filters, not both')
   if (id !== undefined) return changeOne(change, { id, tenant, user }, flags, io)
   if (filters === 0 && tenant === undefined && user === undefined)
-    throw usage("give a client id, or select sessions with filters; --client '*' selects all")
+    throw usageError("give a client id, or select sessions with filters; --client '*' selects all")
   return changeMany(change, { ...filter, tenant, user }, flags, io)
 }
 
@@ -107,7 +107,7 @@ async function changeOne(
   const asks = path === 'delete' && !flags.yes
   if (flags.dryRun || asks) {
     const found = await client.post<SessionSummary>('/v1/session/show', name)
-    const messages = many(found.queued + found.inflight, 'message')
+    const messages = plural(found.queued + found.inflight, 'message')
     const text = `the session of ${escapeControls(found.client)} (${found.state}, ${messages})`
     if (flags.dryRun) return note(io, `${text} would be ${done}`)
     await confirm(io, `${verb} ${text}?`)
@@ -147,7 +147,7 @@ async function changeMany(
   requireAllNodes(answer)
 }
 
-/** A script must not take the result of some nodes for that of the cluster. @throws CliError */
+/** Fails if a node has not answered, so that a script does not rely on a partial result. @throws CliError */
 function requireAllNodes({ unreachable = [] }: NodesAnswer): void {
   const faults = unreachable.map((node) => `node ${escapeControls(node)} did not answer: its sessions are unchanged`)
   if (faults.length > 0) throw new CliError(Exit.failure, faults.join('; '))
@@ -160,7 +160,7 @@ function selectedText({ nodes }: NodesAnswer): string {
   if (sessions === 0) return none
   const online = sum(nodes, (node) => node.online)
   const messages = sum(nodes, (node) => node.messages)
-  return `${many(sessions, 'session')} (${online} connected, ${many(messages, 'message')})`
+  return `${plural(sessions, 'session')} (${online} connected, ${plural(messages, 'message')})`
 }
 
 /** @throws Error */

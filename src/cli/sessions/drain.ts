@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
 import { pathWith } from '../../admin/requests.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { decimal, whole } from '../flags.ts'
+import { decimal, integer } from '../flags.ts'
 import { interruptible, type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { Progress } from '../progress.ts'
-import { countText, many } from '../text.ts'
+import { countText, plural } from '../text.ts'
 
 const help = `
 MQTT 5 clients get the address of another node with reason code 0x9C. Others are only disconnected, and may return if no
@@ -29,7 +29,7 @@ const requestSeconds = 2
 /** `godwit sessions drain`. */
 export function drainCommand(io: Io): Command {
   return adminCommand('drain', 'send clients of a node to other nodes')
-    .requiredOption('--count <clients>', 'number of clients', whole(1, 1e9))
+    .requiredOption('--count <clients>', 'number of clients', integer(1, 1e9))
     .option('--rate <clients>', 'clients per second', decimal(0.1, 1_000_000), 100)
     .option('--node <name>', 'node of the clients (default: the one that --data or --admin selects)')
     .option('--json', 'print JSON')
@@ -54,5 +54,5 @@ async function drain({ count, rate, node, json, ...flags }: SessionDrainFlags, i
     progress.end()
   }
   if (json) printRecord(io, { disconnected: total })
-  else note(io, `${many(total, 'client')} disconnected`)
+  else note(io, `${plural(total, 'client')} disconnected`)
 }

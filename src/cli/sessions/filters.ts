@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import type { SessionFilter } from '../../admin/session-filter.ts'
-import { duration, whole } from '../flags.ts'
+import { duration, integer } from '../flags.ts'
 
 /** Flags that select sessions. */
 export interface FilterFlags {
@@ -22,8 +22,8 @@ export function filterFlags(command: Command): Command {
     .option('--tenant <name>', 'tenant of the clients')
     .addOption(new Option('--state <state>', 'only connected or only other clients').choices(['online', 'offline']))
     .option('--offline-for <time>', 'offline for at least this time, such as 12h or 30d', duration())
-    .option('--subscriptions-above <count>', 'with more subscriptions than this', whole(0, 1e9))
-    .option('--queued-above <count>', 'with more queued messages than this', whole(0, 1e9))
+    .option('--subscriptions-above <count>', 'with more subscriptions than this', integer(0, 1e9))
+    .option('--queued-above <count>', 'with more queued messages than this', integer(0, 1e9))
 }
 
 /** The filter as the admin API takes it. */

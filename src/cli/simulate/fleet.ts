@@ -14,7 +14,7 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
   const counts = { devices: flags.devices, connects: 0, drops: 0, readings: 0, states: 0, failures: 0 }
   const fleet = new SimulatedFleet({ settings, flags, counts, io })
   const interrupted = interruption(io)
-  interrupted.asked.catch((fault: CliError) => {
+  interrupted.signalled.catch((fault: CliError) => {
     // A second signal ends the process without waiting for the clean-up.
     interrupted.stop()
     fleet.stop(fault)

@@ -4,7 +4,7 @@ import type { SourceDetails } from '../../admin/sources/figures.ts'
 import { sourcePath } from '../../admin/sources/methods.ts'
 import { definitionSchemas, settingShapes, type SourceKind } from '../../admin/sources/settings.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { sourceCommand } from './command.ts'
@@ -45,7 +45,7 @@ async function add(kind: SourceKind, name: string, flags: AddSourceFlags, io: Io
   const kept = (key: string): unknown => (flags.unset?.includes(flagName(key)) ? undefined : before?.settings[key])
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
-  if (issue) throw usage(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
+  if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   const { node } = await client.put<SourceDetails>(path, settings)
   note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name}`)
   if (before && before.node !== node)

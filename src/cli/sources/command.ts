@@ -4,7 +4,7 @@ import { sourcePath } from '../../admin/sources/methods.ts'
 import type { SourceKind } from '../../admin/sources/settings.ts'
 import { isSourceName, sourceNameRule } from '../../queues/address.ts'
 import { adminCommand, type AdminFlags } from '../admin/client.ts'
-import { reading } from '../flags.ts'
+import { flagParser } from '../flags.ts'
 
 export interface SourceFlags extends AdminFlags {
   readonly node?: string
@@ -19,7 +19,7 @@ export function sourceCommand(kind: SourceKind, verb: string, description: strin
     return name
   }
   return adminCommand(verb, description)
-    .argument('<name>', `name of the ${kind}`, reading(nameOf))
+    .argument('<name>', `name of the ${kind}`, flagParser(nameOf))
     .addHelpText('after', `\nExamples:${examples.map((line) => `\n  godwit ${kind}s ${verb} ${line}`).join('')}`)
 }
 

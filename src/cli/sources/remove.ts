@@ -2,7 +2,7 @@ import type { SourceKind } from '../../admin/sources/settings.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
-import { many } from '../text.ts'
+import { plural } from '../text.ts'
 import { pathOf, type SourceFlags } from './command.ts'
 
 interface RemovalResponse {
@@ -26,9 +26,9 @@ export async function confirmedClient(
 export async function removeSource(kind: SourceKind, name: string, flags: SourceFlags, io: Io): Promise<void> {
   const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
   const { messages } = await client.delete<RemovalResponse>(pathOf(kind, name, flags))
-  note(io, `${kind} ${name} was deleted with ${many(messages, 'message')}`)
+  note(io, `${kind} ${name} was deleted with ${plural(messages, 'message')}`)
 }
 
 export function noteRemoved({ messages }: RemovalResponse, io: Io): void {
-  note(io, `${many(messages, 'message was', 'messages were')} deleted`)
+  note(io, `${plural(messages, 'message was', 'messages were')} deleted`)
 }

@@ -3,7 +3,7 @@ import { isLoopback, parseAddress, type ListenAddress } from '../../config/liste
 import { version } from '../../version.ts'
 import { shellWord } from '../terminal.ts'
 
-export interface Started {
+export interface StartInfo {
   /** With the actual ports. */
   readonly urls: readonly string[]
   /** Data directory; undefined: in memory only. */
@@ -14,7 +14,7 @@ export interface Started {
   readonly admin: string | undefined
   /** Log-in link. */
   readonly dashboard?: string | undefined
-  readonly cluster: StartedInCluster | undefined
+  readonly cluster: ClusterStartInfo | undefined
   /** Certificate of the first TLS listener, for clients that do not know its authority. */
   readonly certificate: string | undefined
   /** Clients must log in. */
@@ -25,7 +25,7 @@ export interface Started {
   readonly invocation: string
 }
 
-export interface StartedInCluster {
+export interface ClusterStartInfo {
   readonly node: string
   /** Address for other nodes. */
   readonly address: string
@@ -34,8 +34,8 @@ export interface StartedInCluster {
 }
 
 /** Text after the start of a node: addresses, data directory, and two commands to paste. */
-export function startScreen(started: Started): string {
-  const { urls, data, replica, admin, dashboard, cluster, certificate, logIns, rules, invocation } = started
+export function startScreen(info: StartInfo): string {
+  const { urls, data, replica, admin, dashboard, cluster, certificate, logIns, rules, invocation } = info
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
   const target = brokerFlags(addresses, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
@@ -45,20 +45,20 @@ export function startScreen(started: Started): string {
     data === undefined ? '  data: in memory, nothing survives a restart' : `  data: ${data}`,
     ...(replica ? [`  replica: ${replica.url}, schema ${replica.schema}, durability ${replica.durability}`] : []),
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
-    ...(admin === undefined ? [] : [`  dashboard: ${dashboard ?? withoutLink(admin, started)}`]),
+    ...(admin === undefined ? [] : [`  dashboard: ${dashboard ?? withoutLink(admin, info)}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
     '',
     'Try it, in two other terminals:',
     `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
     `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
   ]
-  if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(addresses, started))
-  if (cluster) lines.push('', ...joining(cluster, invocation))
+  if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(addresses, info))
+  if (cluster) lines.push('', ...joinHints(cluster, invocation))
   return `${lines.join('\n')}\n\n`
 }
 
 /** How to let other machines connect. */
-function localOnlyHint(addresses: readonly ListenAddress[], { logIns, cluster, invocation }: Started): string[] {
+function localOnlyHint(addresses: readonly ListenAddress[], { logIns, cluster, invocation }: StartInfo): string[] {
   if (logIns)
     return [
       'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
@@ -71,7 +71,7 @@ function localOnlyHint(addresses: readonly ListenAddress[], { logIns, cluster, i
 }
 
 /** Commands that start further nodes. */
-function joining({ address, directory }: StartedInCluster, invocation: string): string[] {
+function joinHints({ address, directory }: ClusterStartInfo, invocation: string): string[] {
   const rest = '--node NAME --cluster-listen HOST:PORT --listen URL --data DIR'
   const join = `--join ${shellWord(address)}`
   if (directory === undefined)
@@ -101,7 +101,7 @@ function brokerFlags(addresses: readonly ListenAddress[], certificate: string | 
   return `-L ${shellWord(url)}${transport === 'ws' ? '' : trust}`
 }
 
-function withoutLink(admin: string, { data, invocation }: Started): string {
+function withoutLink(admin: string, { data, invocation }: StartInfo): string {
   const how =
     data === undefined
       ? 'log in with an admin token'

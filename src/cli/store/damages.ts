@@ -1,7 +1,7 @@
 import { internalSessionText } from '../../cluster/internal-names.ts'
 import type { Damage } from '../../store/inspect/offline.ts'
 import { escapeControls } from '../terminal.ts'
-import { many, sum } from '../text.ts'
+import { plural, sum } from '../text.ts'
 
 /** Damage in the JSON output. */
 export interface PlainDamage {
@@ -26,12 +26,12 @@ const maxClients = 20
 /** Damage as text: places, causes and lost messages by client. */
 export function damageText(damage: readonly PlainDamage[]): string {
   const total = sum(damage, ({ messages }) => messages)
-  let text = `damaged: ${many(damage.length, 'place')}, ${many(total, 'message')} of queues lost\n`
+  let text = `damaged: ${plural(damage.length, 'place')}, ${plural(total, 'message')} of queues lost\n`
   for (const { place, what, records, lost } of damage) {
-    text += `\n  ${escapeControls(place)}\n    ${escapeControls(what)}${records === undefined ? '' : ` (${many(records, 'record')})`}\n`
+    text += `\n  ${escapeControls(place)}\n    ${escapeControls(what)}${records === undefined ? '' : ` (${plural(records, 'record')})`}\n`
     for (const { clientId, messages } of lost.slice(0, maxClients))
-      text += `    lost to ${escapeControls(internalSessionText(clientId) ?? JSON.stringify(clientId))}: ${many(messages, 'message')}\n`
-    if (lost.length > maxClients) text += `    and to ${many(lost.length - maxClients, 'other client')}\n`
+      text += `    lost to ${escapeControls(internalSessionText(clientId) ?? JSON.stringify(clientId))}: ${plural(messages, 'message')}\n`
+    if (lost.length > maxClients) text += `    and to ${plural(lost.length - maxClients, 'other client')}\n`
   }
   return text
 }

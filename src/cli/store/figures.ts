@@ -12,7 +12,7 @@ export interface QueueFigures {
 
 export interface FigureVolume {
   readonly messages: number
-  /** As limits count them. */
+  /** Counted as for the limits of queues. */
   readonly bytes: number
 }
 

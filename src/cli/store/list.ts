@@ -11,7 +11,7 @@ import { damageText, plainDamage } from './damages.ts'
 import { figuresOf, indexFigures, timeOf } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
 import { type ListedSession, listedSessions } from './sessions.ts'
-import { bytesText, cell, countText, many, sum, table } from '../text.ts'
+import { bytesText, cell, countText, plural, sum, table } from '../text.ts'
 
 /** Prints the sessions and retained messages of a data directory. @returns false when damage was found */
 export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<boolean> {
@@ -45,10 +45,10 @@ export async function list(directory: string, flags: StoreListFlags, io: Io): Pr
     return damage.length === 0
   }
   const { log, index, queued } = summary
-  const files = `log ${bytesText(log.bytes)} in ${many(log.segments, 'segment')}, index ${bytesText(index.bytes)}`
+  const files = `log ${bytesText(log.bytes)} in ${plural(log.segments, 'segment')}, index ${bytesText(index.bytes)}`
   io.stdout.write(
     `${escapeControls(summary.directory)}: ${files}\n` +
-      `${many(summary.sessions, 'session')}, ${many(queued.messages, 'message')} queued (${bytesText(queued.bytes)}), ` +
+      `${plural(summary.sessions, 'session')}, ${plural(queued.messages, 'message')} queued (${bytesText(queued.bytes)}), ` +
       `${countText(summary.retained.messages)} retained (${bytesText(summary.retained.bytes)})\n`,
   )
   if (sessions && sessions.length > 0) io.stdout.write(`\n${sessionTable(sessions)}`)
@@ -73,7 +73,7 @@ function sessionRow({ session, messages, bytes }: ListedSession, { lastMs, ahead
     number,
     epoch,
     ...(username !== undefined && { username }),
-    /** When the broker ended. */
+    // At the time when the broker stopped.
     connected: online,
     // JSON has no Infinity.
     expirySeconds: Number.isFinite(expirySeconds) ? expirySeconds : null,
@@ -93,7 +93,7 @@ function sessionRow({ session, messages, bytes }: ListedSession, { lastMs, ahead
   }
 }
 
-/** What was sent and awaits PUBACK or PUBREC is not kept; what awaits PUBCOMP is. */
+/** The store records only which messages wait for PUBCOMP, not which were sent. */
 function inFlight({ entries }: OfflineQueue): { released: number } {
   let released = 0
   for (let seq = entries.head; seq < entries.next; seq++)
@@ -107,7 +107,7 @@ function retainedRow(message: Message, aheadMs: number) {
 }
 
 /** Most filters in a row of the table. */
-const fewFilters = 3
+const maxFilters = 3
 
 function sessionTable(sessions: readonly SessionRow[]): string {
   const rows = sessions.map(({ clientId, epoch, connected, ends, subscriptions, queued, incoming, will }) => [
@@ -126,8 +126,8 @@ function sessionTable(sessions: readonly SessionRow[]): string {
 }
 
 function filtersText(filters: readonly string[]): string {
-  const shown = filters.slice(0, fewFilters).map(cell).join(' ')
-  return filters.length > fewFilters ? `${shown} and ${countText(filters.length - fewFilters)} more` : shown || '-'
+  const shown = filters.slice(0, maxFilters).map(cell).join(' ')
+  return filters.length > maxFilters ? `${shown} and ${countText(filters.length - maxFilters)} more` : shown || '-'
 }
 
 function retainedTable(retained: readonly RetainedRow[]): string {
@@ -141,7 +141,7 @@ function retainedTable(retained: readonly RetainedRow[]): string {
 }
 
 function more(count: number, what: string): string {
-  return count > 0 ? `and ${many(count, `more ${what}`, `more ${what}s`)}; --limit shows them\n` : ''
+  return count > 0 ? `and ${plural(count, `more ${what}`, `more ${what}s`)}; --limit shows them\n` : ''
 }
 
 /** The client id of a session, or the purpose of an internal session of the cluster. */

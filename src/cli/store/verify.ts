@@ -5,7 +5,7 @@ import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
 import { figuresOf, indexFigures, type QueueFigures, timeOf } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
-import { bytesText, countText, many, sum, table } from '../text.ts'
+import { bytesText, countText, plural, sum, table } from '../text.ts'
 
 interface Report extends QueueFigures {
   readonly directory: string
@@ -72,13 +72,13 @@ function asText(
   const id = storeId.toString(16).padStart(8, '0')
   const rows = [
     ['last active', lastHeardOf ?? 'never'],
-    ['log', `${many(log.segments, 'segment')}, ${bytesText(log.bytes)}, ${many(log.frames, 'frame')}`],
+    ['log', `${plural(log.segments, 'segment')}, ${bytesText(log.bytes)}, ${plural(log.frames, 'frame')}`],
     ['records', records.join(', ') || 'none'],
     ['to replay', bytesText(log.replayBytes)],
-    ['index', `${many(index.entries, 'entry', 'entries')}, ${bytesText(index.bytes)}`],
+    ['index', `${plural(index.entries, 'entry', 'entries')}, ${bytesText(index.bytes)}`],
     ['sessions', countText(sessions)],
-    ['queued', `${many(queued.messages, 'message')}, ${bytesText(queued.bytes)}`],
-    ['retained', `${many(retained.messages, 'message')}, ${bytesText(retained.bytes)}`],
+    ['queued', `${plural(queued.messages, 'message')}, ${bytesText(queued.bytes)}`],
+    ['retained', `${plural(retained.messages, 'message')}, ${bytesText(retained.bytes)}`],
   ]
   if (log.tornBytes > 0)
     rows.push([

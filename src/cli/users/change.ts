@@ -5,7 +5,7 @@ import { digests } from '../../platform/passwords/digests.ts'
 import { random } from '../../platform/host.ts'
 import { blockingHasher } from '../../platform/passwords/password-work.ts'
 import { confirm } from '../confirm.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import type { AddUserFlags, FileFlags } from '../users.ts'
@@ -13,7 +13,7 @@ import { changeUsers, checkName, fileOf, userMissing, readUsers } from './file.t
 import { newPassword } from './password.ts'
 
 /** Brokers do not watch the file, so that they never read a half-edited one. */
-export const atReload = ' (a running broker reads the file at SIGHUP)'
+export const reloadHint = ' (a running broker reads the file at SIGHUP)'
 
 /** `godwit users add NAME`. */
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
@@ -21,7 +21,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   const { tenant, group: groups } = flags
   checkName(name)
   if (tenant !== undefined && !isTenantName(tenant))
-    throw usage(`"${escapeControls(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
+    throw usageError(`"${escapeControls(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
   groups?.forEach((group) => checkName(group, 'group'))
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
@@ -30,7 +30,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     if (users.users.has(name)) throw userExists(name, file)
     users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
   })
-  note(io, `${escapeControls(name)} was added${atReload}`)
+  note(io, `${escapeControls(name)} was added${reloadHint}`)
 }
 
 /** `godwit users passwd NAME`. */
@@ -45,7 +45,7 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, { scram: null, ...secrets })
   })
-  note(io, `the password of ${escapeControls(name)} was changed${atReload}`)
+  note(io, `the password of ${escapeControls(name)} was changed${reloadHint}`)
 }
 
 /** `godwit users rm NAME`. */
@@ -57,14 +57,14 @@ export async function remove(name: string, flags: FileFlags & { readonly yes?: t
     if (!users.users.has(name)) throw userMissing(name, file)
     users.remove(name)
   })
-  note(io, `${escapeControls(name)} was removed${atReload}`)
+  note(io, `${escapeControls(name)} was removed${reloadHint}`)
 }
 
 export async function secretsOf(password: string, scram: boolean): Promise<{ password: string; scram?: string }> {
   const hash = await hashPassword(blockingHasher, random, Buffer.from(password))
   if (!scram) return { password: hash }
   const verifier = await makeVerifier(blockingHasher, digests, random, password)
-  if (verifier === undefined) throw usage('the password contains a character that SCRAM does not allow')
+  if (verifier === undefined) throw usageError('the password contains a character that SCRAM does not allow')
   return { password: hash, scram: verifier }
 }
 

@@ -6,7 +6,7 @@ import { usersFileOf } from '../../config/auth.ts'
 import { ConfigError } from '../../config/problem.ts'
 import { changeOwned, OwnedFileError, readOwned } from '../../platform/files/owned-file.ts'
 import { readConfigFile } from '../config/load.ts'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
@@ -18,7 +18,7 @@ export function fileOf({ file, config }: FileFlags, { env }: Io): string {
   if (config !== undefined) return usersFileIn(config)
   if (env['GODWIT_USERS_FILE']) return env['GODWIT_USERS_FILE']
   if (env['GODWIT_CONFIG']) return usersFileIn(env['GODWIT_CONFIG'])
-  throw usage('name the users file: --file FILE, or --config FILE of a broker that has one')
+  throw usageError('name the users file: --file FILE, or --config FILE of a broker that has one')
 }
 
 function usersFileIn(config: string): string {
@@ -28,17 +28,17 @@ function usersFileIn(config: string): string {
 }
 
 /** @throws CliError, ConfigError */
-export function readUsers(file: string, orNone = false): ReadonlyMap<string, FileUser> {
+export function readUsers(file: string, mayBeMissing = false): ReadonlyMap<string, FileUser> {
   let text: string
   try {
     text = readOwned(file, true)
   } catch (fault) {
-    if (orNone && (fault as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
+    if (mayBeMissing && (fault as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
     throw fault instanceof OwnedFileError ? fault : readError(file, fault, Exit.config)
   }
   const faults: LineFault[] = []
   const users = parseUsers(text, faults)
-  refuse(file, faults)
+  throwIfFaults(file, faults)
   return users
 }
 
@@ -47,21 +47,21 @@ export async function changeUsers(file: string, change: (users: UsersText) => vo
   await changeOwned(file, (text) => {
     const faults: LineFault[] = []
     const users = finish(openUsers(text ?? '', faults))
-    refuse(file, faults)
+    throwIfFaults(file, faults)
     change(users)
     return users.toString()
   })
 }
 
 /** @throws ConfigError when there are any */
-export function refuse(source: string, faults: readonly LineFault[]): void {
+export function throwIfFaults(source: string, faults: readonly LineFault[]): void {
   if (faults.length > 0) throw new ConfigError(faults.map((fault) => ({ source, ...fault })))
 }
 
 /** @throws CliError when no user can have this name */
 export function checkName(name: string, what = 'user'): void {
   if (!isName(name))
-    throw usage(
+    throw usageError(
       `"${escapeControls(name)}" cannot be the name of a ${what}: use 1 to 256 characters, and no control characters`,
     )
 }

@@ -1,38 +1,39 @@
 import { isUtf8 } from 'node:buffer'
-import { usage } from '../flags.ts'
+import { usageError } from '../flags.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
 import type { PasswordFlags } from '../users.ts'
 
 /** Longest password in CONNECT, in bytes. */
-const longest = 65_535
+const maxPasswordBytes = 65_535
 
 /**
  * Gets a new password from a file, a terminal or stdin, but never from an argument, which other users can see.
  * @throws CliError when there is none, or when the two typed passwords are different
  */
 export async function newPassword(flags: PasswordFlags, io: Io): Promise<string> {
-  const password = await anyPassword(flags, io)
-  if (password === '') throw usage('the password is empty')
-  if (/[\r\n\0]/.test(password)) throw usage('the password must be one line')
-  if (Buffer.byteLength(password) > longest) throw usage(`a password has at most ${longest} bytes`)
+  const password = await readPassword(flags, io)
+  if (password === '') throw usageError('the password is empty')
+  if (/[\r\n\0]/.test(password)) throw usageError('the password must be one line')
+  if (Buffer.byteLength(password) > maxPasswordBytes)
+    throw usageError(`a password has at most ${maxPasswordBytes} bytes`)
   return password
 }
 
-async function anyPassword({ passwordFile }: PasswordFlags, io: Io): Promise<string> {
+async function readPassword({ passwordFile }: PasswordFlags, io: Io): Promise<string> {
   if (passwordFile !== undefined) return oneLine(readFile(passwordFile))
   if (!io.stdin.isTTY) return oneLine(textOf(await wholeInput(io.stdin)))
   if (!io.stderr.isTTY)
-    throw usage('cannot ask for the password, stderr is not a terminal: use --password-file FILE or stdin')
+    throw usageError('cannot ask for the password, stderr is not a terminal: use --password-file FILE or stdin')
   const password = await askHidden(io, 'Password: ')
   if (password !== '' && (await askHidden(io, 'Repeat the password: ')) !== password)
-    throw usage('the two passwords are different')
+    throw usageError('the two passwords are different')
   return password
 }
 
 function textOf(bytes: Buffer): string {
-  if (!isUtf8(bytes)) throw usage('the password is not valid UTF-8')
+  if (!isUtf8(bytes)) throw usageError('the password is not valid UTF-8')
   return bytes.toString()
 }
 
@@ -43,7 +44,7 @@ function oneLine(text: string): string {
 /** Asks for a line that the terminal does not show. */
 async function askHidden(io: Io, question: string): Promise<string> {
   const { stdin, stderr } = io
-  if (!stdin.setRawMode) throw usage('this terminal cannot hide a password: use --password-file FILE or stdin')
+  if (!stdin.setRawMode) throw usageError('this terminal cannot hide a password: use --password-file FILE or stdin')
   stderr.write(question)
   stdin.setRawMode(true)
   try {

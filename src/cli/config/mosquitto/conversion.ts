@@ -12,16 +12,16 @@ export interface Conversion {
 }
 
 /** What Mosquitto can set for each listener, and godwit only for all. */
-type Shared = Pick<ConfListener, 'passwordFile' | 'aclFile' | 'usesIdentity'>
+type SharedSettings = Pick<ConfListener, 'passwordFile' | 'aclFile' | 'usesIdentity'>
 
 /** Converts the options, and marks each line. A listener that would allow more is left out. @throws ConfigError */
 export function convertLines(lines: readonly ConfLine[]): Conversion {
   const { global, listeners } = sectionsOf(lines)
   const all = listeners.map((section) => new ConfListener(section, global))
-  const preferred = sharedBy(all.filter(({ obstacle }) => obstacle === undefined))
+  const preferred = sharedBy(all.filter(({ unsupportedReason }) => unsupportedReason === undefined))
   const warnings: string[] = []
   const kept = all.filter((listener) => {
-    const why = listener.obstacle ?? conflict(listener, preferred)
+    const why = listener.unsupportedReason ?? conflict(listener, preferred)
     if (why === undefined) return true
     listener.line?.mark('unsupported', 'the listener is left out')
     warnings.push(`${listener.url} is left out: ${why}`)
@@ -44,7 +44,7 @@ export function convertLines(lines: readonly ConfLine[]): Conversion {
   }
 }
 
-function sharedBy(listeners: readonly ConfListener[]): Shared {
+function sharedBy(listeners: readonly ConfListener[]): SharedSettings {
   return {
     passwordFile: listeners.find(({ passwordFile }) => passwordFile !== undefined)?.passwordFile,
     aclFile: listeners.find(({ aclFile }) => aclFile !== undefined)?.aclFile,
@@ -53,7 +53,7 @@ function sharedBy(listeners: readonly ConfListener[]): Shared {
 }
 
 /** Why the listener would allow more with the shared settings. */
-function conflict(listener: ConfListener, shared: Shared): string | undefined {
+function conflict(listener: ConfListener, shared: SharedSettings): string | undefined {
   const { passwordFile = shared.passwordFile, aclFile = shared.aclFile, needsCertificate, usesIdentity } = listener
   if (passwordFile !== shared.passwordFile) return 'an earlier listener has another password_file'
   if (aclFile !== shared.aclFile) return 'an earlier listener has another acl_file'
@@ -63,7 +63,7 @@ function conflict(listener: ConfListener, shared: Shared): string | undefined {
 }
 
 /** What Mosquitto allowed on the listener, and godwit with `auth` does not. */
-function* newRefusals(listener: ConfListener, shared: Shared): Generator<string> {
+function* newRefusals(listener: ConfListener, shared: SharedSettings): Generator<string> {
   const { url, aclFile, passwordFile, allowsAnonymous, needsCertificate } = listener
   if (aclFile !== shared.aclFile) yield `${url}: the acl_file of another listener also applies here`
   if (!allowsAnonymous) return
@@ -72,7 +72,7 @@ function* newRefusals(listener: ConfListener, shared: Shared): Generator<string>
     yield `${url}: clients that send a user name now need a password from a password_file`
 }
 
-function authOf({ passwordFile, aclFile, usesIdentity }: Shared): object | undefined {
+function authOf({ passwordFile, aclFile, usesIdentity }: SharedSettings): object | undefined {
   const hasFiles = passwordFile !== undefined || aclFile !== undefined
   if (!hasFiles && !usesIdentity) return undefined
   return {

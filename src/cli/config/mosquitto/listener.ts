@@ -60,7 +60,7 @@ export class ConfListener {
   }
 
   /** Why godwit cannot have this listener; undefined if it can. */
-  get obstacle(): string | undefined {
+  get unsupportedReason(): string | undefined {
     const has = (option: string): boolean => this.#lines.has(option)
     if (this.#restriction)
       return `it could allow more without ${this.#restriction.option} at ${this.#restriction.place}`

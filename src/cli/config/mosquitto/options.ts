@@ -17,7 +17,7 @@ const ignored = byOption([
   ['set_tcp_nodelay websockets_headers_size dhparamfile retry_interval', 'godwit needs no such setting'],
 ])
 
-/** They do not decide who may connect, or which topics a client may use. */
+/** Options that can be left out safely: they do not decide who may connect, or which topics a client may use. */
 const unsupported = byOption([
   ['max_connections', 'there is no limit for a listener; see rates.connections.atOnce'],
   ['memory_limit', 'see memory.limitBytes, which limits the whole process'],
@@ -43,7 +43,7 @@ const unsupported = byOption([
 /** `security`: all listeners, or one with `per_listener_settings true`. */
 export type OptionScope = 'global' | 'security' | 'listener'
 
-/** Without them, a listener would allow more than in Mosquitto. */
+/** Unsupported options without which a listener would allow more than in Mosquitto. */
 export const restrictions = byOption<readonly [OptionScope, note: string]>([
   ['plugin auth_plugin', ['security', 'there are no plugins; see auth.http, auth.jwt and permissions']],
   ['clientid_prefixes', ['global', 'client ids cannot be restricted by a prefix']],

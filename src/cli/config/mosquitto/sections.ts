@@ -41,7 +41,7 @@ export function sectionsOf(lines: readonly ConfLine[]): Sections {
   const global = new Section()
   const byDefault = new Section()
   const listeners: Section[] = []
-  /** By file: each begins with the default listener. */
+  /** The current listener of each file. A file begins with the default listener. */
   const current = new Map<string, Section>()
   let latest = byDefault
   for (const line of lines) {

@@ -14,7 +14,7 @@ export class NotOpenError extends Error {
 }
 
 /** Promises that resolve when records of the store are durable. */
-export class Durable {
+export class DurabilityPromises {
   readonly #store: DiskStore
   /** Rejects each promise that is pending. */
   readonly #pending = new Set<(why: Error) => void>()

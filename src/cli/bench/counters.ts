@@ -1,5 +1,5 @@
 /** Counters of a run, over all clients. */
-export class Tally {
+export class BenchCounters {
   sent = 0
   /** QoS 1: PUBACK. QoS 2: PUBCOMP. */
   acked = 0
@@ -17,6 +17,6 @@ export class Tally {
   lastUs = 0
 
   reset(): void {
-    Object.assign(this, new Tally())
+    Object.assign(this, new BenchCounters())
   }
 }

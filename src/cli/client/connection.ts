@@ -9,44 +9,44 @@ export interface ConnectedOptions {
   readonly reconnect: boolean
   /** Time limit for everything, after which the command ends with exit code 27. */
   readonly waitSeconds?: number | undefined
-  /** Resolves when nobody needs the result any more; then the command succeeds. */
+  /** Resolves when stdout is closed. The command then ends with success. */
   readonly closed?: Promise<unknown>
 }
 
 /**
- * Connects, runs `work` and disconnects. A signal, the time limit or a lost connection ends `work` early: its `over` is
+ * Connects, runs `work` and disconnects. A signal, the time limit or a lost connection ends `work` early: its `ended` is
  * aborted, and the returned promise rejects with a CliError.
  * @returns the error of the connection, after which the broker may not have received everything
  */
-export async function connected(
+export async function withConnection(
   settings: ClientSettings,
   io: Io,
   { receive, reconnect, waitSeconds, closed }: ConnectedOptions,
-  work: (link: ClientLink, over: AbortSignal) => Promise<void>,
+  work: (link: ClientLink, ended: AbortSignal) => Promise<void>,
 ): Promise<Error | undefined> {
   // mqtt.js takes 0.1 s to load, so only commands that need it load it.
   const { ClientLink } = await import('./link.ts')
   const link = new ClientLink(settings, io, receive, reconnect)
   const interrupted = interruption(io)
-  const over = new AbortController()
+  const ended = new AbortController()
   let timer: NodeJS.Timeout | undefined
   const timeout = new Promise<never>((_resolve, reject) => {
-    const late = (): void => reject(new CliError(Exit.timeout, 'timed out'))
-    if (waitSeconds !== undefined) timer = setTimeout(late, waitSeconds * 1000)
+    const timeOut = (): void => reject(new CliError(Exit.timeout, 'timed out'))
+    if (waitSeconds !== undefined) timer = setTimeout(timeOut, waitSeconds * 1000)
   })
-  const ends = [interrupted.asked, timeout, ...(closed ? [closed] : [])]
+  const ends = [interrupted.signalled, timeout, ...(closed ? [closed] : [])]
   let forceClose = true
   let fault: Error | undefined
   try {
     await Promise.race([...ends, link.ready])
-    const worked = work(link, over.signal)
-    worked.catch(() => {})
-    await Promise.race([...ends, link.lost, worked])
+    const working = work(link, ended.signal)
+    working.catch(() => {})
+    await Promise.race([...ends, link.lost, working])
     forceClose = false
   } finally {
     clearTimeout(timer)
     interrupted.stop()
-    over.abort()
+    ended.abort()
     fault = await link.close(forceClose)
   }
   return fault

@@ -1,9 +1,9 @@
-export type Ending = 'done' | 'stalled' | 'timeout'
+export type RunEnd = 'done' | 'stalled' | 'timeout'
 
 /** Waits for the end of a run, with a time limit. */
-export class Watch {
+export class RunMonitor {
   readonly #deadlineUs: number
-  #poke: () => void = () => {}
+  #check: () => void = () => {}
 
   constructor(
     readonly nowUs: () => number,
@@ -13,33 +13,33 @@ export class Watch {
   }
 
   /** Checks the end condition. */
-  poke(): void {
-    this.#poke()
+  check(): void {
+    this.#check()
   }
 
-  /** @param moved a counter of progress; the run has stalled when it does not change for `settleSeconds` */
-  until(isDone: () => boolean, moved: () => number, settleSeconds: number): Promise<Ending> {
+  /** @param progress a counter of progress; the run has stalled when it does not change for `settleSeconds` */
+  until(isDone: () => boolean, progress: () => number, settleSeconds: number): Promise<RunEnd> {
     return new Promise((resolve) => {
-      let latest = moved()
+      let latest = progress()
       let latestUs = this.nowUs()
-      const end = (ending: Ending): void => {
+      const end = (ending: RunEnd): void => {
         clearInterval(timer)
-        this.#poke = () => {}
+        this.#check = () => {}
         resolve(ending)
       }
-      const look = (): void => {
+      const poll = (): void => {
         const nowUs = this.nowUs()
         if (isDone()) return end('done')
         if (nowUs > this.#deadlineUs) return end('timeout')
-        const now = moved()
+        const now = progress()
         if (now !== latest) [latest, latestUs] = [now, nowUs]
         else if (nowUs - latestUs > settleSeconds * 1e6) end('stalled')
       }
-      const timer = setInterval(look, 50)
-      this.#poke = () => {
+      const timer = setInterval(poll, 50)
+      this.#check = () => {
         if (isDone()) end('done')
       }
-      look()
+      poll()
     })
   }
 }
