@@ -15,7 +15,7 @@ const slow = [
   'test/aedes/aedes.test.ts',
   'test/aedes/crash.test.ts',
   'test/cli/bench.test.ts',
-  'test/cli/cluster-rotate-key.test.ts',
+  'test/cli/cluster/rotate-key.test.ts',
   'test/cli/messages-cluster.test.ts',
   'test/cli/three-nodes.test.ts',
   'test/clients/matrix.test.ts',

@@ -316,8 +316,8 @@ function recentMessages(broker: Broker, session: Session, topic: string): Recent
   const { events, store } = broker.parts
   const recent: RecentMessage[] = []
   const found = events.read({ client: clientIdOf(session.clientId), limit: 1000 }).events
-  for (const { type, packet, topic: possible, reason = '', wallMs, count } of found) {
-    if (possible !== topic || (type !== 'dropped' && packet !== 'PUBLISH')) continue
+  for (const { type, packet, topic: eventTopic, reason = '', wallMs, count } of found) {
+    if (eventTopic !== topic || (type !== 'dropped' && packet !== 'PUBLISH')) continue
     const times = count === 1 ? '' : ` (${count} times)`
     recent.push({ state: type === 'dropped' ? 'dropped' : 'refused', text: `${reason}${times}`, wallMs })
   }

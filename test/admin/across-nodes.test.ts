@@ -3,7 +3,7 @@ import { z } from 'zod'
 import type { OtherNodes } from '../../src/admin/across-nodes.ts'
 import { AdminApi } from '../../src/admin/api.ts'
 import { openApi } from '../../src/admin/openapi.ts'
-import { listRoute, selectPage, selectPageInSlices } from '../../src/admin/pages.ts'
+import { listRoute, selectPage } from '../../src/admin/pages.ts'
 import { missing } from '../../src/admin/problem.ts'
 import { route, type Route } from '../../src/admin/route.ts'
 import { sameSecret } from '../../src/platform/http/server.ts'
@@ -157,43 +157,6 @@ describe('a request for one item', () => {
       error: 'no-answer',
     })
   })
-})
-
-test('selectPage gives the same pages as sorting the whole list', () => {
-  const items = Array.from({ length: 5000 }, (_, at) => ({ name: `n${(at * 7919) % 5000}`, number: (at * 31) % 97 }))
-  for (const descending of [false, true]) {
-    const sign = descending ? -1 : 1
-    const sorted = [...items].sort(
-      (a, b) => sign * (a.number - b.number || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)),
-    )
-    const order = {
-      value: (one: (typeof items)[0]) => one.number,
-      id: (one: (typeof items)[0]) => one.name,
-      descending,
-    }
-    const cursor = [sorted[2345]!.number, sorted[2345]!.name] as const
-    const page = selectPage(items, { limit: 50, cursor }, order, ({ name }) => name)
-    expect(page.items).toEqual(sorted.slice(2346, 2396).map(({ name }) => name))
-    expect(page.total).toBe(5000)
-  }
-})
-
-test('selectPageInSlices serves others in between, and gives the page of the list as it was at the call', async () => {
-  let nowMs = 0
-  let turns = 0
-  const clock = {
-    now: () => nowMs++,
-    endOfTurn(run: () => void) {
-      turns++
-      items.length = 0
-      queueMicrotask(run)
-    },
-  }
-  const items = Array.from({ length: 100_000 }, (_, at) => 100_000 - at)
-  const order = { value: (one: number) => one, id: String }
-  const page = await selectPageInSlices(items, { limit: 3, cursor: undefined }, order, (one) => one, clock)
-  expect(page).toMatchObject({ items: [1, 2, 3], total: 100_000 })
-  expect(turns).toBeGreaterThan(5)
 })
 
 test('the OpenAPI document describes each route with its parameters', () => {

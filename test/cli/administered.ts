@@ -1,4 +1,5 @@
 import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'
+import { RawClient } from '../support/raw.ts'
 import { type Given, Godwit, godwit } from './godwit.ts'
 
 /** A broker with an admin listener, and commands that find it by its data folder. */
@@ -19,3 +20,24 @@ export async function startAdministered(options: TestBrokerOptions = {}): Promis
     start: (args, given) => new Godwit([...args, '--data', data], given),
   }
 }
+
+const kept = { clean: false, properties: { sessionExpiryInterval: 3600 } }
+
+/** `lamp` is offline with one queued message on `plant/light`, and has lost one of QoS 0. */
+export async function brokerWithQueue() {
+  const broker = await startAdministered()
+  const lamp = await RawClient.connect(broker, 5, { clientId: 'lamp', ...kept })
+  await lamp.subscribe('plant/#', 1)
+  await lamp.disconnect()
+  const publisher = await RawClient.connect(broker, 5, { clientId: 'switch' })
+  publisher.publish('plant/light', 'on', { qos: 1, messageId: 1 }).publish('plant/light', 'off').publish('other', 'x')
+  await publisher.expect('puback')
+  await publisher.expectQuiet()
+  return { ...broker, publisher }
+}
+
+export const cells = (text: string): string[][] =>
+  text
+    .replace(/\n$/, '')
+    .split('\n')
+    .map((line) => line.split('\t'))

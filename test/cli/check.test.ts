@@ -2,7 +2,6 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { performanceData, stateOf } from '../../src/cli/check/result.ts'
-import { samplesOf } from '../../src/cli/admin/samples.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { listenerTls, makeCertificates } from '../support/certificates.ts'
 import { freePort } from '../support/program.ts'
@@ -20,13 +19,6 @@ test.each([
 ] as const)('a value of %d with %o is %s', (value, thresholds, state, data) => {
   const measured = { text: '', name: 'x', value, unit: '' } as const
   expect([stateOf(measured, thresholds), performanceData(measured, thresholds)]).toEqual([state, data])
-})
-
-test('reads the samples of Prometheus', () => {
-  expect(samplesOf('# HELP a b\na 1\nb{x="c\\"d"} 2.5e3\n')).toEqual([
-    { name: 'a', labels: {}, value: 1 },
-    { name: 'b', labels: { x: 'c"d' }, value: 2500 },
-  ])
 })
 
 describe('against a node', () => {

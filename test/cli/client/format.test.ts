@@ -13,7 +13,7 @@ const zone = /GMT([+-]\d{4})/.exec(at.toString())![1]!
 
 function formatted(format: string, given = message): string {
   return parseFormat(format)
-    .parts.map(({ format: make }) => make(given)?.toString() ?? '')
+    .parts.map(({ format }) => format(given)?.toString() ?? '')
     .join('')
 }
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { AuthFiles } from '../support/auth.ts'
-import { adminNode } from './node.ts'
+import { AuthFiles } from '../../support/auth.ts'
+import { adminNode } from '../node.ts'
 
 async function start() {
   const files = new AuthFiles()

@@ -2,8 +2,8 @@ import { chmodSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { temporary } from '../support/program.ts'
-import { Godwit, godwit } from './godwit.ts'
+import { temporary } from '../../support/program.ts'
+import { Godwit, godwit } from '../godwit.ts'
 
 const head = '# Plant\nlogLevel:   warn\npermissions:\n# operators\n'
 const first = "- effect: allow\n  who: everybody # all\n  actions: [ publish ]\n  topics:\n    - '#'\n"

@@ -4,10 +4,10 @@ import { writeFileSync } from 'node:fs'
 import { once } from 'node:events'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { WebSocketServer, createWebSocketStream } from 'ws'
-import { temporary } from '../support/program.ts'
-import { listen, startAedes } from './brokers.ts'
-import { Godwit, godwit } from './godwit.ts'
-import { startSocksProxy } from './socks.ts'
+import { temporary } from '../../support/program.ts'
+import { listen, startAedes } from '../brokers.ts'
+import { Godwit, godwit } from '../godwit.ts'
+import { startSocksProxy } from '../socks.ts'
 
 // Connections by TCP, WebSocket, proxies and local addresses.
 

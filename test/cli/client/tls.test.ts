@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { createServer, type TlsOptions } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createWebSocketStream, WebSocketServer } from 'ws'
-import { listen, startAedes, type TestBroker } from './brokers.ts'
-import { makeCertificate, type CertificateFiles } from './certificates.ts'
-import { godwit } from './godwit.ts'
+import { listen, startAedes, type TestBroker } from '../brokers.ts'
+import { makeCertificate, type CertificateFiles } from '../certificates.ts'
+import { godwit } from '../godwit.ts'
 
 let folder: string
 let ours: CertificateFiles

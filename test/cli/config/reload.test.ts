@@ -1,37 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { onTestFinished, describe, expect, test } from 'vitest'
-import type { ReloadReport } from '../../src/admin/configuration.ts'
-import { temporaryFolder } from '../support/broker.ts'
-import { Godwit, godwit } from './godwit.ts'
-
-/** A broker that `godwit start` runs with a configuration file. */
-async function started(text: string) {
-  const folder = temporaryFolder()
-  const data = join(folder, 'data')
-  const file = join(folder, 'godwit.yaml')
-  const write = (more: string): void =>
-    writeFileSync(file, `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nadmin: { listen: 127.0.0.1:0 }\n${more}\n`)
-  write(text)
-  const command = new Godwit(['start', '-c', file, '--data', data], { env: { GODWIT_DURABILITY: 'fsync' } })
-  onTestFinished(async () => {
-    command.signal('SIGTERM')
-    await command.code
-  })
-  await Promise.race([command.out.until('Try it'), command.code])
-  const port = /tcp:\/\/127\.0\.0\.1:(\d+)/.exec(command.out.text)![1]!
-  const run = (...args: string[]) => godwit([...args, '--data', data])
-  const subscriber = async (id: string, topic: string): Promise<Godwit> => {
-    const client = new Godwit(['sub', '-p', port, '-i', id, '-t', topic, '-d'])
-    onTestFinished(async () => {
-      client.signal('SIGTERM')
-      await client.code
-    })
-    await client.err.until('received SUBACK')
-    return client
-  }
-  return { command, write, run, subscriber, file }
-}
+import { describe, expect, test } from 'vitest'
+import type { ReloadReport } from '../../../src/admin/configuration.ts'
+import { started } from '../started.ts'
 
 describe('config reload', () => {
   test('applies the file, and reports changes and what needs a restart', async () => {
@@ -94,25 +65,4 @@ test('config diff compares a file with the running node', async () => {
   const { code, out } = await run('config', 'diff', file)
   expect(code).toBe(1)
   expect(out).toContain('overflow\treject\tdrop-newest\tat a reload')
-})
-
-describe('log level', () => {
-  test('changes one component, and returns to the configured level', async () => {
-    const { run, subscriber, command } = await started('logLevel: info')
-    expect((await run('log', 'level')).out).toContain('alone\tbroker\tinfo\t\n')
-    const changed = await run('log', 'level', 'debug', '--component', 'broker', '--for', '1h')
-    expect(changed.out).toMatch(/^NODE\tCOMPONENT\tLEVEL\tUNTIL\nalone\tbroker\tdebug\t2\d{3}-.*Z\n$/)
-    await subscriber('lamp', 'a')
-    expect(command.err.text).toContain('"client":"lamp"')
-    expect((await run('log', 'level')).out).toContain('alone\tstore\tinfo\t\n')
-    await run('log', 'level', 'configured', '--component', 'broker')
-    await subscriber('door', 'a')
-    expect(command.err.text).not.toContain('"client":"door"')
-  })
-
-  test('refuses unknown levels and components', async () => {
-    expect(await godwit(['log', 'level', 'loud'])).toMatchObject({ code: 2, out: '' })
-    expect(await godwit(['log', 'level', 'debug', '--component', 'x'])).toMatchObject({ code: 2, out: '' })
-    expect(await godwit(['log', 'level', '--for', '1m'])).toMatchObject({ code: 2, out: '' })
-  })
 })

@@ -2,8 +2,8 @@ import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { parseToken } from '../../src/platform/identity/join-token.ts'
-import { godwit } from './godwit.ts'
+import { parseToken } from '../../../src/platform/identity/join-token.ts'
+import { godwit } from '../godwit.ts'
 
 let folder: string
 let directory: string

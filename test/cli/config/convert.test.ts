@@ -2,9 +2,9 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { temporary } from '../support/program.ts'
-import { makeCertificate } from './certificates.ts'
-import { godwit } from './godwit.ts'
+import { temporary } from '../../support/program.ts'
+import { makeCertificate } from '../certificates.ts'
+import { godwit } from '../godwit.ts'
 
 let folder: string
 /** In `text`, "@" stands for the folder and ";" for a line end. */

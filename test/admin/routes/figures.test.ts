@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import type { Refusals } from '../../src/admin/routes/figures.ts'
-import { Denied } from '../../src/access/hooks.ts'
-import { dialed, gone, greeted } from '../platform/net/kit.ts'
-import { AuthFiles } from '../support/auth.ts'
-import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
-import { listenerTls, makeCertificates } from '../support/certificates.ts'
-import { RawClient } from '../support/raw.ts'
+import type { Refusals } from '../../../src/admin/routes/figures.ts'
+import { Denied } from '../../../src/access/hooks.ts'
+import { dialed, gone, greeted } from '../../platform/net/kit.ts'
+import { AuthFiles } from '../../support/auth.ts'
+import { startBroker, temporaryFolder, type TestBroker } from '../../support/broker.ts'
+import { listenerTls, makeCertificates } from '../../support/certificates.ts'
+import { RawClient } from '../../support/raw.ts'
 
 // Refused connections are counted, and the admin listener returns the counts.
 

@@ -1,0 +1,33 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
+import { temporaryFolder } from '../support/broker.ts'
+import { Godwit, godwit } from './godwit.ts'
+
+/** A broker that `godwit start` runs with a configuration file. */
+export async function started(text: string) {
+  const folder = temporaryFolder()
+  const data = join(folder, 'data')
+  const file = join(folder, 'godwit.yaml')
+  const write = (more: string): void =>
+    writeFileSync(file, `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nadmin: { listen: 127.0.0.1:0 }\n${more}\n`)
+  write(text)
+  const command = new Godwit(['start', '-c', file, '--data', data], { env: { GODWIT_DURABILITY: 'fsync' } })
+  onTestFinished(async () => {
+    command.signal('SIGTERM')
+    await command.code
+  })
+  await Promise.race([command.out.until('Try it'), command.code])
+  const port = /tcp:\/\/127\.0\.0\.1:(\d+)/.exec(command.out.text)![1]!
+  const run = (...args: string[]) => godwit([...args, '--data', data])
+  const subscriber = async (id: string, topic: string): Promise<Godwit> => {
+    const client = new Godwit(['sub', '-p', port, '-i', id, '-t', topic, '-d'])
+    onTestFinished(async () => {
+      client.signal('SIGTERM')
+      await client.code
+    })
+    await client.err.until('received SUBACK')
+    return client
+  }
+  return { command, write, run, subscriber, file }
+}
