@@ -1,6 +1,6 @@
 import { parser } from 'mqtt-packet'
 import { type BenchVersion, disconnectFrame, type Login } from './frames.ts'
-import { PayloadChecker } from './payload-checker.ts'
+import type { PayloadChecker } from './payload-checker.ts'
 import type { BenchSender, BenchSocket } from './sender.ts'
 import type { BenchCounters } from './counters.ts'
 

@@ -1,6 +1,6 @@
 import { orderBytes, publisherAt, sequenceAt, stampAt, stampBytes } from './frames.ts'
-import { Histogram } from './histogram.ts'
-import { BenchCounters } from './counters.ts'
+import type { Histogram } from './histogram.ts'
+import type { BenchCounters } from './counters.ts'
 
 export interface PayloadCheckerOptions {
   /** Number of publishers whose order is checked; 0: none. */

@@ -10,7 +10,7 @@ import type { RunEnd } from './monitor.ts'
 
 const batchBytes = 65_536
 
-type Figures = BenchOutcome['figures']
+type BenchFigures = BenchOutcome['figures']
 
 /** One load: the warm-up, or the measurement. */
 interface Phase {
@@ -136,7 +136,7 @@ export class PublishRun {
     bench.addProblem(gaps, 'messages were missing when a later one came')
   }
 
-  #figures({ messages, seconds, cpuShare }: Phase, connectSeconds: number): Figures {
+  #figures({ messages, seconds, cpuShare }: Phase, connectSeconds: number): BenchFigures {
     const { mode, qos, publishers, subscribers, size: sizeBytes, window, offline } = this.#options
     const { sent, acked, received, duplicates, outOfOrder } = this.#bench.counters
     const expected = messages * this.#deliveries
@@ -154,7 +154,7 @@ export class PublishRun {
     }
   }
 
-  #latencyFigures(): Figures {
+  #latencyFigures(): BenchFigures {
     if (!this.#latency) return {}
     const [p50Us, p99Us, p999Us, maxUs] = quantilesOf(this.#latency.delivery)
     const [ackP50Us, ackP99Us, ackP999Us, ackMaxUs] = quantilesOf(this.#latency.ack)

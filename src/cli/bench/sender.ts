@@ -1,5 +1,5 @@
 import { type FrameBatch, publisherAt, sequenceAt, stampAt } from './frames.ts'
-import { Histogram } from './histogram.ts'
+import type { Histogram } from './histogram.ts'
 import type { BenchCounters } from './counters.ts'
 
 export interface BenchSocket {
