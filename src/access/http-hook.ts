@@ -43,8 +43,7 @@ export class HttpHook implements Authenticator {
   constructor(
     service: HttpService,
     digests: DigestFunctions,
-    random: Random,
-    clock: Pick<Clock, 'now' | 'wall'>,
+    { clock, random }: { readonly clock: Pick<Clock, 'now' | 'wall'>; readonly random: Random },
     settings: HttpHookSettings,
   ) {
     this.#service = service

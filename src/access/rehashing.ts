@@ -2,6 +2,12 @@ import { BusyError, type Bytes, type Log, type PasswordHasher, type Random } fro
 import { hashPassword, parseHash, type PasswordHash } from './password-hash.ts'
 import type { PasswordTable } from './passwords.ts'
 
+interface RehashingHost {
+  readonly hasher: PasswordHasher
+  readonly random: Random
+  readonly log: Log
+}
+
 export interface NewHash {
   readonly old: string
   readonly new: string
@@ -17,22 +23,18 @@ export type SaveHashes = (hashes: ReadonlyMap<string, NewHash>) => Promise<void>
  *   correct password ─▶ new argon2id hash ─▶ one write for all new hashes ─▶ `PasswordTable`
  */
 export class Rehashing {
-  readonly #hasher: PasswordHasher
-  readonly #random: Random
+  readonly #host: RehashingHost
   readonly #book: PasswordTable
   readonly #save: SaveHashes
-  readonly #log: Log
   /** Users whose hash is being replaced. */
   readonly #begun = new Set<string>()
   #ready = new Map<string, NewHash>()
   #saving: Promise<void> | undefined
 
-  constructor(hasher: PasswordHasher, random: Random, book: PasswordTable, save: SaveHashes, log: Log) {
-    this.#hasher = hasher
-    this.#random = random
+  constructor(host: RehashingHost, book: PasswordTable, save: SaveHashes) {
+    this.#host = host
     this.#book = book
     this.#save = save
-    this.#log = log
   }
 
   /** Call it with each correct password. The promise is for tests. */
@@ -40,12 +42,12 @@ export class Rehashing {
     if (!hash.weak || this.#begun.has(username)) return
     this.#begun.add(username)
     try {
-      const text = await hashPassword(this.#hasher, this.#random, password)
+      const text = await hashPassword(this.#host.hasher, this.#host.random, password)
       this.#ready.set(username, { old: hash.text, new: text })
       await (this.#saving ??= this.#saveAll())
     } catch (fault) {
       if (!(fault instanceof BusyError))
-        this.#log.warn({ user: username, fault: (fault as Error).message }, 'a weak hash of a password stays')
+        this.#host.log.warn({ user: username, fault: (fault as Error).message }, 'a weak hash of a password stays')
     } finally {
       this.#begun.delete(username)
     }

@@ -270,7 +270,7 @@ export class ClusterNode implements Cluster {
   locateSession(request: SessionRequest, then: (decision: SessionDecision) => void): void {
     if (this.#drain) return then(useAnotherServer(this.#drain.nextAddress()))
     // A drain may begin while another node hands the session over.
-    this.handover.enter(request, (decision) =>
+    this.handover.locateSession(request, (decision) =>
       then(this.#drain ? useAnotherServer(this.#drain.nextAddress()) : decision),
     )
   }

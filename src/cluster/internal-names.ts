@@ -26,14 +26,10 @@ export function internalSessionText(clientId: string): string | undefined {
   if (clientId === selfName) return '(cluster: this node)'
   const stored = storedSessionText(clientId)
   if (stored !== undefined) return `(${stored})`
-  const describe = ([prefix, text]: readonly [string, string]): string | undefined => {
-    if (!clientId.startsWith(prefix)) return undefined
+  for (const [prefix, text] of kinds) {
+    if (!clientId.startsWith(prefix)) continue
     const rest = clientId.slice(prefix.length)
     return `(cluster: ${text} ${isOfClient.has(prefix) ? rest : rest.slice(0, rest.lastIndexOf('/'))})`
-  }
-  for (const kind of kinds) {
-    const text = describe(kind)
-    if (text !== undefined) return text
   }
   return `(cluster: ${clientId.slice(1)})`
 }

@@ -44,7 +44,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
     jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall())),
     certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
-    http: () => new HttpHook(client!, digests, random, clock, auth.http!),
+    http: () => new HttpHook(client!, digests, host, auth.http!),
   }
   const scramUsers = auth.scram && auth.users ? scramOf(auth.users.users, host.decoyKey) : undefined
   return {
@@ -60,27 +60,18 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
 
 function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInHost): Authenticator {
   const book = new PasswordTable(users)
-  const rehashing = new Rehashing(
-    host.hasher,
-    host.random,
-    book,
+  const rehashing = new Rehashing(host, book, (hashes) => {
+    for (const hash of hashes.values()) host.rehashed.set(hash.new, hash.old)
     // A deleted file is not created again.
-    (hashes) => {
-      for (const hash of hashes.values()) host.rehashed.set(hash.new, hash.old)
-      return changeOwned(file, (text) =>
-        text === undefined ? undefined : inSlices(withHashes(text, hashes), host.clock),
-      )
-    },
-    host.log,
-  )
+    return changeOwned(file, (text) =>
+      text === undefined ? undefined : inSlices(withHashes(text, hashes), host.clock),
+    )
+  })
   return new PasswordAuthenticator('users', book, host.check, (...proof) => void rehashing.proved(...proof))
 }
 
 function scramOf(users: ReadonlyMap<string, FileUser>, decoyKey: Bytes): ScramUsers {
-  const known = [...users].flatMap(([name, { scram, tenant, groups }]) => {
-    const more = { ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
-    return scram ? [[name, { scram, ...more }] as const] : []
-  })
+  const known = [...users].flatMap(([name, { scram, ...rest }]) => (scram ? [[name, { ...rest, scram }] as const] : []))
   return new ScramUsers(new Map(known), digests, decoyKey)
 }
 

@@ -32,7 +32,7 @@ class FakeService {
     }
     const clock = { now: () => this.nowMs, wall: () => this.wallMs }
     const given = { concurrency: 2, waiting: 2, cacheSeconds: 10, cacheEntries: 3, ...settings }
-    this.hook = new HttpHook(service, digests, new SeededRandom(1), clock, given)
+    this.hook = new HttpHook(service, digests, { clock, random: new SeededRandom(1) }, given)
   }
 
   async ask(credentials: Credentials, body?: unknown, status?: number): Promise<unknown> {

@@ -21,11 +21,9 @@ class RehashingSetup {
   text = `# ours\nusers:\n${[1, 2, 3].map((at) => `  u${at}: { password: "${this.book.get(`u${at}`)!.password.text}", groups: [g] } # ${at}\n`).join('')}`
   readonly #log: Log = { debug() {}, info() {}, error() {}, warn: (fields) => this.warnings.push(fields) }
   readonly rehashing = new Rehashing(
-    this.hasher,
-    new SeededRandom(2),
+    { hasher: this.hasher, random: new SeededRandom(2), log: this.#log },
     this.book,
     (hashes) => this.#save(hashes),
-    this.#log,
   )
 
   #save(hashes: ReadonlyMap<string, NewHash>): Promise<void> {

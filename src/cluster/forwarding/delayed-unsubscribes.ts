@@ -5,6 +5,18 @@ import type { NodeId } from '../transport/peers.ts'
 /** After this time a node knows the tables of all others, over a new link or from the digests of a node that has links to them. */
 export const delayMs = 2000
 
+export interface DelayedUnsubscribesParts {
+  now(): number
+  /** Is there a link to each live node? */
+  isLinkedToAll(): boolean
+  /** Are there removals of the node that were not passed to `delay` yet? */
+  keepsRemoved(node: NodeId): boolean
+  /** Applies a value of a node's table. */
+  change(node: NodeId, key: string, value: number): void
+  /** Starts the fence `id` of a node. */
+  fence(node: NodeId, id: number): void
+}
+
 interface DelayedChanges {
   /** New values by key, in the order in which they are due. */
   readonly keys: Map<string, { readonly value: number; readonly dueMs: number }>
@@ -24,38 +36,18 @@ interface DelayedChanges {
  * Messages for shared subscriptions are returned by the old node and sent to the new one (`UnservedMessages`).
  */
 export class DelayedUnsubscribes {
-  readonly #now: () => number
-  readonly #hearsAll: () => boolean
-  readonly #keepsRemoved: (node: NodeId) => boolean
+  readonly #parts: DelayedUnsubscribesParts
   /** Fences that wait until `keepsRemoved` is false. */
   readonly #heldFences = new Map<NodeId, number[]>()
-  readonly #change: (node: NodeId, key: string, value: number) => void
-  readonly #fence: (node: NodeId, id: number) => void
   readonly #linkedMs = new Map<NodeId, number>()
   readonly #delayed = new Map<NodeId, DelayedChanges>()
 
-  /**
-   * @param hearsAll is there a link to each live node?
-   * @param keepsRemoved are there removals of the node that were not passed to `delay` yet?
-   * @param change applies a value of a node's table
-   * @param fence starts the fence `id` of a node
-   */
-  constructor(
-    now: () => number,
-    hearsAll: () => boolean,
-    keepsRemoved: (node: NodeId) => boolean,
-    change: (node: NodeId, key: string, value: number) => void,
-    fence: (node: NodeId, id: number) => void,
-  ) {
-    this.#now = now
-    this.#hearsAll = hearsAll
-    this.#keepsRemoved = keepsRemoved
-    this.#change = change
-    this.#fence = fence
+  constructor(parts: DelayedUnsubscribesParts) {
+    this.#parts = parts
   }
 
   linked(node: NodeId): void {
-    this.#linkedMs.set(node, this.#now())
+    this.#linkedMs.set(node, this.#parts.now())
   }
 
   /** The node repeats its fences on the next link. */
@@ -74,7 +66,7 @@ export class DelayedUnsubscribes {
     }
     const known = delayed?.keys.get(key)
     if (known === undefined && !(isPersistent(key, before) && this.mayMissMoves(node))) return false
-    const change = { value, dueMs: known?.dueMs ?? this.#now() + delayMs }
+    const change = { value, dueMs: known?.dueMs ?? this.#parts.now() + delayMs }
     if (delayed) delayed.keys.set(key, change)
     else this.#delayed.set(node, { keys: new Map([[key, change]]), fences: [] })
     return true
@@ -82,7 +74,7 @@ export class DelayedUnsubscribes {
 
   /** May a session have moved from this node to one whose table is not known yet? */
   mayMissMoves(node: NodeId): boolean {
-    return this.#now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs || !this.#hearsAll()
+    return this.#parts.now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs || !this.#parts.isLinkedToAll()
   }
 
   /** Starts a fence of a node, after the delayed changes. */
@@ -90,9 +82,9 @@ export class DelayedUnsubscribes {
     const delayed = this.#delayed.get(node)
     const held = this.#heldFences.get(node)
     if (held) held.push(id)
-    else if (this.#keepsRemoved(node)) this.#heldFences.set(node, [id])
-    else if (delayed) delayed.fences.push({ id, dueMs: this.#now() + delayMs })
-    else this.#fence(node, id)
+    else if (this.#parts.keepsRemoved(node)) this.#heldFences.set(node, [id])
+    else if (delayed) delayed.fences.push({ id, dueMs: this.#parts.now() + delayMs })
+    else this.#parts.fence(node, id)
   }
 
   /** The node was evicted: applies its changes now. */
@@ -103,11 +95,11 @@ export class DelayedUnsubscribes {
 
   tick(): void {
     for (const [node, ids] of this.#heldFences) {
-      if (this.#keepsRemoved(node)) continue
+      if (this.#parts.keepsRemoved(node)) continue
       this.#heldFences.delete(node)
       for (const id of ids) this.fence(node, id)
     }
-    for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#now())
+    for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#parts.now())
   }
 
   #apply(node: NodeId, nowMs: number): void {
@@ -117,10 +109,11 @@ export class DelayedUnsubscribes {
     for (const [key, { value, dueMs }] of keys) {
       if (dueMs > nowMs) break
       keys.delete(key)
-      this.#change(node, key, value)
+      this.#parts.change(node, key, value)
     }
     if (keys.size === 0) this.#delayed.delete(node)
-    while (fences.length > 0 && (keys.size === 0 || fences[0]!.dueMs <= nowMs)) this.#fence(node, fences.shift()!.id)
+    while (fences.length > 0 && (keys.size === 0 || fences[0]!.dueMs <= nowMs))
+      this.#parts.fence(node, fences.shift()!.id)
   }
 }
 

@@ -100,13 +100,13 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.incarnation = incarnation
     this.settings = parts.settings
     this.#subscriptions = parts.subscriptions
-    this.#delayedUnsubscribes = new DelayedUnsubscribes(
-      () => this.now(),
-      parts.isLinkedToAll,
-      parts.keepsRemoved,
-      (node, key, value) => this.#subscriptions.changed(this.queueTo(node), key, value),
-      (node, id) => this.queueTo(node).fence(id),
-    )
+    this.#delayedUnsubscribes = new DelayedUnsubscribes({
+      now: () => this.now(),
+      isLinkedToAll: parts.isLinkedToAll,
+      keepsRemoved: parts.keepsRemoved,
+      change: (node, key, value) => this.#subscriptions.changed(this.queueTo(node), key, value),
+      fence: (node, id) => this.queueTo(node).fence(id),
+    })
     this.#unserved = new UnservedMessages(
       () => this.now(),
       (unserved, group) => this.#moveUnserved(unserved, group),

@@ -53,7 +53,7 @@ const slowBytes = 4 * 1024 * 1024
  * There is one stream for each start of this node. Those of earlier starts are sent first and end when they are empty.
  */
 export class NodeQueue implements StreamLink {
-  // `SubscribeRequests`: shared subscriptions do not use them for nodes, which `RemoteGroup` selects.
+  // Required by `Subscriber`, but unused: `RemoteGroup` selects the node for a shared subscription.
   readonly online = true
   readonly room = 0
   readonly node: NodeId
@@ -92,7 +92,7 @@ export class NodeQueue implements StreamLink {
   }
 
   #add(id: number, number: number): OutgoingStream {
-    const stream = new OutgoingStream(id, number, streamName(this.node, id), this, this.#context, () => this.pump())
+    const stream = new OutgoingStream({ id, number, clientId: `${outPrefix}${this.node}/${id}` }, this, this.#context)
     this.streams.push(stream)
     this.#context.internalSessions.add(stream)
     return stream
@@ -148,7 +148,7 @@ export class NodeQueue implements StreamLink {
     return this.#current().push(message, options, stored, this.linked && !this.storing, wait)
   }
 
-  /** `SubscribeRequests`: the other node checks the rights of its sessions. */
+  /** For `Subscriber`: the other node checks the rights of its sessions. */
   mayReceive(): boolean {
     return true
   }
@@ -330,10 +330,6 @@ export class NodeQueue implements StreamLink {
     )
     if (next < Infinity) this.#context.soon(() => this.#persistQueued(next))
   }
-}
-
-function streamName(node: NodeId, id: number): string {
-  return `${outPrefix}${node}/${id}`
 }
 
 /** The node and the stream of an internal session; undefined if the client id has another prefix. */

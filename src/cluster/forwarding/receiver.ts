@@ -45,13 +45,12 @@ class IncomingStream extends InternalSession {
   readonly #store: Store
 
   constructor(
-    readonly origin: NodeId,
+    origin: NodeId,
     readonly id: number,
-    number: number,
     store: Store,
-    recovered: Pick<RecoveredSession, 'incoming' | 'epoch'>,
+    recovered: StoredStream,
   ) {
-    super(number, `${inPrefix}${origin}/${id}`)
+    super(recovered.number, `${inPrefix}${origin}/${id}`)
     this.epoch = recovered.epoch
     this.#store = store
     this.#recovered = recovered.incoming
@@ -134,7 +133,7 @@ class IncomingStream extends InternalSession {
 }
 
 const noGroups: readonly string[] = []
-const newStream: Pick<RecoveredSession, 'incoming' | 'epoch'> = { incoming: [], epoch: 0 }
+type StoredStream = Pick<RecoveredSession, 'number' | 'incoming' | 'epoch'>
 
 /**
  * Receives the messages of one other node.
@@ -169,7 +168,7 @@ export class StreamReceiver {
   }
 
   restore(id: number, recovered: RecoveredSession): void {
-    this.#add(id, recovered.number, recovered)
+    this.#add(id, recovered)
   }
 
   restoreSerial({ number, epoch }: RecoveredSession): void {
@@ -268,12 +267,13 @@ export class StreamReceiver {
     this.#context.store.ended(this.#storedSerial.number)
   }
 
-  #add(id: number, number?: number, recovered = newStream): IncomingStream {
+  #add(id: number, recovered?: StoredStream): IncomingStream {
     const { store, internalSessions } = this.#context
-    const stream = new IncomingStream(this.node, id, number ?? store.newSessionNumber(), store, recovered)
+    const stored = recovered ?? { number: store.newSessionNumber(), incoming: [], epoch: 0 }
+    const stream = new IncomingStream(this.node, id, store, stored)
     this.#streams.set(id, stream)
     internalSessions.add(stream)
-    if (number === undefined && stream.number !== 0) store.session(stream)
+    if (recovered === undefined && stream.number !== 0) store.session(stream)
     return stream
   }
 

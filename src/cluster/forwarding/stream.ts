@@ -65,6 +65,8 @@ export interface StreamLink {
   /** No messages may be sent now. */
   readonly congested: boolean
   write(message: Message, qos: QoS, dup: boolean, position: StreamPosition, recipients: PublishRecipients): void
+  /** Sends what waits. Called when a message was read from disk. */
+  pump(): void
 }
 
 /** A message of a stream. */
@@ -86,6 +88,8 @@ interface StreamMessage {
  * The sequence number of a message never changes, so the receiver detects messages that are sent again.
  */
 export class OutgoingStream extends InternalSession implements OutboxSender {
+  /** The incarnation of this node when the stream began; unique among its streams to the same node. */
+  readonly id: number
   readonly outbox: Outbox
   /** The position of this stream in the last `streams` frame. */
   index = 0
@@ -98,7 +102,6 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   readonly #inFlight = new InFlightBytes()
   readonly #link: StreamLink
   readonly #context: OutboxContext
-  readonly #onFetched: () => void
   /** Publishers that wait for messages, in the order of the messages, from #firstWait on. */
   readonly #waits: { readonly seq: number; readonly wait: RemoteAckCounter }[] = []
   #firstWait = 0
@@ -118,22 +121,15 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   #resendFromLsn: Lsn = 0
   #resendFromState: 'current' | 'recorded' | 'written' = 'current'
 
-  /**
-   * @param id the incarnation of this node when the stream began; unique among its streams to the same node
-   * @param onFetched called when a message was read from disk
-   */
   constructor(
-    readonly id: number,
-    number: number,
-    clientId: string,
+    { id, number, clientId }: Pick<OutgoingStream, 'id' | 'number' | 'clientId'>,
     link: StreamLink,
     context: OutboxContext,
-    onFetched: () => void,
   ) {
     super(number, clientId)
+    this.id = id
     this.#link = link
     this.#context = context
-    this.#onFetched = onFetched
     this.outbox = new Outbox(this, context)
   }
 
@@ -394,7 +390,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     this.#context.store.fetch(lsn, (found) => {
       this.#fetching = 0
       if (!found || !this.outbox.readable(lsn)) this.outbox.dropDamaged(lsn)
-      this.#onFetched()
+      this.#link.pump()
     })
   }
 }

@@ -34,7 +34,11 @@ export class AntiEntropy {
   readonly #random: Random
   readonly #verifications: Verifications
 
-  constructor(peers: Peers, replicas: Replicas, receiver: GossipReceiver, clock: Clock, random: Random) {
+  constructor(
+    { peers, clock, random }: { peers: Peers; clock: Clock; random: Random },
+    replicas: Replicas,
+    receiver: GossipReceiver,
+  ) {
     this.#peers = peers
     this.#replicas = replicas
     this.#receiver = receiver

@@ -68,7 +68,9 @@ export class Confirmations {
   /** Returns how many have ended. Callbacks run at the end, because they may add new ones. */
   #end(isDue: (pending: PendingConfirmation) => boolean, confirmed: boolean): number {
     const ended: PendingConfirmation[] = []
-    this.#pending = this.#pending.filter((pending) => !isDue(pending) || (ended.push(pending), false))
+    const waiting: PendingConfirmation[] = []
+    for (const pending of this.#pending) (isDue(pending) ? ended : waiting).push(pending)
+    this.#pending = waiting
     for (const { then } of ended) then(confirmed)
     return ended.length
   }

@@ -85,7 +85,7 @@ export class Gossip implements ClusterModule {
   #hasOwnChanges = false
 
   constructor(options: GossipOptions) {
-    const { clock, random, peers } = options
+    const { clock, peers } = options
     const settings = { ...defaultSettings, ...options.settings }
     this.#replicas = createReplicas(options, settings)
     this.#timeSlice = new TimeSlice(clock, settings.sliceMs, () => this.#work())
@@ -100,7 +100,7 @@ export class Gossip implements ClusterModule {
       maxOwners: settings.maxOwners,
       listeners: this.#listeners,
     })
-    this.#antiEntropy = new AntiEntropy(peers, this.#replicas, this.#receiver, clock, random)
+    this.#antiEntropy = new AntiEntropy(options, this.#replicas, this.#receiver)
     this.#confirmations = new Confirmations(clock, (node, version) => this.#sender.hasConfirmed(node, version))
     this.own = new LocalReplica(this.#replicas.own, () => this.#ownChanged())
     this.#stopTicking = clock.every(settings.digestMs, () => this.#tick())

@@ -11,10 +11,10 @@ export interface SessionClaim {
   readonly persistent: boolean
 }
 
-// A claim is an entry in the table of its node. The key is 'c' and a hash of the client id. The value is epoch * 2, plus 1 for a
-// session that outlives its connection. The hash has 64 bits and is keyed for each cluster, so tables do not contain client ids.
+// A claim is an entry in the table of its node, see `gossip/keys.ts`. The hash of the client id has 64 bits and is keyed for each
+// cluster, so tables do not contain client ids.
 
-/** The sessions that this node claims. Compares them with the claims of the other nodes. */
+/** The sessions that this node claims. */
 export class SessionClaims {
   readonly #own: { set(key: string, value: number): void }
   readonly #hash: KeyedHash
@@ -56,7 +56,7 @@ export class SessionClaims {
     return key
   }
 
-  /** Withdraws a claim that `linger` has kept, unless the client has a session here again. */
+  /** Withdraws a claim that `hold` has kept, unless the client has a session here again. */
   release(key: string): void {
     if (!this.#sessions.has(key)) this.#own.set(key, 0)
   }
@@ -74,7 +74,7 @@ export class SessionClaims {
     this.#own.set(relayKeyOf(this.keyOf(clientId)), 0)
   }
 
-  /** The session here for whose client another node has set `stragglerKey`. */
+  /** The session here for whose client another node has set this relay key. */
   relayedSession(key: string): Session | undefined {
     return this.#sessions.get(claimKey(keyName(key)))
   }
@@ -82,21 +82,6 @@ export class SessionClaims {
   /** The session here that has this claim key. */
   sessionOf(key: string): Session | undefined {
     return this.#sessions.get(key)
-  }
-
-  static read(node: NodeId, value: number): SessionClaim {
-    return { node, epoch: claimedEpoch(value), persistent: value % 2 === 1 }
-  }
-
-  /** The strongest claim in the tables of the other nodes; undefined when none has one. */
-  best(tables: Iterable<readonly [NodeId, number]>): SessionClaim | undefined {
-    let best: SessionClaim | undefined
-    for (const [node, value] of tables) {
-      if (value === 0) continue
-      const claim = SessionClaims.read(node, value)
-      if (best === undefined || beats(claim.epoch, node, best.epoch, best.node)) best = claim
-    }
-    return best
   }
 }
 

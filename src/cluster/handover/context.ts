@@ -9,7 +9,7 @@ import type { Store } from '../../store/port.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { InternalSessions } from '../internal-sessions.ts'
 import type { KnownNodes } from '../known-nodes.ts'
-import { type SessionClaims, relayKeyOf } from './claims.ts'
+import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
 import { type Epochs, isLater } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
 import { SessionNoteWriter } from './session-notes.ts'
@@ -150,6 +150,18 @@ export class HandoverContext {
   sendTaken(to: NodeId, id: number, confirmed: boolean): void {
     const isKnown = confirmed && this.unreachable().length === 0
     this.send(to, FrameType.taken, id, (writer) => writer.u8(isKnown ? 1 : 0))
+  }
+
+  /** The highest claim of another node for a client id; undefined if there is none. */
+  bestClaim(clientId: string): SessionClaim | undefined {
+    const { claims, tables } = this.parts
+    let best: SessionClaim | undefined
+    for (const [node, value] of tables(claims.keyOf(clientId))) {
+      const epoch = claimedEpoch(value)
+      if (value > 0 && (best === undefined || beats(epoch, node, best.epoch, best.node)))
+        best = { node, epoch, persistent: value % 2 === 1 }
+    }
+    return best
   }
 
   /** Does another node relay late messages for the session of this claim key? */

@@ -1,8 +1,8 @@
 import type { Message } from '../../mqtt/message.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { RecoveredSession, Store } from '../../store/port.ts'
+import type { Store } from '../../store/port.ts'
 import { groupOf } from './entry-frame.ts'
-import type { SessionNoteWriter, SessionNotes } from './session-notes.ts'
+import type { SessionNoteWriter } from './session-notes.ts'
 import type { ReceivedSummary, LastReceived } from './snapshot-frame.ts'
 import { seenPrefix } from '../internal-names.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -31,8 +31,6 @@ export interface DuplicateFilterParts {
 export class DuplicateFilter {
   readonly #parts: DuplicateFilterParts
   readonly #sessions = new Map<Session, FilteredSession>()
-  /** By client id, until the session is restored. */
-  readonly #recovered = new Map<string, SessionNotes>()
   /** Nodes that were asked to confirm that all earlier messages have arrived. */
   readonly #queriedNodes = new Set<NodeId>()
 
@@ -40,27 +38,12 @@ export class DuplicateFilter {
     this.#parts = parts
   }
 
-  restore(sessions: readonly RecoveredSession[]): void {
-    for (const recovered of sessions) {
-      const { clientId } = recovered
-      if (!clientId.startsWith(seenPrefix)) continue
-      this.#recovered.set(clientId.slice(seenPrefix.length), this.#parts.notes.restore(recovered))
-    }
-  }
-
   sessionRestored(session: Session): void {
-    const notes = this.#recovered.get(session.clientId)
+    const notes = this.#parts.notes.takeRecovered(seenPrefix + session.clientId)
     if (notes === undefined) return
-    this.#recovered.delete(session.clientId)
     const { received, directSince } = ReceivedMessages.recover(notes)
     if (directSince.size > 0) this.#parts.directSince.set(session, directSince)
     this.#add(session, received)
-  }
-
-  /** All sessions are restored: deletes the notes of those that no longer exist. */
-  deleteUnusedNotes(): void {
-    for (const notes of this.#recovered.values()) notes.end()
-    this.#recovered.clear()
   }
 
   has(session: Session): boolean {

@@ -70,6 +70,7 @@ export function readEntry(reader: RecordReader, self: NodeId, topics: TopicTable
   return { seq, entry: bits & 0x1f, message, options: { subscriptionIds: ids, shared: groups[0] }, origin }
 }
 
+export const noOptions: DeliveryOptions = { subscriptionIds: undefined, shared: undefined }
 const noPublisher = { connection: undefined }
 
 /** Stands for a message of which only the packet id is known. */

@@ -2,7 +2,7 @@ import type { Message } from '../../mqtt/message.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, type Lsn, type Store } from '../../store/port.ts'
-import { emptyMessage, EntryWriter, groupOf } from './entry-frame.ts'
+import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -38,6 +38,11 @@ export interface ExportProgress {
  *   entry … ─▶ all messages that were sent to this node have arrived (`isFenced`) ─▶ entry … ─▶ complete
  */
 export class ExportedSession {
+  readonly to: NodeId
+  readonly id: number
+  readonly session: Session
+  /** Only the queue is sent: the receiver merges it into a newer session. */
+  readonly isOffer: boolean
   /** The receiver has all entries before this one; -1 until `complete` is sent. */
   completedTo = -1
   /** New messages go to the receiver directly, except from the nodes below. */
@@ -60,13 +65,13 @@ export class ExportedSession {
   readonly #context: ExportedSessionContext
 
   constructor(
-    readonly to: NodeId,
-    readonly id: number,
-    readonly session: Session,
-    /** Only the queue is sent: the receiver merges it into a newer session. */
-    readonly isOffer: boolean,
+    { to, id, session, isOffer }: Pick<ExportedSession, 'to' | 'id' | 'session' | 'isOffer'>,
     context: ExportedSessionContext,
   ) {
+    this.to = to
+    this.id = id
+    this.session = session
+    this.isOffer = isOffer
     this.#context = context
     this.#entries = new EntryWriter(context.peers.self)
     this.#next = session.outbox?.head ?? 0
@@ -168,5 +173,3 @@ export class ExportedSession {
     })
   }
 }
-
-const noOptions = { subscriptionIds: undefined, shared: undefined }

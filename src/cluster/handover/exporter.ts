@@ -1,5 +1,5 @@
 import type { Session } from '../../sessions/session.ts'
-import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
+import { type Lsn, skipsWaiting } from '../../store/port.ts'
 import { resumedEpoch } from './epochs.ts'
 import type { SessionNotes } from './session-notes.ts'
 import { type FenceExtent, type LastReceived, writeSessionSnapshot } from './snapshot-frame.ts'
@@ -12,7 +12,7 @@ import {
   transferKey,
 } from './context.ts'
 import { ExportedSession, type ExportedSessionContext, type ExportProgress } from './exported-session.ts'
-import { isForeign, type RequiredOwner } from './owner-field.ts'
+import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
 import { givenPrefix } from '../internal-names.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -74,8 +74,6 @@ export class SessionExporter {
   readonly #mayHaveMoved = new Map<Session, ReadonlyMap<NodeId, number>>()
   /** Both of these maps in the store. */
   readonly #notes = new Map<Session, SessionNotes>()
-  /** By client id, until the session is restored. */
-  readonly #recovered = new Map<string, SessionNotes>()
   readonly #heldClaims = new Map<string, HeldClaim>()
 
   constructor(context: HandoverContext, effects: ExporterEffects) {
@@ -83,30 +81,15 @@ export class SessionExporter {
     this.#effects = effects
   }
 
-  restore(sessions: readonly RecoveredSession[]): void {
-    for (const recovered of sessions) {
-      const { clientId } = recovered
-      if (!clientId.startsWith(givenPrefix)) continue
-      this.#recovered.set(clientId.slice(givenPrefix.length), this.#context.notes.restore(recovered))
-    }
-  }
-
   sessionRestored(session: Session): void {
-    const notes = this.#recovered.get(session.clientId)
+    const notes = this.#context.notes.takeRecovered(givenPrefix + session.clientId)
     if (notes === undefined) return
-    this.#recovered.delete(session.clientId)
     this.#notes.set(session, notes)
     for (const note of notes) {
       const { to, at, missed, heard } = JSON.parse(note) as StoredExport
       this.#setResult(session, to, { completedTo: at, missingNodes: missed })
       this.#mayHaveMoved.set(session, new Map(heard))
     }
-  }
-
-  /** All sessions are restored: deletes the notes of those that no longer exist. */
-  deleteUnusedNotes(): void {
-    for (const notes of this.#recovered.values()) notes.end()
-    this.#recovered.clear()
   }
 
   #setResult(session: Session, to: NodeId, result: ExportResult): void {
@@ -149,7 +132,7 @@ export class SessionExporter {
     return this.#exports.size + this.#invitations.size
   }
 
-  get full(): boolean {
+  get #isFull(): boolean {
     return this.#exports.size >= maxTransfers
   }
 
@@ -170,6 +153,23 @@ export class SessionExporter {
     return true
   }
 
+  /**
+   * Offers the queue of a session for a merge with the client's session on another node. Pass the result to `add`.
+   * @param isRelayed the queue contains late messages for that session
+   * @returns undefined if that is not possible now
+   */
+  sendOffer(session: Session, to: NodeId, clientId: string, isRelayed: boolean): ExportedSession | undefined {
+    if (this.#isFull || !this.#context.isLive(to)) return undefined
+    const id = this.#context.nextId(to)
+    const isSent = this.#context.send(to, FrameType.offer, id, (writer) => {
+      writer.text(clientId)
+      writer.u8(isRelayed ? 1 : 0)
+      if (this.#context.parts.broker().requiresLogIn && session.username !== undefined)
+        writeOwner(writer, session.username)
+    })
+    return isSent ? new ExportedSession({ to, id, session, isOffer: true }, this.#exportContext) : undefined
+  }
+
   onTake(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
     const known = this.#context.sessions.get(clientId)
     // It has moved or ended since the other node read the claim.
@@ -177,7 +177,7 @@ export class SessionExporter {
     // Before a clean start: another user must not end the session either.
     if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
     const current = this.#bySession.get(known)
-    if (this.full || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
+    if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // The client has connected to yet another node.
     if (current) this.preempt(current)
@@ -201,7 +201,7 @@ export class SessionExporter {
         now,
       ),
     )
-    const exported = new ExportedSession(to, id, session, false, this.exportContext)
+    const exported = new ExportedSession({ to, id, session, isOffer: false }, this.#exportContext)
     exported.receivedUpTo = receivedUpTo
     this.add(exported)
   }
@@ -387,10 +387,12 @@ export class SessionExporter {
     for (const [key, { deadlineMs }] of this.#heldClaims) if (deadlineMs < now) this.#releaseClaim(key)
   }
 
-  get exportContext(): ExportedSessionContext {
+  get #exportContext(): ExportedSessionContext {
     const { peers, store, topics } = this.#context.parts
     return {
-      ...{ peers, store, topics },
+      peers,
+      store,
+      topics,
       now: () => this.#context.now,
       unreachable: () => this.#context.unreachable(),
       completed: (exported) => this.#storeResult(exported),

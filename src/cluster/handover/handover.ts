@@ -167,15 +167,14 @@ export class Handover implements ClusterModule {
 
   restore(sessions: readonly RecoveredSession[]): void {
     this.#importer.restore(sessions)
-    this.#exporter.restore(sessions)
-    this.#context.duplicates.restore(sessions)
+    this.#context.notes.restore(sessions)
     this.#relay.restore(sessions)
   }
 
   // ── clients ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** See `Cluster.enter`. */
-  enter(request: SessionRequest, decide: (decision: SessionDecision) => void): void {
+  /** See `Cluster.locateSession`. */
+  locateSession(request: SessionRequest, decide: (decision: SessionDecision) => void): void {
     const { clientId, connectNumber } = request
     const waiting: WaitingClient = { request, decide, deadlineMs: this.#context.now + progressTimeoutMs }
     const earlier = this.#importer.waitingClient(clientId) ?? this.#waiting.get(clientId)
@@ -218,7 +217,7 @@ export class Handover implements ClusterModule {
   }
 
   #decide(waiting: WaitingClient): void {
-    const { claims, tables, peers, epochs } = this.#parts
+    const { peers, epochs } = this.#parts
     const { request, decide } = waiting
     const session = this.#context.sessions.get(request.clientId)
     const exported = session && this.#exporter.bySession(session)
@@ -226,7 +225,7 @@ export class Handover implements ClusterModule {
       if (exported.isComplete || exported.isOffer) return this.#retryLater(waiting)
       this.#exporter.preempt(exported)
     }
-    const best = claims.best(tables(claims.keyOf(request.clientId)))
+    const best = this.#context.bestClaim(request.clientId)
     if (session) {
       if (best && !beats(session.epoch, peers.self, best.epoch, best.node)) return this.#retryLater(waiting)
       if (!request.clean && this.#mayBeOutdated(session)) return this.#retryLater(waiting)
@@ -333,10 +332,9 @@ export class Handover implements ClusterModule {
   }
 
   #onInvite(from: NodeId, id: number, clientId: string): void {
-    const { accepts, claims, tables } = this.#parts
-    const best = claims.best(tables(claims.keyOf(clientId)))
+    const best = this.#context.bestClaim(clientId)
     const isRequested =
-      accepts() &&
+      this.#parts.accepts() &&
       best?.node === from &&
       this.#context.sessions.get(clientId) === undefined &&
       !this.#importer.has(clientId) &&
@@ -357,7 +355,7 @@ export class Handover implements ClusterModule {
     const pending = this.#importer.find(from, id)
     if (pending === undefined) return
     const unreachable = readUnreachable(reader)
-    // Earlier releases do not send `released`, and do not announce it.
+    // The last field announces `released`. Earlier releases send neither.
     this.#importer.onComplete(pending, unreachable, reader.left > 0 && reader.u8() === 1)
   }
 
@@ -388,8 +386,6 @@ export class Handover implements ClusterModule {
     this.#exporter.onInvitationRefused(from, id)
   }
 
-  linked(): void {}
-
   unlinked(node: NodeId): void {
     this.#parts.nodes.unlinked(node)
     this.#importer.unlinked(node)
@@ -403,8 +399,7 @@ export class Handover implements ClusterModule {
     const waiting = [...this.#waiting.values()]
     this.#waiting.clear()
     for (const client of waiting) this.#waitOrDecide(client)
-    this.#exporter.deleteUnusedNotes()
-    this.#context.duplicates.deleteUnusedNotes()
+    this.#context.notes.deleteUnused()
     this.#merger.tick()
     this.#relay.tick()
   }

@@ -6,6 +6,7 @@ import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type Lsn, type QueueView } from '../../store/port.ts'
 import { InternalSession } from '../internal-sessions.ts'
+import type { HandoverParts } from './context.ts'
 import type { TransferredEntry } from './entry-frame.ts'
 import { movedEpoch } from './epochs.ts'
 import type { SessionSnapshot, ReceivedSummary, LastReceived } from './snapshot-frame.ts'
@@ -97,17 +98,12 @@ export class ImportedSession {
   readonly #received: ReceivedMessages
 
   /** @param number of the session in the store; 0: it is not stored */
-  constructor(
-    clientId: string,
-    snapshot: SessionSnapshot,
-    { sessions, tree }: { readonly sessions: SessionContext; readonly tree: SubscriptionTree<Session> },
-    number: number,
-    self: NodeId,
-  ) {
+  constructor(clientId: string, snapshot: SessionSnapshot, number: number, { broker, peers }: HandoverParts) {
+    const { sessions, tree } = broker()
     this.#snapshot = snapshot
     this.#received = new ReceivedMessages(snapshot.receivedUpTo, snapshot)
     this.#tree = tree
-    this.#self = self
+    this.#self = peers.self
     this.session = restoredSession(clientId, snapshot, sessions, number)
     this.partial = new PartialSession(this.session, snapshot)
     this.#buffer = new ImportBuffer(clientId, snapshot.expirySeconds, sessions)

@@ -143,9 +143,9 @@ export class SessionImporter {
   }
 
   onGiven(pending: PendingImport, snapshot: SessionSnapshot): void {
-    const { store, internalSessions, peers, topics, broker } = this.#context.parts
+    const { store, internalSessions, topics } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
-    const imported = new ImportedSession(pending.clientId, snapshot, broker(), number, peers.self)
+    const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
     pending.imported = imported
     if (number !== 0) {
       internalSessions.add(imported.partial)

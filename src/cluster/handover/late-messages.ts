@@ -6,16 +6,20 @@ import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type RecoveredSession } from '../../store/port.ts'
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
-import { ExportedSession } from './exported-session.ts'
-import { isForeign, writeOwner } from './owner-field.ts'
+import { isForeign } from './owner-field.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { FrameType } from '../transport/wire.ts'
 import type { ReceivedSummary } from './snapshot-frame.ts'
 
 /** Copies entry `seq` of the queue of `from` to `session`, if `isFor` accepts the message. */
 type CopyEntry = (session: Session, from: Session, seq: number, isFor?: (message: Message) => boolean) => void
 
 const prefix = '\0moved/'
+
+interface RelayState {
+  readonly pendingNodes: readonly NodeId[]
+  readonly floors: ReadonlyMap<NodeId, number>
+  readonly recovered?: RecoveredSession
+}
 
 /** Takes the place of a session that has moved to another node, and receives the messages that nodes still send here. */
 class RelayedSession extends Session {
@@ -33,13 +37,7 @@ class RelayedSession extends Session {
   /** The session had received everything of these nodes up to these messages. */
   readonly #floors: ReadonlyMap<NodeId, number>
 
-  constructor(
-    clientId: string,
-    context: SessionContext,
-    pendingNodes: readonly NodeId[],
-    floors: ReadonlyMap<NodeId, number>,
-    recovered?: RecoveredSession,
-  ) {
+  constructor(clientId: string, context: SessionContext, { pendingNodes, floors, recovered }: RelayState) {
     super(prefix + clientId, Infinity, context, recovered?.subscriptions)
     this.pendingNodes = new Set(pendingNodes)
     this.fencedNodes = recovered && new Set()
@@ -93,7 +91,11 @@ export class LateMessageRelay {
     for (const recovered of sessions) {
       if (!recovered.clientId.startsWith(prefix)) continue
       const clientId = recovered.clientId.slice(prefix.length)
-      const relayed = new RelayedSession(clientId, this.#context.sessions, [], new Map(), recovered)
+      const relayed = new RelayedSession(clientId, this.#context.sessions, {
+        pendingNodes: [],
+        floors: new Map(),
+        recovered,
+      })
       relayed.number = recovered.number
       relayed.epoch = recovered.epoch
       relayed.username = recovered.username
@@ -111,7 +113,7 @@ export class LateMessageRelay {
     if (known) this.#end(known)
     if (pendingNodes.length === 0) return
     const floors = this.#context.duplicates.floorsOf(moved)
-    const relayed = new RelayedSession(clientId, this.#context.sessions, pendingNodes, floors)
+    const relayed = new RelayedSession(clientId, this.#context.sessions, { pendingNodes, floors })
     this.#store(relayed, moved)
     this.#add(relayed)
     const isFor = ({ origin, serial }: Message) =>
@@ -192,11 +194,10 @@ export class LateMessageRelay {
 
   #update(relayed: RelayedSession): void {
     const { pendingNodes, fencedNodes, sinceMs } = relayed
-    const { claims, tables } = this.#context.parts
     const clientId = relayed.relayedClientId
     const session = this.#context.sessions.get(clientId)
     if (session) this.sessionReturned(session)
-    const best = claims.best(tables(claims.keyOf(clientId)))
+    const best = this.#context.bestClaim(clientId)
     const knowsAll = fencedNodes === undefined || this.#context.now - sinceMs > discoveryMs
     // The session has ended.
     if (best === undefined && !session && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
@@ -238,16 +239,8 @@ export class LateMessageRelay {
   }
 
   #offer(relayed: RelayedSession, node: NodeId): void {
-    if (this.#exporter.full || !this.#context.isLive(node)) return
-    const id = this.#context.nextId(node)
-    const isSent = this.#context.send(node, FrameType.offer, id, (writer) => {
-      writer.text(relayed.relayedClientId)
-      writer.u8(1)
-      if (this.#context.parts.broker().requiresLogIn && relayed.username !== undefined)
-        writeOwner(writer, relayed.username)
-    })
-    if (!isSent) return
-    const exported = new ExportedSession(node, id, relayed, true, this.#exporter.exportContext)
+    const exported = this.#exporter.sendOffer(relayed, node, relayed.relayedClientId, true)
+    if (exported === undefined) return
     exported.isFenced = true
     this.#exporter.add(exported)
   }

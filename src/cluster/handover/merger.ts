@@ -3,14 +3,13 @@ import { MergedDelivery, packGrant } from '../../routing/delivery.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
-import { beats, SessionClaims, relayKeyOf } from './claims.ts'
+import { beats, claimedEpoch, relayKeyOf } from './claims.ts'
 import type { SessionExporter } from './exporter.ts'
-import { readEntry, type TransferredEntry } from './entry-frame.ts'
+import { noOptions, readEntry, type TransferredEntry } from './entry-frame.ts'
 import { hasEnded, isLater } from './epochs.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { mayStillGet } from '../forwarding/subscriptions.ts'
-import { ExportedSession } from './exported-session.ts'
-import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
+import { isForeign, type RequiredOwner } from './owner-field.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -68,7 +67,7 @@ export class SessionMerger {
     const session = claims.sessionOf(key)
     if (value === 0) return this.#exporter.onClaimWithdrawn(node, key)
     if (session === undefined) return
-    const { epoch } = SessionClaims.read(node, value)
+    const epoch = claimedEpoch(value)
     if (!beats(epoch, node, session.epoch, peers.self)) {
       // The other session may have received the same messages, and its queue will be merged.
       if (!isLater(session.epoch, epoch) && !hasEnded(session.epoch, epoch))
@@ -90,19 +89,12 @@ export class SessionMerger {
 
   /** Sends the queue to the newer session. */
   #offer(session: Session, node: NodeId): void {
-    if (this.#exporter.bySession(session) || this.#exporter.full || !this.#context.isLive(node)) return
-    const id = this.#context.nextId(node)
-    const isSent = this.#context.send(node, FrameType.offer, id, (writer) => {
-      writer.text(session.clientId)
-      writer.u8(0)
-      if (this.#context.parts.broker().requiresLogIn && session.username !== undefined)
-        writeOwner(writer, session.username)
-    })
-    if (!isSent) return
+    if (this.#exporter.bySession(session)) return
+    const exported = this.#exporter.sendOffer(session, node, session.clientId, false)
+    if (exported === undefined) return
     // New messages go to the newer session only. Those that other nodes have stored for this one still arrive here.
     this.#context.hideSubscriptions(session)
     this.#context.sessions.pauseTimers(session)
-    const exported = new ExportedSession(node, id, session, true, this.#exporter.exportContext)
     this.#exporter.add(exported)
     const { confirm, live } = this.#context.parts
     confirm(live(), confirmTimeoutMs, (confirmed) => {
@@ -252,13 +244,11 @@ export class SessionMerger {
   /** Offers a superseded session again, unless the higher claim was withdrawn. */
   #retry(session: Session): void {
     if (this.#exporter.bySession(session)) return
-    const { claims, tables, peers } = this.#context.parts
-    const best = claims.best(tables(claims.keyOf(session.clientId)))
+    const { peers } = this.#context.parts
+    const best = this.#context.bestClaim(session.clientId)
     if (best === undefined || beats(session.epoch, peers.self, best.epoch, best.node)) {
       this.#superseded.delete(session)
       this.#context.showSubscriptions(session)
     } else this.#supersede(session, best.node, best.epoch)
   }
 }
-
-const noOptions = { subscriptionIds: undefined, shared: undefined }

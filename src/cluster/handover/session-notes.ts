@@ -1,5 +1,6 @@
 import type { RecoveredSession, Store } from '../../store/port.ts'
 import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
+import { givenPrefix, seenPrefix } from '../internal-names.ts'
 import { type InternalSessions, InternalSession } from '../internal-sessions.ts'
 
 /**
@@ -43,6 +44,8 @@ export class SessionNoteWriter {
   readonly #store: Store
   readonly #internalSessions: InternalSessions
   readonly #pending: ((store: Store) => void)[] = []
+  /** Notes from the store by their own client id, until `takeRecovered` is called for them. */
+  readonly #recovered = new Map<string, SessionNotes>()
 
   constructor(store: Store, internalSessions: InternalSessions) {
     this.#store = store
@@ -62,10 +65,26 @@ export class SessionNoteWriter {
     return notes
   }
 
-  restore({ number, clientId, subscriptions }: RecoveredSession): SessionNotes {
-    const notes = new SessionNotes(number, clientId, this, subscriptions)
-    this.#internalSessions.add(notes)
+  restore(sessions: readonly RecoveredSession[]): void {
+    for (const { number, clientId, subscriptions } of sessions) {
+      if (!clientId.startsWith(givenPrefix) && !clientId.startsWith(seenPrefix)) continue
+      const notes = new SessionNotes(number, clientId, this, subscriptions)
+      this.#internalSessions.add(notes)
+      this.#recovered.set(clientId, notes)
+    }
+  }
+
+  /** The restored notes with this internal client id; undefined if there are none, or they were taken before. */
+  takeRecovered(clientId: string): SessionNotes | undefined {
+    const notes = this.#recovered.get(clientId)
+    this.#recovered.delete(clientId)
     return notes
+  }
+
+  /** All sessions are restored: deletes the notes of those that no longer exist. */
+  deleteUnused(): void {
+    for (const notes of this.#recovered.values()) notes.end()
+    this.#recovered.clear()
   }
 
   end(notes: SessionNotes): void {

@@ -146,7 +146,8 @@ export class Membership implements ClusterModule {
   }
 
   #createProber(): Prober {
-    return new Prober(this.#table, this.#random, this.#health, this.#settings, {
+    const parts = { table: this.#table, random: this.#random, health: this.#health, settings: this.#settings }
+    return new Prober(parts, {
       isLinked: (node) => this.#linked.has(node),
       ping: (to, seq) => this.#send(to, FrameType.ping, seq),
       requestPing: (helper, seq, target) => this.#requestPing(helper, seq, target),

@@ -15,6 +15,13 @@ export interface ProberSettings {
   readonly linkMs: number
 }
 
+export interface ProberParts {
+  readonly table: MemberTable
+  readonly random: Random
+  readonly health: LocalHealth
+  readonly settings: ProberSettings
+}
+
 export interface ProberEffects {
   isLinked(node: NodeId): boolean
   /** Returns false without a link. */
@@ -78,13 +85,7 @@ export class Prober {
   /** By the number of our ping, oldest first. */
   readonly #indirectProbes = new Map<number, IndirectProbe>()
 
-  constructor(
-    table: MemberTable,
-    random: Random,
-    health: LocalHealth,
-    settings: ProberSettings,
-    effects: ProberEffects,
-  ) {
+  constructor({ table, random, health, settings }: ProberParts, effects: ProberEffects) {
     this.#table = table
     this.#random = random
     this.#health = health

@@ -80,7 +80,7 @@ export class RetainedReplication implements ClusterModule {
     // Messages from the time before the node joined a cluster are older than all others.
     retained.stampMissing({ ms: 0, count: 0, node: self }, (name) => !isOfNode(name))
     retained.watch(this.#buckets)
-    store.onProgress(() => this.#stored())
+    store.onProgress(() => this.#flows.forEach((flow) => flow.sendApplied()))
     this.#stopClock = clock.every(tickMs, () => this.#tick())
   }
 
@@ -228,10 +228,6 @@ export class RetainedReplication implements ClusterModule {
   }
 
   // ── progress ─────────────────────────────────────────────────────────────────────────────────────────────────────
-
-  #stored(): void {
-    for (const flow of this.#flows.values()) flow.sendApplied()
-  }
 
   #tick(): void {
     const { clock, random } = this.#options

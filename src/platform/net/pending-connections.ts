@@ -111,7 +111,7 @@ export class PendingConnections {
     // Already closed by the peer.
     if (remoteAddress === undefined) return void socket.destroy()
     const source = { address: remoteAddress, port: remotePort ?? 0 }
-    const connection = new PendingConnection(socket, source, this.#options.clock.now(), bytes, this)
+    const connection = new PendingConnection(socket, source, bytes, this)
     this.#sockets++
     socket.once('close', () => {
       this.#sockets--
@@ -246,10 +246,10 @@ export class PendingConnection {
   timer: NodeJS.Timeout | undefined = undefined
   readonly #pending: PendingConnections
 
-  constructor(socket: Socket, source: PeerAddress, openedMs: number, bytes: number, pending: PendingConnections) {
+  constructor(socket: Socket, source: PeerAddress, bytes: number, pending: PendingConnections) {
     this.socket = socket
     this.source = source
-    this.openedMs = openedMs
+    this.openedMs = pending.clock.now()
     this.bytes = bytes
     this.#pending = pending
   }

@@ -8,7 +8,11 @@ import { outboxContext } from '../../sessions/outbox-context.ts'
 test('the receiver must remember a stored message until its removal is durable, also if an earlier one was stored later', () => {
   const store = Object.assign(new MemoryStore(), { next: 10, durable: 11 })
   const link = { congested: false, write() {} }
-  const stream = new OutgoingStream(1, 1, 'stream', link, outboxContext({}, undefined, store), () => {})
+  const stream = new OutgoingStream(
+    { id: 1, number: 1, clientId: 'stream' },
+    { ...link, pump() {} },
+    outboxContext({}, undefined, store),
+  )
   const message = Object.assign(new Message(new TopicTable().named('t'), 1, false, Buffer.of(1)), { persistent: true })
   stream.resume()
   for (const stored of [false, true])

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { seenPrefix } from '../../../src/cluster/internal-names.ts'
 import { InternalSessions } from '../../../src/cluster/internal-sessions.ts'
 import { SessionNoteWriter } from '../../../src/cluster/handover/session-notes.ts'
 import { ReceivedMessages } from '../../../src/cluster/handover/received-messages.ts'
@@ -24,7 +25,9 @@ function noteStore() {
     commit()
     const copy = new PackedSubscriptions()
     for (const [note, value] of subscriptions) copy.set(note, value)
-    return writer.restore({ number: 1, clientId: 's', subscriptions: copy } as unknown as RecoveredSession)
+    const clientId = `${seenPrefix}s`
+    writer.restore([{ number: 1, clientId, subscriptions: copy } as unknown as RecoveredSession])
+    return writer.takeRecovered(clientId)!
   }
   return { writer, restart, subscriptions, commit: () => commit() }
 }
