@@ -80,6 +80,17 @@ export class AckGate {
     else this.hold(client, lsn, send, packetId, reason, durability, wait)
   }
 
+  /** `sendWhenDurable` for a packet other than the acknowledgement of a message, which may also wait for other nodes. */
+  sendWhenConfirmed(
+    client: Client,
+    lsn: Lsn,
+    wait: RemoteAckCounter | undefined,
+    send: (client: Client) => void,
+  ): void {
+    this.sendWhenDurable(client, lsn, send, 0, 0, this.#changeDurability, wait)
+  }
+
+  /** The second half of `sendWhenDurable`, for callers that have checked `open` themselves. */
   hold(
     client: Client,
     lsn: Lsn,

@@ -168,7 +168,7 @@ export class ConnectHandshake {
     this.#reportConnected(client, present)
     holdUntilAnswered<void>(
       client,
-      (answer) => gate.sendWhenDurable(client, lsn, () => answer(), 0, 0, undefined, wait),
+      (answer) => gate.sendWhenConfirmed(client, lsn, wait, () => answer()),
       () => this.#accept(client, present, properties, packet.receiveMaximum),
     )
   }

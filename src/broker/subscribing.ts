@@ -133,9 +133,9 @@ export class Subscribing {
       session.releaseRetained()
       for (const start of answer.starts) start()
     }
-    if (answer.wait !== undefined) gate.sendWhenDurable(from, 0, () => {}, 0, 0, undefined, answer.wait)
+    if (answer.wait !== undefined) gate.sendWhenConfirmed(from, 0, answer.wait, () => {})
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.
-    gate.sendWhenDurable(from, answer.lsn, suback, 0, 0, undefined, cluster.subscribeBarrier())
+    gate.sendWhenConfirmed(from, answer.lsn, cluster.subscribeBarrier(), suback)
   }
 
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {

@@ -45,6 +45,16 @@ export function varintLength(value: number): number {
   return value < 0x80 ? 1 : value < 0x4000 ? 2 : value < 0x20_0000 ? 3 : 4
 }
 
+/** Writes a variable byte integer. Returns the position behind it. */
+export function writeVarint(to: Uint8Array, at: number, value: number): number {
+  while (value > 0x7f) {
+    to[at++] = (value & 0x7f) | 0x80
+    value >>>= 7
+  }
+  to[at++] = value
+  return at
+}
+
 /** Copies between the same two arrays before views of them are worth their creation. */
 const copiesBeforeViews = 4
 const viewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView => new DataView(buffer, byteOffset, length)

@@ -1,3 +1,4 @@
+import { varintLength, writeVarint } from './bytes.ts'
 import { CheckedProperties, checkProperties, type PropertyLimits, PropertyPlace } from './properties.ts'
 import { ByteReader, malformed } from './reader.ts'
 
@@ -70,16 +71,9 @@ export function encodeMessageProperties(
   for (const [name, value] of userProperties) add(Id.userProperty, name, value)
   if (parts.length === 0) return undefined
   const block = Buffer.concat(parts)
-  const prefixed = Buffer.concat([lengthOf(block), block])
+  const prefixed = Buffer.alloc(varintLength(block.length) + block.length)
+  prefixed.set(block, writeVarint(prefixed, 0, block.length))
   const reader = new ByteReader().over(prefixed, 0, prefixed.length)
   checkProperties(reader, PropertyPlace.publish, limits, new CheckedProperties())
   return block
-}
-
-/** As a variable byte integer. */
-function lengthOf({ length }: Uint8Array): Uint8Array {
-  const bytes: number[] = []
-  for (let left = length; left > 0 || bytes.length === 0; left = Math.floor(left / 128))
-    bytes.push((left % 128) + (left >= 128 ? 128 : 0))
-  return Uint8Array.from(bytes)
 }

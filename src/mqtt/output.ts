@@ -1,5 +1,5 @@
 import type { Stream } from '../host.ts'
-import { copyInto, RepeatedCopy, varintLength } from './bytes.ts'
+import { copyInto, RepeatedCopy, varintLength, writeVarint } from './bytes.ts'
 import type { Message } from './message.ts'
 import { assert } from './reason.ts'
 
@@ -400,16 +400,6 @@ export class Output {
     this.#page = undefined
     this.#used = 0
   }
-}
-
-/** Writes a variable byte integer. Returns the position behind it. */
-function writeVarint(page: Uint8Array, at: number, value: number): number {
-  while (value > 0x7f) {
-    page[at++] = (value & 0x7f) | 0x80
-    value >>>= 7
-  }
-  page[at++] = value
-  return at
 }
 
 function writeU16(page: Uint8Array, at: number, id: number, value: number): number {

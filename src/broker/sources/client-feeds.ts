@@ -180,7 +180,7 @@ export class ClientFeeds {
       else this.#disconnect(Reason.unspecifiedError, 'a message was acknowledged after it had returned to its queue')
     }
     wait.hold()
-    this.#parts.gate.sendWhenDurable(this.#client, 0, answer, 0, 0, undefined, wait)
+    this.#parts.gate.sendWhenConfirmed(this.#client, 0, wait, answer)
     return (isAccepted) => {
       mayRelease = isAccepted
       wait.release()
