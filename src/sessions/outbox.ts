@@ -297,9 +297,7 @@ export class Outbox extends Ring {
     return this.#waiting + (this.entries[slot] ?? 0) + (this.page.lsn(slot) > 0 ? 1 : 0)
   }
 
-  /**
-   * Starts on a new connection. All unacknowledged messages are sent again in order, before new ones [MQTT-4.4.0-1].
-   */
+  /** Starts on a new connection. All unacknowledged messages are sent again in order, before new ones [MQTT-4.4.0-1]. */
   resume(window: number, sender: OutboxSender): void {
     this.window = window
     this.#sentTo = this.sentTo
