@@ -263,6 +263,11 @@ describe('the address of the node', () => {
       expect(await run(['cluster', 'status', ...args], { env: { ...env } })).toMatchObject({ code: 0, err: '' })
   })
 
+  test('in a data directory that cannot be read: exits with 3', async () => {
+    const { code, err } = await run(['cluster', 'status', '--data', token()])
+    expect([code, err]).toEqual([3, expect.stringContaining(`error: ${token()} cannot be used: ENOTDIR`)])
+  })
+
   test('with another token: exits with 5', async () => {
     const file = join(data, 'other')
     writeFileSync(file, 'x'.repeat(43), { mode: 0o600 })

@@ -1,4 +1,4 @@
-import { chmodSync, mkdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, utimesSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
@@ -83,6 +83,17 @@ describe('without a running node', () => {
     writeFileSync(file, 'logLevle: info\n')
     const broken = await findingsOf(['-c', file, '--data', data])
     expect([broken.code, broken.problems[0]?.message]).toEqual([1, expect.stringContaining('logLevle: unknown key')])
+  })
+
+  test('reports a data directory that cannot be read, and accepts a dangling link in one', async () => {
+    const folder = temporaryFolder()
+    writeFileSync(join(folder, 'file'), '')
+    symlinkSync('missing', join(folder, 'link'))
+    const check = (data: string) => findingsOf(['--data', data, '--listen', 'tcp://127.0.0.1:0'])
+    expect((await check(join(folder, 'file'))).problems).toContainEqual(
+      expect.objectContaining({ level: 'error', subject: 'disk' }),
+    )
+    expect((await check(folder)).code).toBe(0)
   })
 
   test('has exit code 0 without errors, and a table for terminals', async () => {

@@ -3,7 +3,7 @@ import { Command } from 'commander'
 import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin-files.ts'
 import { withoutBrackets } from '../client/endpoint.ts'
 import { adminAddress, withContext } from '../context/file.ts'
-import { userFault } from '../errors.ts'
+import { dataFault, userFault } from '../errors.ts'
 import { dataDirectory, dataHelp } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
@@ -174,7 +174,9 @@ function failureText(origin: string, { code, message }: Error & { code?: string 
 }
 
 async function urlOfDataDirectory(data: string): Promise<URL> {
-  const text = await readAdminUrl(data)
+  const text = await readAdminUrl(data).catch((fault: unknown) => {
+    throw dataFault(data, fault) ?? fault
+  })
   const url = text?.startsWith('http://') && URL.canParse(text) ? new URL(text) : undefined
   if (!url)
     throw new CliError(

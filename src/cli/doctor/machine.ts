@@ -2,6 +2,7 @@ import {
   closeSync,
   existsSync,
   fdatasyncSync,
+  lstatSync,
   openSync,
   readdirSync,
   rmSync,
@@ -40,7 +41,7 @@ export async function machineFindings(
     openFiles(maxSockets()),
     memory(config?.memory?.limitBytes),
     ...(isStored ? disk(data) : []),
-    clock(existsSync(data) ? data : undefined, Date.now()),
+    clock(data, Date.now()),
     ...(isRunning || !config ? [] : await Promise.all(config.listeners.map(port))),
   ]
 }
@@ -132,10 +133,9 @@ function syncMs(data: string): number {
 }
 
 /** Detects a clock that was set back by modification times in the future. */
-export function clock(data: string | undefined, nowMs: number): Finding {
+export function clock(data: string, nowMs: number): Finding {
   const subject = 'clock'
-  const times = data === undefined ? [] : readdirSync(data).map((name) => statSync(join(data, name)).mtimeMs)
-  const aheadMs = Math.max(0, ...times) - nowMs
+  const aheadMs = latestChangeMs(data) - nowMs
   const now = new Date(nowMs).toISOString()
   if (aheadMs < clockToleranceMs) return { level: 'ok', subject, message: `it is ${now}` }
   return {
@@ -143,6 +143,15 @@ export function clock(data: string | undefined, nowMs: number): Finding {
     subject,
     message: `it is ${now}, but the data directory has files that are ${Math.round(aheadMs / 1000)} s newer`,
     advice: 'synchronise the clock, for example with chrony: certificates and expiry depend on it',
+  }
+}
+
+/** 0 if the directory is missing or cannot be read, which the check of the disk reports. */
+function latestChangeMs(data: string): number {
+  try {
+    return Math.max(0, ...readdirSync(data).map((name) => lstatSync(join(data, name)).mtimeMs))
+  } catch {
+    return 0
   }
 }
 
