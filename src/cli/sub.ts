@@ -95,10 +95,9 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
   const { endpoint } = settings.route
   const filters = [...new Set([...(flags.topic ?? []), ...(endpoint.topic === undefined ? [] : [endpoint.topic])])]
   if (filters.length === 0 && !flags.unsubscribe) throw usageError('name a topic filter: -t FILTER')
-  for (const name of ['retainAsPublished', 'retainHandling'] as const) {
-    const flag = { retainAsPublished: '--retain-as-published', retainHandling: '--retain-handling' }[name]
-    if (flags[name] !== undefined && settings.version !== 5) throw usageError(`${flag} needs -V mqttv5`)
-  }
+  const needsVersion5 =
+    (flags.retainAsPublished && '--retain-as-published') ?? (flags.retainHandling && '--retain-handling')
+  if (needsVersion5 && settings.version !== 5) throw usageError(`${needsVersion5} needs -V mqttv5`)
 
   let count = 0
   const counted: Printer = () => {

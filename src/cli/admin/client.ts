@@ -1,4 +1,4 @@
-import { request } from 'node:http'
+import { type IncomingMessage, request } from 'node:http'
 import { Command } from 'commander'
 import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin-files.ts'
 import { withoutBrackets } from '../client/endpoint.ts'
@@ -120,51 +120,41 @@ export class AdminClient {
     )
   }
 
-  #send(
-    method: string,
-    path: string,
-    body: object | undefined,
-    limitMs: number,
-  ): Promise<{ status: number; text: string }> {
-    return new Promise((resolve, reject) => {
-      const { hostname, port, origin } = this.#url
-      const json = body && JSON.stringify(body)
-      const outgoing = request({
-        host: withoutBrackets(hostname),
-        port,
-        method,
-        path,
-        agent: false,
-        headers: {
-          host: this.#url.host,
-          authorization: `Bearer ${this.#token}`,
-          ...(json !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(json) }),
-        },
-      })
-      const timeOut = () => outgoing.destroy(new CliError(Exit.timeout, `no answer from ${origin} in time`))
-      const timer = Number.isFinite(limitMs) ? setTimeout(timeOut, limitMs) : undefined
-      const fail = (fault: Error): void => {
-        clearTimeout(timer)
-        reject(fault instanceof CliError ? fault : new CliError(Exit.failure, failureText(origin, fault)))
-      }
-      outgoing.on('error', fail)
-      outgoing.on('response', (response) => {
-        const chunks: Buffer[] = []
-        let bytes = 0
-        response.on('data', (chunk: Buffer) => {
-          bytes += chunk.length
-          chunks.push(chunk)
-          if (bytes > maxAnswerBytes) outgoing.destroy(new Error('its answer is too long'))
-        })
-        response.on('end', () => {
-          clearTimeout(timer)
-          resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() })
-        })
-        response.on('error', fail)
-      })
-      outgoing.end(json)
-    })
+  async #send(method: string, path: string, body: object | undefined, limitMs: number): Promise<RawAnswer> {
+    const { host, hostname, port, origin } = this.#url
+    const json = body && JSON.stringify(body)
+    const headers = {
+      host,
+      authorization: `Bearer ${this.#token}`,
+      ...(json !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(json) }),
+    }
+    const signal = Number.isFinite(limitMs) ? AbortSignal.timeout(limitMs) : undefined
+    const options = { host: withoutBrackets(hostname), port, method, path, headers, agent: false, signal }
+    try {
+      return await readAnswer(
+        await new Promise((resolve, reject) => request(options, resolve).on('error', reject).end(json)),
+      )
+    } catch (fault) {
+      if (signal?.aborted) throw new CliError(Exit.timeout, `no answer from ${origin} in time`)
+      throw new CliError(Exit.failure, failureText(origin, fault as Error))
+    }
   }
+}
+
+interface RawAnswer {
+  readonly status: number
+  readonly text: string
+}
+
+async function readAnswer(response: IncomingMessage): Promise<RawAnswer> {
+  const chunks: Buffer[] = []
+  let bytes = 0
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    bytes += chunk.length
+    if (bytes > maxAnswerBytes) throw new Error('its answer is too long')
+    chunks.push(chunk)
+  }
+  return { status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() }
 }
 
 function failureText(origin: string, { code, message }: Error & { code?: string }): string {

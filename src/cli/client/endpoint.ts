@@ -1,3 +1,5 @@
+import { hostPortText } from '../../config/host-port.ts'
+
 /** A parsed broker URL. */
 export interface Endpoint {
   readonly protocol: 'mqtt' | 'mqtts' | 'ws' | 'wss'
@@ -96,7 +98,7 @@ function decoded(text: string): string {
 /** The URL of a broker for messages: without a password. */
 export function endpointUrl({ protocol, host, port, path, socketPath }: Endpoint): string {
   if (socketPath !== undefined) return `unix:${socketPath}`
-  return `${protocol}://${host.includes(':') ? `[${host}]` : host}:${port}${path}`
+  return `${protocol}://${hostPortText({ host, port })}${path}`
 }
 
 /** The default port of a protocol. */

@@ -40,7 +40,7 @@ export function exportCommand(io: Io): Command {
     .addHelpText('after', exportHelp)
     .action(async (id: string, flags: QueueFlags & { readonly output?: string }) => {
       const client = await AdminClient.of(flags, io.env)
-      await exportQueue(client, id, flags, flags.output, io, io)
+      await exportQueue(client, id, flags, { file: flags.output }, io)
     })
 }
 
@@ -87,22 +87,21 @@ async function replay(id: string, flags: ReplayFlags, io: Io): Promise<void> {
   if (from !== undefined) return importMessages(from, target, flags, io)
   // A copy, as the destination may be a topic to which the client has subscribed.
   await withTemporaryFile(`the queue of ${id}`, io, async (file, path) => {
-    await exportQueue(client, id, flags, path, silenced(io), io)
+    await exportQueue(client, id, flags, { file: path, quiet: true }, io)
     await importLines(file, target, flags, io)
   })
 }
 
-/** @param progressIo for the progress */
+/** With `quiet` it prints neither the progress nor the number of messages. */
 async function exportQueue(
   client: AdminClient,
   id: string,
   flags: QueueFlags,
-  to: string | undefined,
-  progressIo: Io,
+  { file, quiet }: { readonly file: string | undefined; readonly quiet?: true },
   io: Io,
 ): Promise<void> {
   let missing = 0
-  await exportMessages(to, progressIo, async (from?: number) => {
+  await exportMessages(file, quiet ? silenced(io) : io, async (from?: number) => {
     const page = await queuePage(client, nameOf(id, flags), searchOf(flags), { from, limit: 1000, payload: true })
     // A released QoS 2 message has already reached the client.
     const due = page.items.filter(({ state }) => state !== 'released')

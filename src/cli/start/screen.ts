@@ -1,4 +1,5 @@
 import { dashboardUrl } from '../../admin/dashboard/link.ts'
+import { hostPortText } from '../../config/host-port.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../../config/listener.ts'
 import { version } from '../../version.ts'
 import { shellWord } from '../terminal.ts'
@@ -97,7 +98,7 @@ function brokerFlags(addresses: readonly ListenAddress[], certificate: string | 
   if (transport === 'tcp') return `${host === '127.0.0.1' ? '' : `-h ${host} `}-p ${port}`
   const scheme = transport === 'tls' ? 'mqtts' : transport
   const trust = certificate === undefined ? '' : ` --cafile ${shellWord(certificate)}`
-  const url = `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}${path}`
+  const url = `${scheme}://${hostPortText({ host, port })}${path}`
   return `-L ${shellWord(url)}${transport === 'ws' ? '' : trust}`
 }
 

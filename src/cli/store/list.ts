@@ -9,41 +9,50 @@ import type { StoreListFlags } from '../store.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
 import { figuresOf, indexFigures, timeOf } from './figures.ts'
-import { filesIn, withStore } from './open.ts'
+import { filesIn, type OpenedData, withStore } from './open.ts'
 import { type ListedSession, listedSessions } from './sessions.ts'
 import { bytesText, cell, countText, plural, sum, table } from '../text.ts'
 
 /** Prints the sessions and retained messages of a data directory. @returns false when damage was found */
 export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<boolean> {
-  const { json = false, limit = json ? Infinity : 100 } = flags
-  const showsRetained = flags.retained ?? false
-  const showsSessions = flags.sessions ?? !showsRetained
-  const read = await withStore(directory, (opened) => {
-    const { store, folder } = opened
-    const log = filesIn(folder, 'log')
-    return {
-      summary: {
-        directory: opened.path,
-        log: { segments: log.length, bytes: sum(log, ({ bytes }) => bytes) },
-        index: indexFigures(opened),
-        ...figuresOf(store),
-      },
-      sessions: showsSessions ? listedSessions(store).slice(0, limit) : undefined,
-      retained: showsRetained ? [...store.retained.values()].slice(0, limit) : undefined,
-      lastMs: store.lastMs,
-      aheadMs: store.aheadMs,
-      damage: store.damage.map(plainDamage),
-    }
-  })
-  const { summary, damage } = read
-  const sessions = read.sessions?.map((session) => sessionRow(session, read))
-  const retained = read.retained?.map((message) => retainedRow(message, read.aheadMs))
-  if (json) {
-    const { sessions: sessionCount, ...figures } = summary
-    const listed = { ...(sessions && { sessions }), ...(retained && { retainedMessages: retained }) }
-    printRecord(io, { ...figures, sessionCount, ...listed, damage })
-    return damage.length === 0
+  const listing = await withStore(directory, (opened) => listingOf(opened, flags))
+  if (flags.json) printRecord(io, recordOf(listing))
+  else printListing(listing, io)
+  return listing.damage.length === 0
+}
+
+type StoreListing = ReturnType<typeof listingOf>
+
+function listingOf(opened: OpenedData, flags: StoreListFlags) {
+  const {
+    json,
+    limit = json ? Infinity : 100,
+    retained: showsRetained,
+    sessions: showsSessions = !showsRetained,
+  } = flags
+  const { path, store, folder } = opened
+  const log = filesIn(folder, 'log')
+  const sessions = showsSessions ? listedSessions(store).slice(0, limit) : undefined
+  const retained = showsRetained ? [...store.retained.values()].slice(0, limit) : undefined
+  return {
+    summary: {
+      directory: path,
+      log: { segments: log.length, bytes: sum(log, ({ bytes }) => bytes) },
+      index: indexFigures(opened),
+      ...figuresOf(store),
+    },
+    sessions: sessions?.map((session) => sessionRow(session, store)),
+    retained: retained?.map((message) => retainedRow(message, store.aheadMs)),
+    damage: store.damage.map(plainDamage),
   }
+}
+
+function recordOf({ summary, sessions, retained, damage }: StoreListing): object {
+  const { sessions: sessionCount, ...figures } = summary
+  return { ...figures, sessionCount, sessions, retainedMessages: retained, damage }
+}
+
+function printListing({ summary, sessions, retained, damage }: StoreListing, io: Io): void {
   const { log, index, queued } = summary
   const files = `log ${bytesText(log.bytes)} in ${plural(log.segments, 'segment')}, index ${bytesText(index.bytes)}`
   io.stdout.write(
@@ -56,7 +65,6 @@ export async function list(directory: string, flags: StoreListFlags, io: Io): Pr
   if (retained && retained.length > 0) io.stdout.write(`\n${retainedTable(retained)}`)
   if (retained) io.stdout.write(more(summary.retained.messages - retained.length, 'retained message'))
   if (damage.length > 0) note(io, `\n${damageText(damage)}\nfor a complete check, run godwit store verify`)
-  return damage.length === 0
 }
 
 type SessionRow = ReturnType<typeof sessionRow>
