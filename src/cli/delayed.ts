@@ -1,5 +1,6 @@
 import { Command } from 'commander'
 import { pathWith } from '../admin/requests.ts'
+import type { DelayedItem } from '../admin/routes/delayed.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
@@ -7,16 +8,6 @@ import type { Column } from './output.ts'
 import { confirm } from './confirm.ts'
 import { integer } from './flags.ts'
 import { type Io, note } from './io.ts'
-
-interface DelayedItem {
-  readonly id: number
-  readonly node: string
-  readonly dueAt: string
-  readonly topic?: string
-  readonly qos?: number
-  readonly retain?: boolean
-  readonly bytes?: number
-}
 
 const columns: readonly Column<DelayedItem>[] = [
   { head: 'DUE', plain: ({ dueAt }) => dueAt },

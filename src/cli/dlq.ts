@@ -1,6 +1,8 @@
 import { Command } from 'commander'
+import type { ShownContent } from '../admin/messages.ts'
 import type { Accepted } from '../admin/publishing.ts'
 import { pathWith } from '../admin/requests.ts'
+import type { DeadLetterItem } from '../admin/routes/dead-letters.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
@@ -12,26 +14,7 @@ import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
-interface DeadLetterItem {
-  readonly id: number
-  readonly node: string
-  readonly at?: string
-  readonly reason?: string
-  readonly client?: string
-  readonly isOfSource?: boolean
-  readonly tenant?: string
-  readonly topic?: string
-  readonly qos?: 1 | 2
-  readonly bytes?: number
-  readonly count?: number
-}
-
-/** With its content, as `POST /v1/session/queue/add` takes it. */
-interface FullLetter extends DeadLetterItem {
-  readonly payload: string
-  readonly encoding: 'utf8' | 'base64'
-  readonly properties?: object
-}
+type FullLetter = DeadLetterItem & ShownContent
 
 interface LetterFlags extends AdminFlags {
   readonly node?: string

@@ -1,17 +1,12 @@
 import type { Command } from 'commander'
-import type { NodeOverview } from '../admin/status.ts'
+import type { BrokerStatus } from '../admin/methods.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
 import { bytesText, countText, durationText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
-type Overview = NodeOverview & { readonly node: string }
-
-export interface StatusAnswer {
-  readonly nodes: readonly Overview[]
-  readonly unreachable?: readonly string[]
-}
+type Overview = BrokerStatus['nodes'][number]
 
 /** `godwit status`: all nodes on one screen. */
 export function statusCommand(io: Io): Command {
@@ -29,7 +24,7 @@ Examples:
     )
     .action(async (flags: AdminFlags & ShowFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const answer = await client.get<StatusAnswer>('/v1/status')
+      const answer = await client.get<BrokerStatus>('/v1/status')
       if (flags.json) return printJson(io, answer)
       if (io.stdout.isTTY) io.stdout.write(screenOf(answer, flags, io))
       else
@@ -40,7 +35,7 @@ Examples:
     })
 }
 
-export function screenOf({ nodes }: StatusAnswer, flags: ShowFlags, io: Io): string {
+export function screenOf({ nodes }: BrokerStatus, flags: ShowFlags, io: Io): string {
   const lines = nodes.flatMap((node) =>
     node.alarms.map(({ text }) => `alarm on ${escapeControls(node.node)}: ${escapeControls(text)}\n`),
   )

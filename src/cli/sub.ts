@@ -2,32 +2,26 @@ import { Option, type Command } from 'commander'
 import { ClientCommand } from './client/command.ts'
 import { withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
-import { Inbox } from './client/inbox.ts'
+import { Inbox, type InboxFlags } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
-import { formatHelp, outputFlags, printerFor, type OutputFlags } from './client/output.ts'
-import type { Printer } from './client/printer.ts'
+import { formatHelp, outputFlags, type OutputFlags } from './client/output.ts'
+import { type Printer, printerFor } from './client/printer.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
 import { watchPrinter } from './client/watch.ts'
 import { decimal, repeated, qos, topicFilter, usageError, integer } from './flags.ts'
 import type { Io } from './io.ts'
 
-interface SubFlags extends ClientFlags, OutputFlags {
+interface SubFlags extends ClientFlags, OutputFlags, InboxFlags {
   readonly topic?: readonly string[]
-  readonly filterOut?: readonly string[]
   readonly unsubscribe?: readonly string[]
-  readonly count?: number
   readonly wait?: number
-  readonly stale: boolean
-  readonly retainedOnly?: true
-  readonly removeRetained?: true
   readonly retainAsPublished?: true
   readonly retainHandling?: keyof typeof retainHandling
   readonly maxInflight?: number
   readonly watch?: true
   readonly messageRate?: true
   readonly exitAfterSubscribe?: true
-  readonly randomFilter?: number
 }
 
 /** The values of MQTT 5.0, 3.8.3.1. */
@@ -105,7 +99,7 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
     return ''
   }
   const printer = flags.messageRate ? counted : printerFor(flags, io)
-  const inbox = createInbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io)
+  const inbox = new Inbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io.stdout)
   const { receive, closed } = inbox
   await withConnection(
     settings,
@@ -149,16 +143,4 @@ async function changeSubscriptions(
     await client.unsubscribeAsync([...flags.unsubscribe], unsubscribe ? { properties: unsubscribe } : {})
   }
   return filters.length > 0 && !flags.exitAfterSubscribe
-}
-
-function createInbox(flags: SubFlags, print: Printer, io: Io): Inbox {
-  const settings = {
-    filterOut: flags.filterOut ?? [],
-    stale: flags.stale,
-    retainedOnly: flags.retainedOnly ?? false,
-    removeRetained: flags.removeRetained ?? false,
-    share: flags.randomFilter ?? 100,
-    count: flags.count ?? Infinity,
-  }
-  return new Inbox(settings, print, io.stdout)
 }

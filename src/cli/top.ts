@@ -1,12 +1,13 @@
 import type { Command } from 'commander'
 import type { Busiest } from '../admin/busiest.ts'
+import type { BrokerStatus, ListPage } from '../admin/methods.ts'
 import type { SlowClient } from '../admin/slow.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, shortened } from './output.ts'
 import { decimal } from './flags.ts'
 import { follow } from './follow.ts'
 import type { Io } from './io.ts'
-import { screenOf, type StatusAnswer } from './status.ts'
+import { screenOf } from './status.ts'
 import { bytesText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
@@ -17,10 +18,6 @@ interface TopFlags extends AdminFlags {
 
 interface TopAnswer {
   readonly nodes: readonly (Busiest & { readonly node: string })[]
-}
-
-interface SlowAnswer {
-  readonly items: readonly SlowClient[]
 }
 
 // The alternate screen, without a cursor. Leaving it brings back what was there before.
@@ -55,9 +52,9 @@ export function topCommand(io: Io): Command {
       try {
         await follow(io, flags.interval * 1000, async () => {
           const [status, top, slow] = await Promise.all([
-            client.get<StatusAnswer>('/v1/status'),
+            client.get<BrokerStatus>('/v1/status'),
             client.get<TopAnswer>('/v1/top?limit=100'),
-            client.get<SlowAnswer>('/v1/slow?limit=100'),
+            client.get<ListPage<SlowClient>>('/v1/slow?limit=100'),
           ])
           if (isScreen) io.stdout.write(drawn(textOf(status, top, slow, io), io))
           if (isScreen || ++answers < 2) return false
@@ -80,7 +77,7 @@ function drawn(text: string, { stdout }: Io): string {
   return `${home}${lines.map((line) => `${line}${restOfLine}`).join('\r\n')}${restOfScreen}`
 }
 
-function textOf(status: StatusAnswer, { nodes }: TopAnswer, { items }: SlowAnswer, io: Io): string {
+function textOf(status: BrokerStatus, { nodes }: TopAnswer, { items }: ListPage<SlowClient>, io: Io): string {
   const { rows } = io.stdout as { rows?: number }
   const maxRows = rows === undefined ? defaultRows : Math.max(3, Math.floor((rows - 12 - 2 * status.nodes.length) / 3))
   const clients = nodes.flatMap((node) => node.clients.map((one) => ({ node: node.node, ...one })))

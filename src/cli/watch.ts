@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
+import type { BrokerStatus } from '../admin/methods.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { jsonLines, showFlags, type ShowFlags } from './output.ts'
 import { decimal, integer } from './flags.ts'
 import { follow } from './follow.ts'
 import { type Io, note } from './io.ts'
-import type { StatusAnswer } from './status.ts'
 import { escapeControls } from './terminal.ts'
 import { clockText, sum } from './text.ts'
 
@@ -23,7 +23,7 @@ const heads = {
   droppedPerSecond: 'DROPPED/S',
 } as const
 type WatchFigures = Record<keyof typeof heads, number>
-type NodeSample = StatusAnswer['nodes'][number]
+type NodeSample = BrokerStatus['nodes'][number]
 
 const linesPerHeader = 20
 
@@ -37,10 +37,10 @@ export function watchCommand(io: Io): Command {
 
 async function watch(flags: WatchFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  let before: (StatusAnswer & { readonly atMs: number }) | undefined
+  let before: (BrokerStatus & { readonly atMs: number }) | undefined
   let lines = 0
   await follow(io, flags.interval * 1000, async () => {
-    const now = { ...(await client.get<StatusAnswer>('/v1/status')), atMs: performance.now() }
+    const now = { ...(await client.get<BrokerStatus>('/v1/status')), atMs: performance.now() }
     for (const node of now.unreachable ?? [])
       if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} does not answer`)
     if (before) print(figuresBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)

@@ -1,4 +1,4 @@
-import mqttPacket, { type IPublishPacket, type Packet } from 'mqtt-packet'
+import { decodeMessageProperties } from '../mqtt/message-properties.ts'
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
 import { afterRealTime } from './clock.ts'
@@ -47,22 +47,17 @@ function parsed(text: string): unknown {
   }
 }
 
-/** Decodes the properties as part of a PUBLISH. */
-function propertiesOf({ properties: block }: Message): MessageProperties {
-  if (block === undefined) return {}
-  const parser = mqttPacket.parser({ protocolVersion: 5 })
-  let properties: IPublishPacket['properties']
-  parser.on('packet', (packet: Packet) => ({ properties } = packet as IPublishPacket))
-  const body = Buffer.concat([Buffer.of(0, 1, 0x74), varint(block.length), block])
-  parser.parse(Buffer.concat([Buffer.of(0x30), varint(body.length), body]))
-  return { ...properties }
-}
-
-function varint(value: number): Buffer {
-  const bytes: number[] = []
-  for (let left = value; left > 0 || bytes.length === 0; left >>= 7)
-    bytes.push((left & 0x7f) | (left > 0x7f ? 0x80 : 0))
-  return Buffer.from(bytes)
+function propertiesOf(message: Message): MessageProperties {
+  const { userProperties: pairs, correlationData, ...rest } = decodeMessageProperties(message.properties) ?? {}
+  // As in mqtt.js, a name that is repeated has a list of values.
+  const userProperties = Object.create(null) as Record<string, string | string[]>
+  for (const [name, value] of pairs ?? [])
+    userProperties[name] = name in userProperties ? [userProperties[name]!, value].flat() : value
+  return {
+    ...(rest as MessageProperties),
+    ...(correlationData && { correlationData: Buffer.from(correlationData) }),
+    ...(pairs && { userProperties }),
+  }
 }
 
 /** Older messages are forgotten. */

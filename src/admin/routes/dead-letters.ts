@@ -18,11 +18,13 @@ const item = z.object({
   bytes: z.int().optional().describe('Size of the payload.'),
   count: z.int().optional().describe('How often this delivery has failed.'),
 })
+export type DeadLetterItem = z.output<typeof item>
+
 const named = z.object({ id: z.coerce.number().int().min(0) })
 
 /** Deliveries that were lost. An id belongs to one node, so name it with `node`. @param node the name of this one */
 export function deadLetterRoutes(letters: DeadLetters, node: string): readonly Route[] {
-  const show = (id: number): z.output<typeof item> => {
+  const show = (id: number): DeadLetterItem => {
     const { message, ...letter } = letters.letter(id) ?? {}
     return { id, node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
   }

@@ -15,6 +15,8 @@ const item = z.object({
   bytes: z.int().optional().describe('Size of the payload.'),
 })
 
+export type DelayedItem = z.output<typeof item>
+
 /** Messages that were published to `$delayed/SECONDS/TOPIC` and wait for their time. @param node the name of this one */
 export function delayedRoutes(delayed: DelayedMessages, node: string): readonly Route[] {
   return [

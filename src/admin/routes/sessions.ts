@@ -106,6 +106,8 @@ function manySessions<Fields extends z.ZodRawShape>(fields: Fields) {
 }
 
 export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): readonly Route[] {
+  const byBody = { method: 'POST', nodes: 'first', bodyBytes } as const
+  const many = { method: 'POST', scope: 'operate', nodes: 'all', slow: true, answer: selected } as const
   const one = { nodes: 'first', parameters: z.object({ id: z.string() }), query: z.object(ownerFields) } as const
   return [
     listRoute({
@@ -150,58 +152,44 @@ export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): read
       handle: ({ path, query }) => sessions.remove({ ...path, ...query }, query.will),
     }),
     route({
-      method: 'POST',
+      ...byBody,
       path: '/v1/session/show',
       summary: `As GET /v1/sessions/{id}${anyLength}`,
       scope: 'read',
-      nodes: 'first',
-      bodyBytes,
       body: z.strictObject(named),
       answer: details,
       handle: ({ body }) => sessions.details(body),
     }),
     route({
-      method: 'POST',
+      ...byBody,
       path: '/v1/session/disconnect',
       summary: `As POST /v1/sessions/{id}/disconnect${anyLength}`,
       scope: 'operate',
-      nodes: 'first',
-      bodyBytes,
       body: z.strictObject({ ...named, ...disconnectFields }),
       answer: summary,
       handle: ({ body }) => sessions.disconnect(body, body),
     }),
     route({
-      method: 'POST',
+      ...byBody,
       path: '/v1/session/delete',
       summary: `As DELETE /v1/sessions/{id}${anyLength}`,
       scope: 'operate',
-      nodes: 'first',
-      bodyBytes,
       body: z.strictObject({ ...named, will: z.boolean().default(true).describe(will) }),
       answer: summary,
       handle: ({ body }) => sessions.remove(body, body.will),
     }),
     route({
-      method: 'POST',
+      ...many,
       path: '/v1/sessions/disconnect',
       summary: 'Disconnects all clients that match the filters',
-      scope: 'operate',
-      nodes: 'all',
-      slow: true,
       body: manySessions(disconnectFields),
-      answer: selected,
       handle: ({ body }) => sessions.disconnectAll(body, body, body.dryRun),
     }),
     route({
-      method: 'POST',
+      ...many,
       path: '/v1/sessions/delete',
       summary: 'Ends all sessions that match the filters',
-      scope: 'operate',
-      nodes: 'all',
-      slow: true,
       body: manySessions({ will: z.boolean().default(true).describe(will) }),
-      answer: selected,
       handle: ({ body }) => sessions.removeAll(body, body.will, body.dryRun),
     }),
     route({

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import type { ListPage } from '../../admin/methods.ts'
 import { pathWith } from '../../admin/requests.ts'
 import { integer } from '../flags.ts'
 import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
@@ -11,13 +12,6 @@ import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
 export interface ListFlags extends AdminFlags, ShowFlags {
   readonly limit?: number
   readonly node?: string
-}
-
-interface PageAnswer<Row> {
-  readonly items: readonly Row[]
-  readonly total?: number
-  readonly next?: string
-  readonly unreachable?: readonly string[]
 }
 
 /** Most items that the API returns at once. */
@@ -52,7 +46,7 @@ export async function showList<Row extends object>(
   let total = 0
   do {
     const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
-    const page = await client.get<PageAnswer<Row>>(pathWith(path, pageQuery))
+    const page = await client.get<Omit<ListPage<Row>, 'total'> & { total?: number }>(pathWith(path, pageQuery))
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0
     const lines = flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)

@@ -4,16 +4,16 @@ import { type OutputStream, whenClosed } from '../io.ts'
 import type { Receive } from './link.ts'
 import type { Printer } from './printer.ts'
 
-export interface InboxSettings {
-  readonly filterOut: readonly string[]
-  /** Show retained messages? */
+/** The flags of `sub` that select messages. */
+export interface InboxFlags {
+  readonly filterOut?: readonly string[]
+  /** False: do not show retained messages. */
   readonly stale: boolean
-  readonly retainedOnly: boolean
-  readonly removeRetained: boolean
+  readonly retainedOnly?: true
+  readonly removeRetained?: true
   /** Percentage of messages to show. */
-  readonly share: number
-  /** Messages to show before it is full. */
-  readonly count: number
+  readonly randomFilter?: number
+  readonly count?: number
 }
 
 /** Filters and prints received messages, and stops reading while stdout is blocked. */
@@ -24,7 +24,7 @@ export class Inbox {
   readonly closed: Promise<true>
   /** Retained messages that are being cleared. */
   readonly clearing = new Set<Promise<unknown>>()
-  readonly #settings: InboxSettings
+  readonly #flags: InboxFlags
   readonly #filtersOut: readonly string[]
   readonly #print: Printer
   readonly #stdout: OutputStream
@@ -32,10 +32,10 @@ export class Inbox {
   #isFinished = false
   #end!: () => void
 
-  constructor(settings: InboxSettings, print: Printer, stdout: OutputStream) {
-    this.#settings = settings
-    this.#filtersOut = settings.filterOut.map((text) => parseFilter(text).filter)
-    this.#left = settings.count
+  constructor(flags: InboxFlags, print: Printer, stdout: OutputStream) {
+    this.#flags = flags
+    this.#filtersOut = (flags.filterOut ?? []).map((text) => parseFilter(text).filter)
+    this.#left = flags.count ?? Infinity
     this.#print = print
     this.#stdout = stdout
     this.full = new Promise((resolve) => (this.#end = resolve))
@@ -44,7 +44,7 @@ export class Inbox {
 
   readonly receive: Receive = (topic, packet, client) => {
     if (this.#isFinished) return false
-    const { stale, retainedOnly, removeRetained, share } = this.#settings
+    const { stale, retainedOnly, removeRetained, randomFilter = 100 } = this.#flags
     if (retainedOnly && !packet.retain) {
       this.#finish()
       return false
@@ -52,7 +52,7 @@ export class Inbox {
     if (this.#filtersOut.some((filter) => topicMatches(filter, topic))) return true
     if (removeRetained && packet.retain) this.#track(client.publishAsync(topic, '', { qos: 1, retain: true }))
     if (packet.retain && !stale) return true
-    if (share < 100 && Math.random() * 100 >= share) return true
+    if (Math.random() * 100 >= randomFilter) return true
     const text = this.#print({ topic, payload: Buffer.from(packet.payload as Buffer), packet, at: new Date() })
     if (text.length === 0 || this.#stdout.write(text)) return this.#shown()
     return once(this.#stdout, 'drain').then(() => this.#shown())

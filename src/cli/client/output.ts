@@ -1,8 +1,6 @@
 import { Option, type Command } from 'commander'
 import { flagParser } from '../flags.ts'
-import { note, type Io } from '../io.ts'
 import { parseFormat, type Format } from './format.ts'
-import { createPrinter, type Printer } from './printer.ts'
 
 /** The values of `outputFlags`, by commander's names. */
 export interface OutputFlags {
@@ -35,9 +33,3 @@ Format: %t topic, %p payload, %x and %X payload in hexadecimal (%.2:x in groups:
   %A %C %D %E %F %P %R %S properties (mqttv5), %% \\n \\t \\0. Widths as in printf: %-20t, %5l.
 
 On a terminal, control characters in messages are printed as escapes such as \\u001b. A pipe gets the original bytes.`
-
-export function printerFor(flags: OutputFlags, io: Io): Printer {
-  const { json = false, format, pretty = false, verbose = false, newline } = flags
-  const terminal = io.stdout.isTTY ?? false
-  return createPrinter({ json, format, pretty, verbose, bare: !newline, terminal }, (text) => note(io, text))
-}

@@ -1,28 +1,21 @@
+import { type Io, note } from '../io.ts'
 import { escapeControls, escapeControlsInLines } from '../terminal.ts'
-import { payloadNeeds, type Format } from './format.ts'
+import { payloadNeeds } from './format.ts'
 import { prettyJson } from './json-text.ts'
 import { jsonLine, type ReceivedMessage } from './message.ts'
-
-export interface PrinterSettings {
-  readonly json: boolean
-  readonly format: Format | undefined
-  /** Indent JSON. */
-  readonly pretty: boolean
-  /** The topic in front. */
-  readonly verbose: boolean
-  /** No newline after each message. */
-  readonly bare: boolean
-  /** Escape control characters of clients. A pipe gets the original bytes. */
-  readonly terminal: boolean
-}
+import type { OutputFlags } from './output.ts'
 
 /** What to write for a message. */
 export type Printer = (message: ReceivedMessage) => Buffer | string
 
-/** @param onMismatch called for messages that do not fit the format; the other parts of it are still printed */
-export function createPrinter(settings: PrinterSettings, onMismatch: (text: string) => void): Printer {
-  const { json, format, pretty, verbose, bare, terminal } = settings
-  const newline = bare ? '' : '\n'
+/**
+ * On a terminal it escapes control characters; a pipe gets the original bytes. A message that does not fit a field of the
+ * format gets a note, and its other fields are printed.
+ */
+export function printerFor(flags: OutputFlags, io: Io): Printer {
+  const { json, format, pretty, verbose } = flags
+  const terminal = io.stdout.isTTY
+  const newline = flags.newline ? '\n' : ''
   const show = (value: string | Buffer): string | Buffer => (terminal ? escapeControlsInLines(value.toString()) : value)
   // JSON has no C0 controls. The others occur only in its strings, where their escapes are valid JSON.
   if (json)
@@ -38,7 +31,7 @@ export function createPrinter(settings: PrinterSettings, onMismatch: (text: stri
         const value =
           pretty && formatted !== undefined && /[jJ]/.test(field) ? prettyJson(formatted.toString()) : formatted
         if (value === undefined)
-          onMismatch(`the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
+          note(io, `the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
         else pieces.push(isFromClient ? show(value) : value)
       }
       return joined([...pieces, newline])

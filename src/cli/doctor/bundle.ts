@@ -1,6 +1,8 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import type { Setting } from '../../admin/configuration.ts'
+import type { ListPage } from '../../admin/methods.ts'
+import type { SessionSummary } from '../../admin/sessions.ts'
 import type { Config } from '../../config/config.ts'
 import { keysOf } from '../../config/keys.ts'
 import type { Flags } from '../../config/overrides.ts'
@@ -17,17 +19,6 @@ interface Contents {
   readonly client: AdminClient | undefined
   readonly flags: Flags
   readonly env: Io['env']
-}
-
-interface BundledSession {
-  readonly client: string
-  readonly user?: string
-  readonly state: string
-  readonly since: string
-  readonly subscriptions: number
-  readonly queued: number
-  readonly inflight: number
-  readonly bytes: number
 }
 
 /**
@@ -81,9 +72,7 @@ async function metrics(client: AdminClient): Promise<readonly string[]> {
 
 /** The sessions with the longest queues. */
 async function sessions(client: AdminClient, hash: (text: string) => string): Promise<readonly object[]> {
-  const { items } = await client.get<{ readonly items: readonly BundledSession[] }>(
-    '/v1/sessions?sort=queued&descending=true&limit=50',
-  )
+  const { items } = await client.get<ListPage<SessionSummary>>('/v1/sessions?sort=queued&descending=true&limit=50')
   return items.map(({ client: id, user, state, since, subscriptions, queued, inflight, bytes }) => ({
     client: hash(id),
     ...(user !== undefined && { user: hash(user) }),

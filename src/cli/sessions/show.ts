@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import type { SessionOwner } from '../../admin/methods.ts'
 import type { SessionDetails, SubscriptionOptions } from '../../admin/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { printJson, rowsText } from '../output.ts'
@@ -10,14 +11,8 @@ Examples:
   godwit sessions show sensor-1
   godwit sessions show sensor-1 --tenant north --json`
 
-interface SessionShowFlags extends AdminFlags, OwnerFlags {
+interface SessionShowFlags extends AdminFlags, SessionOwner {
   readonly json?: true
-}
-
-/** Flags that name the owner of a client id. */
-export interface OwnerFlags {
-  readonly tenant?: string
-  readonly user?: string
 }
 
 /** `godwit sessions show CLIENT`. */
