@@ -198,11 +198,11 @@ class BrokerNode implements RunningNode {
     this.data = parts.data
     this.failed = parts.failed
     this.left = new Promise((resolve) => (this.#leave = resolve))
-    const arrivals = (this.#connectionRates = new ConnectionRates(config.connectionRates))
+    const admission = (this.#connectionRates = new ConnectionRates(config.connectionRates))
     const pending = (this.#pending = new PendingConnections({
       clock,
       log: listenerHost.log,
-      admission: arrivals,
+      admission,
       limits,
       maxSockets: maxSockets(),
     }))
@@ -311,14 +311,14 @@ class BrokerNode implements RunningNode {
       reasons: Object.fromEntries(broker.ledger.refusals),
     })
     const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
-    const shown = { broker, control, refusals, measured: this.#measured(), version, replica: this.#parts.replication }
+    const shared = { broker, control, refusals, measured: this.#measured(), version, replica: this.#parts.replication }
     const listeners = (): readonly string[] => this.#clientListeners.urls
-    const dashboard = (this.#dashboard ??= createDashboard({ ...shown, nodes, listeners, api: () => this.api }))
+    const dashboard = (this.#dashboard ??= createDashboard({ ...shared, nodes, listeners, api: () => this.api }))
     return {
       data,
       dashboard,
       routes: adminRoutes({
-        ...shown,
+        ...shared,
         ...{ configuration: this.configuration, logLevels: this.#logs },
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),

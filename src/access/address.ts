@@ -3,7 +3,7 @@
  * client can use all addresses of its network. An IPv4-mapped address counts as the IPv4 address. All invalid addresses
  * share one key.
  */
-export function neighbourOf(address: string): string {
+export function addressKey(address: string): string {
   const v4 = parseV4(address)
   if (v4 !== undefined) return v4.join('.')
   const groups = parseV6(address)

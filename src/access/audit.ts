@@ -44,9 +44,9 @@ export interface AuditSink {
   write(line: string): boolean
 }
 
-const longest = 256
+const maxTextLength = 256
 /** Kinds of refusals that are counted separately between two calls of `flush`. */
-const mostKinds = 1000
+const maxKinds = 1000
 
 /** Events that a client can cause as often as it wants. */
 export type RefusalEvent = Extract<AuditEvent, { event: 'refused' | 'log-in-denied' }>
@@ -79,7 +79,7 @@ export class Audit {
   refused(kind: string, event: () => RefusalEvent): void {
     const known = this.#kinds.get(kind)
     if (known) known.more++
-    else if (this.#kinds.size >= mostKinds) this.#unlisted++
+    else if (this.#kinds.size >= maxKinds) this.#unlisted++
     else {
       const first = event()
       this.#kinds.set(kind, { event: first, more: 0 })
@@ -110,13 +110,13 @@ export class Audit {
 }
 
 // Characters that JSON does not escape, but that can control a terminal or change how a line is displayed.
-const active = /[\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\uffff]/g
+const unsafeCharacters = /[\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\uffff]/g
 
 function escaped(record: object): string {
   const text = JSON.stringify(record, (_key, value: unknown) => (typeof value === 'string' ? cut(value) : value))
-  return text.replace(active, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+  return text.replace(unsafeCharacters, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
 function cut(text: string): string {
-  return text.length <= longest ? text : `${text.slice(0, longest)}… (${text.length} characters)`
+  return text.length <= maxTextLength ? text : `${text.slice(0, maxTextLength)}… (${text.length} characters)`
 }

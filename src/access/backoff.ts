@@ -1,5 +1,5 @@
-const firstMs = 250
-const mostMs = 30_000
+const firstDelayMs = 250
+const maxDelayMs = 30_000
 /** Failures are forgotten after this time. */
 const forgetMs = 600_000
 
@@ -8,7 +8,7 @@ interface Failures {
   /** When the next attempt may be checked, after those that are waiting. */
   nextMs: number
   /** When the next attempt may be checked if none is waiting. */
-  leastMs: number
+  earliestMs: number
 }
 
 /**
@@ -18,14 +18,14 @@ interface Failures {
  *   attempt() ─▶ wait the returned time ─▶ check the password ─▶ failed() or succeeded()
  */
 export class Backoff {
-  readonly #most: number
+  readonly #maxEntries: number
   /** In the order of their last failure. */
   readonly #failures = new Map<string, Failures>()
   #dropped = 0
 
-  /** @param most maximum number of pairs of address and user */
-  constructor(most = 100_000) {
-    this.#most = most
+  /** @param maxEntries maximum number of pairs of address and user */
+  constructor(maxEntries = 100_000) {
+    this.#maxEntries = maxEntries
   }
 
   get size(): number {
@@ -46,7 +46,7 @@ export class Backoff {
   attempt(address: string, user: string, nowMs: number): number {
     const failures = this.#failures.get(keyOf(address, user))
     if (!failures) return 0
-    const waitMs = Math.min(Math.max(0, failures.nextMs - nowMs), mostMs)
+    const waitMs = Math.min(Math.max(0, failures.nextMs - nowMs), maxDelayMs)
     failures.nextMs = nowMs + waitMs + delayMs(failures.count)
     return waitMs
   }
@@ -54,15 +54,15 @@ export class Backoff {
   /** The client has disconnected before its attempt was checked, so the next attempt need not wait for it. */
   withdraw(address: string, user: string): void {
     const failures = this.#failures.get(keyOf(address, user))
-    if (failures) failures.nextMs = Math.max(failures.leastMs, failures.nextMs - delayMs(failures.count))
+    if (failures) failures.nextMs = Math.max(failures.earliestMs, failures.nextMs - delayMs(failures.count))
   }
 
   failed(address: string, user: string, nowMs: number): void {
     const key = keyOf(address, user)
-    const failures = this.#failures.get(key) ?? { count: 0, nextMs: 0, leastMs: 0 }
+    const failures = this.#failures.get(key) ?? { count: 0, nextMs: 0, earliestMs: 0 }
     failures.count++
-    failures.leastMs = nowMs + delayMs(failures.count)
-    failures.nextMs = Math.max(failures.nextMs, failures.leastMs)
+    failures.earliestMs = nowMs + delayMs(failures.count)
+    failures.nextMs = Math.max(failures.nextMs, failures.earliestMs)
     this.#failures.delete(key)
     this.#failures.set(key, failures)
     this.#forget(nowMs)
@@ -74,19 +74,19 @@ export class Backoff {
 
   // Removing up to two per failure takes little time, and still makes the table shrink.
   #forget(nowMs: number): void {
-    for (let looks = 0; looks < 2; looks++) {
+    for (let removed = 0; removed < 2; removed++) {
       const [oldest] = this.#failures
       if (!oldest) return
-      const over = oldest[1].nextMs + forgetMs <= nowMs
-      if (!over && this.#failures.size <= this.#most) return
+      const isExpired = oldest[1].nextMs + forgetMs <= nowMs
+      if (!isExpired && this.#failures.size <= this.#maxEntries) return
       this.#failures.delete(oldest[0])
-      if (!over) this.#dropped++
+      if (!isExpired) this.#dropped++
     }
   }
 }
 
 function delayMs(count: number): number {
-  return Math.min(firstMs * 2 ** (count - 1), mostMs)
+  return Math.min(firstDelayMs * 2 ** (count - 1), maxDelayMs)
 }
 
 // Addresses do not contain NUL.

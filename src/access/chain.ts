@@ -49,7 +49,7 @@ export class Chain {
   async #decoy(username: string, password: Uint8Array): Promise<'not-mine'> {
     const all = this.#authenticators.flatMap(({ decoys }) => decoys ?? [])
     const count = all.reduce((sum, decoys) => sum + decoys.count, 0)
-    let index = numberBelow(count, this.#check.made('decoy', username))
+    let index = numberBelow(count, this.#check.derive('decoy', username))
     const chosen = all.find((decoys: Decoys) => {
       if (index < decoys.count) return true
       index -= decoys.count

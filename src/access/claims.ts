@@ -14,15 +14,15 @@ export interface ClaimedIdentity {
   readonly expiresAt?: unknown
 }
 
-const mostGroups = 100
-const mostRules = 200
+const maxGroups = 100
+const maxRules = 200
 
 /** @param place names the source of the rules in explanations. @returns a description of the first error, as text */
-export function identityOf(said: ClaimedIdentity, source: CredentialSource, place: string): Identity | string {
-  const { user, tenant, groups, permissions, expiresAt } = said
+export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, place: string): Identity | string {
+  const { user, tenant, groups, permissions, expiresAt } = claimed
   if (!isName(user)) return 'the user is no name'
   if (tenant !== undefined && !isTenantName(tenant)) return `the tenant is no name: ${tenantNameRule}`
-  if (groups !== undefined && !isList(groups, mostGroups, isName)) return 'the groups are no list of names'
+  if (groups !== undefined && !isList(groups, maxGroups, isName)) return 'the groups are no list of names'
   if (expiresAt !== undefined && !(typeof expiresAt === 'number' && Number.isFinite(expiresAt)))
     return 'the end is no time in seconds'
   const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
@@ -39,8 +39,7 @@ export function identityOf(said: ClaimedIdentity, source: CredentialSource, plac
 
 /** Parses `[{ effect: 'allow', actions: ['publish'], topics: ['a/%c/#'] }]`. The rules apply to this user only. */
 function rulesOf(value: unknown, source: string): readonly Rule[] | string {
-  if (!Array.isArray(value) || value.length > mostRules)
-    return `the permissions are no list of up to ${mostRules} rules`
+  if (!Array.isArray(value) || value.length > maxRules) return `the permissions are no list of up to ${maxRules} rules`
   const rules: Rule[] = []
   for (const [at, given] of value.entries()) {
     const rule = ruleOf(given, `${source}, rule ${at + 1}`)
@@ -55,7 +54,7 @@ function ruleOf(given: unknown, source: string): Rule | undefined {
   const { effect, actions, topics, ...more } = given as Readonly<Record<string, unknown>>
   if (effect !== 'allow' && effect !== 'deny') return undefined
   // An unknown key could be meant to limit the rule.
-  if (Object.keys(more).length > 0 || !isList(actions, 6, isAction) || !isList(topics, mostRules, isTopic))
+  if (Object.keys(more).length > 0 || !isList(actions, 6, isAction) || !isList(topics, maxRules, isTopic))
     return undefined
   if (actions.length === 0 || topics.length === 0) return undefined
   return { effect, who: { everybody: true }, actions, topics, place: { source } }
@@ -75,6 +74,6 @@ function isTopic(value: unknown): value is string {
   }
 }
 
-function isList<T>(value: unknown, most: number, is: (item: unknown) => item is T): value is readonly T[] {
-  return Array.isArray(value) && value.length <= most && value.every(is)
+function isList<T>(value: unknown, maxLength: number, is: (item: unknown) => item is T): value is readonly T[] {
+  return Array.isArray(value) && value.length <= maxLength && value.every(is)
 }

@@ -1,4 +1,4 @@
-import { isLoopbackAddress, neighbourOf } from './address.ts'
+import { isLoopbackAddress, addressKey } from './address.ts'
 import { TokenBucket } from './token-bucket.ts'
 
 export interface ConnectionRateLimits {
@@ -36,7 +36,7 @@ const settings: Partial<Record<string, string>> = {
   'too-fast': 'rates.connections.perSecond',
 } satisfies Partial<Record<ConnectionRefusal, string>>
 
-interface Neighbour {
+interface AddressState {
   open: number
   /** Open connections that have not sent CONNECT yet. */
   waiting: number
@@ -44,7 +44,7 @@ interface Neighbour {
 }
 
 /** Idle addresses that are checked for removal with each new connection. */
-const swept = 2
+const checksPerConnection = 2
 
 /**
  * Limits connections by IPv4 address or IPv6 /64 network. Loopback addresses are not limited.
@@ -63,8 +63,8 @@ export class ConnectionRates {
   }
   readonly settings = settings
   #limits: ConnectionRateLimits
-  readonly #busy = new Map<string, Neighbour>()
-  readonly #idle = new Map<string, Neighbour>()
+  readonly #busy = new Map<string, AddressState>()
+  readonly #idle = new Map<string, AddressState>()
 
   constructor(limits = defaultConnectionRates) {
     this.#limits = limits
@@ -78,67 +78,67 @@ export class ConnectionRates {
   /**
    * Registers a new connection.
    * @param address without the port
-   * @param told the address was reported by a proxy, so a loopback address is not exempt
+   * @param isProxied the address was reported by a proxy, so a loopback address is not exempt
    * @returns why the connection is refused. If undefined, call `identified` after its CONNECT or its end, and `close`
    * after its end.
    */
-  open(address: string, nowMs: number, told = false): ConnectionRefusal | undefined {
-    if (!told && isLoopbackAddress(address)) return undefined
+  open(address: string, nowMs: number, isProxied = false): ConnectionRefusal | undefined {
+    if (!isProxied && isLoopbackAddress(address)) return undefined
     this.#forgetSome(nowMs)
-    const key = neighbourOf(address)
-    const neighbour = this.#busy.get(key) ?? this.#idle.get(key) ?? this.#meet(key, nowMs)
-    if (neighbour === undefined) return this.#refuse('too-many-neighbours')
-    if (neighbour.open >= this.#limits.atOnce) return this.#refuse('too-many-at-once')
-    if (neighbour.waiting >= (this.#limits.beforeConnect ?? Infinity)) return this.#refuse('too-many-before-connect')
-    if (!neighbour.bucket.take(1, nowMs)) return this.#refuse('too-fast')
-    neighbour.waiting++
-    if (neighbour.open++ === 0) {
+    const key = addressKey(address)
+    const state = this.#busy.get(key) ?? this.#idle.get(key) ?? this.#add(key, nowMs)
+    if (state === undefined) return this.#refuse('too-many-neighbours')
+    if (state.open >= this.#limits.atOnce) return this.#refuse('too-many-at-once')
+    if (state.waiting >= (this.#limits.beforeConnect ?? Infinity)) return this.#refuse('too-many-before-connect')
+    if (!state.bucket.take(1, nowMs)) return this.#refuse('too-fast')
+    state.waiting++
+    if (state.open++ === 0) {
       this.#idle.delete(key)
-      this.#busy.set(key, neighbour)
+      this.#busy.set(key, state)
     }
     return undefined
   }
 
   /** An accepted connection has sent CONNECT, or has ended before. */
-  identified(address: string, told = false): void {
-    if (!told && isLoopbackAddress(address)) return
-    const neighbour = this.#busy.get(neighbourOf(address))
-    if (neighbour) neighbour.waiting--
+  identified(address: string, isProxied = false): void {
+    if (!isProxied && isLoopbackAddress(address)) return
+    const state = this.#busy.get(addressKey(address))
+    if (state) state.waiting--
   }
 
   /** An accepted connection has ended. */
-  close(address: string, told = false): void {
-    if (!told && isLoopbackAddress(address)) return
-    const key = neighbourOf(address)
-    const neighbour = this.#busy.get(key)
-    if (neighbour === undefined || --neighbour.open > 0) return
+  close(address: string, isProxied = false): void {
+    if (!isProxied && isLoopbackAddress(address)) return
+    const key = addressKey(address)
+    const state = this.#busy.get(key)
+    if (state === undefined || --state.open > 0) return
     this.#busy.delete(key)
-    this.#idle.set(key, neighbour)
+    this.#idle.set(key, state)
   }
 
   /** Changes the limits. Existing connections stay open, and all token buckets are full again. */
   relimit(limits: ConnectionRateLimits, nowMs: number): void {
     this.#limits = limits
     for (const known of [this.#busy, this.#idle])
-      for (const neighbour of known.values()) neighbour.bucket = bucketOf(limits, nowMs)
+      for (const state of known.values()) state.bucket = bucketOf(limits, nowMs)
   }
 
-  #meet(key: string, nowMs: number): Neighbour | undefined {
+  #add(key: string, nowMs: number): AddressState | undefined {
     if (this.size >= this.#limits.neighbours) {
       const [oldest] = this.#idle.keys()
       if (oldest === undefined) return undefined
       this.#idle.delete(oldest)
     }
-    const neighbour = { open: 0, waiting: 0, bucket: bucketOf(this.#limits, nowMs) }
-    this.#idle.set(key, neighbour)
-    return neighbour
+    const state = { open: 0, waiting: 0, bucket: bucketOf(this.#limits, nowMs) }
+    this.#idle.set(key, state)
+    return state
   }
 
   /** All buckets take the same time to fill, so the first entry is the first that can be removed. */
   #forgetSome(nowMs: number): void {
-    let looked = 0
+    let checked = 0
     for (const [key, { bucket }] of this.#idle) {
-      if (looked++ === swept || !bucket.full(nowMs)) return
+      if (checked++ === checksPerConnection || !bucket.full(nowMs)) return
       this.#idle.delete(key)
     }
   }

@@ -10,7 +10,7 @@ class Key implements PermissionKey {
 
 /** Entries that are compared for each pair. */
 const ways = 2
-const least = 1024
+const minSize = 1024
 
 /**
  * Caches the permissions of pairs of client and topic, in typed arrays. A new pair replaces an old one. To invalidate
@@ -32,7 +32,7 @@ export class Decisions {
   /** @param limit maximum number of entries, a power of two; each needs 17 bytes */
   constructor(limit = 262_144) {
     this.#limit = limit
-    this.#resize(Math.min(least, limit))
+    this.#resize(Math.min(minSize, limit))
   }
 
   /** Current capacity. */

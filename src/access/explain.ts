@@ -25,10 +25,15 @@ export interface Receiving {
  */
 export function explain(policies: readonly Policy[], subject: Subject, action: Action, topic: string): RuleExplanation {
   if (policies.length === 0) return { action, allowed: true, rule: undefined, why: noRules }
-  const said = policies.flatMap((policy) => deciding(policy, subject, Act[action], new RequestedTopic(topic)) ?? [])
-  const rule = said.find(({ allows }) => !allows) ?? said[0]
+  const matching = policies.flatMap((policy) => deciding(policy, subject, Act[action], new RequestedTopic(topic)) ?? [])
+  const rule = matching.find(({ allows }) => !allows) ?? matching[0]
   if (rule)
-    return { action, allowed: rule.allows, rule, why: `${rule.allows ? 'allowed' : 'denied'} by ${named(rule)}` }
+    return {
+      action,
+      allowed: rule.allows,
+      rule,
+      why: `${rule.allows ? 'allowed' : 'denied'} by ${statementText(rule)}`,
+    }
   const always = policies.some((policy) => (policy.always & Act[action]) !== 0)
   return { action, allowed: always, rule: undefined, why: always ? alwaysSubscribes : 'no rule allows it' }
 }
@@ -37,8 +42,8 @@ export function explain(policies: readonly Policy[], subject: Subject, action: A
 function deciding(policy: Policy, subject: Subject, action: number, requested: RequestedTopic): Statement | undefined {
   if ((policy.always & action) !== 0) return undefined
   for (const stage of policy.stages) {
-    const said = stage.inOrder(stage.covering(requested, subject)).filter(({ actions }) => (actions & action) !== 0)
-    if (said.length > 0) return said.find(({ allows }) => !allows) ?? said[0]
+    const matching = stage.inOrder(stage.covering(requested, subject)).filter(({ actions }) => (actions & action) !== 0)
+    if (matching.length > 0) return matching.find(({ allows }) => !allows) ?? matching[0]
   }
   return undefined
 }
@@ -56,9 +61,17 @@ export function explainReceiving(policies: readonly Policy[], subject: Subject, 
   const grants = matching.filter(({ allows }) => allows)
   if (grants.length === 0) return { delivered: 'none', why: 'no rule allows any of them', rules: [] }
   if (denials.length > 0)
-    return { delivered: 'some', why: `some are kept back by ${denials.map(named).join(', and by ')}`, rules: denials }
+    return {
+      delivered: 'some',
+      why: `some are kept back by ${denials.map(statementText).join(', and by ')}`,
+      rules: denials,
+    }
   if (whole.rule) return { delivered: 'all', why: whole.why, rules: [whole.rule] }
-  return { delivered: 'some', why: `only what is allowed by ${grants.map(named).join(', or by ')}`, rules: grants }
+  return {
+    delivered: 'some',
+    why: `only what is allowed by ${grants.map(statementText).join(', or by ')}`,
+    rules: grants,
+  }
 }
 
 /**
@@ -85,7 +98,7 @@ const noRules = 'there are no rules, so everything is allowed'
 const alwaysSubscribes = 'an acl_file allows every subscription, and keeps back the messages that may not be read'
 
 /** `godwit.yaml:12:5: deny receive on a/+/s for everybody` */
-function named({ place, text }: Statement): string {
+function statementText({ place, text }: Statement): string {
   return `${placeText(place)}${text}`
 }
 

@@ -94,7 +94,7 @@ export type HookResult<T> = { readonly value: T } | { readonly denied: MqttError
 export function ask<T>(
   hook: () => MaybePromise<T>,
   delay: (run: () => void) => () => void,
-  then: (verdict: HookResult<T>) => void,
+  then: (result: HookResult<T>) => void,
 ): boolean {
   let answer: MaybePromise<T>
   try {
@@ -104,19 +104,19 @@ export function ask<T>(
     return false
   }
   if (!isThenable(answer)) {
-    then(verdictOf(answer))
+    then(resultOf(answer))
     return false
   }
   let open = true
-  const settle = (verdict: HookResult<T>) => {
+  const settle = (result: HookResult<T>) => {
     if (!open) return
     open = false
-    callOff()
-    then(verdict)
+    cancelTimeout()
+    then(result)
   }
-  const callOff = delay(() => settle({ denied: new Unanswered() }))
+  const cancelTimeout = delay(() => settle({ denied: new Unanswered() }))
   Promise.resolve(answer).then(
-    (value) => settle(verdictOf(value)),
+    (value) => settle(resultOf(value)),
     (fault: unknown) => settle({ denied: denial(fault) }),
   )
   return true
@@ -127,7 +127,7 @@ function isThenable<T>(answer: T | PromiseLike<T>): answer is PromiseLike<T> {
   return typeof (answer as Partial<PromiseLike<T>> | null | undefined)?.then === 'function'
 }
 
-function verdictOf<T>(value: T): HookResult<T> {
+function resultOf<T>(value: T): HookResult<T> {
   return value === false ? { denied: new Denied() } : { value }
 }
 

@@ -33,11 +33,11 @@ export class HttpHook implements Authenticator {
   readonly #settings: HttpHookSettings
   readonly #key: Bytes
   /** Accepted log-ins, oldest first. */
-  readonly #remembered = new Map<string, CachedLogIn>()
+  readonly #cache = new Map<string, CachedLogIn>()
   /** Requests in progress, so that equal log-ins share one request. */
   readonly #open = new Map<string, Promise<AuthenticationResult>>()
   readonly #queue: (() => void)[] = []
-  #asking = 0
+  #running = 0
   #refused = 0
 
   constructor(
@@ -59,72 +59,72 @@ export class HttpHook implements Authenticator {
   }
 
   get remembered(): number {
-    return this.#remembered.size
+    return this.#cache.size
   }
 
   authenticate(credentials: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
-    const question = questionOf(credentials)
-    if (question === undefined) return { denied: 'http: a password that is no text' }
-    const key = this.#keyOf(question)
-    const known = this.#fresh(key)
+    const json = requestBodyOf(credentials)
+    if (json === undefined) return { denied: 'http: a password that is no text' }
+    const key = this.#keyOf(json)
+    const known = this.#cached(key)
     if (known) return { identity: known }
     const open = this.#open.get(key)
     if (open) return open
     const { concurrency, waiting } = this.#settings
-    if (this.#asking >= concurrency && this.#queue.length >= waiting) {
+    if (this.#running >= concurrency && this.#queue.length >= waiting) {
       this.#refused++
       return { denied: 'http: too many questions wait', busy: true }
     }
-    const asking = this.#ask(credentials, question, key).finally(() => this.#open.delete(key))
-    this.#open.set(key, asking)
-    return asking
+    const answer = this.#request(credentials, json, key).finally(() => this.#open.delete(key))
+    this.#open.set(key, answer)
+    return answer
   }
 
-  async #ask(credentials: Credentials, question: string, key: string): Promise<AuthenticationResult> {
-    if (this.#asking >= this.#settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
-    else this.#asking++
+  async #request(credentials: Credentials, json: string, key: string): Promise<AuthenticationResult> {
+    if (this.#running >= this.#settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
+    else this.#running++
     try {
-      const answer = answerOf(await this.#service.post(question), credentials)
-      if (typeof answer === 'object' && 'identity' in answer) return this.#good(credentials, key, answer.identity)
+      const answer = answerOf(await this.#service.post(json), credentials)
+      if (typeof answer === 'object' && 'identity' in answer) return this.#accept(credentials, key, answer.identity)
       return answer
     } finally {
       // Continue the next waiting request in place of this one.
       const next = this.#queue.shift()
       if (next) next()
-      else this.#asking--
+      else this.#running--
     }
   }
 
-  #good({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
+  #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
     const leftMs = identity.expiresAt === undefined ? Infinity : identity.expiresAt * 1000 - this.#clock.wall()
     if (leftMs <= 0) return { denied: 'http: what it allows is over already' }
     const { cacheSeconds, cacheEntries } = this.#settings
     // A client id that the broker has generated will not be used again, so caching it would waste an entry.
     if (cacheSeconds === 0 || cacheEntries === 0 || idIsOurs) return { identity }
     const untilMs = this.#clock.now() + Math.min(leftMs, cacheSeconds * 1000)
-    this.#remembered.delete(key)
-    this.#remembered.set(key, { identity, untilMs })
-    if (this.#remembered.size > cacheEntries) this.#remembered.delete(this.#remembered.keys().next().value!)
+    this.#cache.delete(key)
+    this.#cache.set(key, { identity, untilMs })
+    if (this.#cache.size > cacheEntries) this.#cache.delete(this.#cache.keys().next().value!)
     return { identity }
   }
 
-  #fresh(key: string): Identity | undefined {
-    const known = this.#remembered.get(key)
+  #cached(key: string): Identity | undefined {
+    const known = this.#cache.get(key)
     if (!known) return undefined
     if (this.#clock.now() < known.untilMs) return known.identity
-    this.#remembered.delete(key)
+    this.#cache.delete(key)
     return undefined
   }
 
-  #keyOf(question: string): string {
-    return Buffer.from(this.#digests.hmacSha256(this.#key, Buffer.from(question))).toString('base64')
+  #keyOf(json: string): string {
+    return Buffer.from(this.#digests.hmacSha256(this.#key, Buffer.from(json))).toString('base64')
   }
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** The port is left out, as it differs with each connection. */
-function questionOf({ clientId, username, password, remote, protocol }: Credentials): string | undefined {
+function requestBodyOf({ clientId, username, password, remote, protocol }: Credentials): string | undefined {
   try {
     const address = remote.replace(/:[0-9]+$/, '')
     const secret = password && utf8.decode(password)
@@ -144,10 +144,10 @@ function answerOf({ status, body }: { status: number; body: Bytes }, { username 
   } catch {
     return { denied: 'http: the answer is no JSON' }
   }
-  const { result, ...said } = (answer ?? {}) as Partial<ClaimedIdentity> & { readonly result?: unknown }
+  const { result, ...claimed } = (answer ?? {}) as Partial<ClaimedIdentity> & { readonly result?: unknown }
   if (result === 'ignore') return 'not-mine'
   if (result === 'deny') return { denied: 'http: denied' }
   if (result !== 'allow') return { denied: 'http: the answer has no result: allow, deny or ignore' }
-  const identity = identityOf({ ...said, user: said.user ?? username }, 'http', 'HTTP hook')
+  const identity = identityOf({ ...claimed, user: claimed.user ?? username }, 'http', 'HTTP hook')
   return typeof identity === 'string' ? { denied: `http: ${identity}` } : { identity }
 }

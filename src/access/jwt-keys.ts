@@ -14,7 +14,7 @@ export interface JwtKey {
   readonly jwk: Jwk
 }
 
-const mostKeys = 64
+const maxKeys = 64
 const curves = new Map([
   ['P-256', 'ES256'],
   ['P-384', 'ES384'],
@@ -72,7 +72,7 @@ export function parseJwks(text: string): readonly JwtKey[] | string {
     return 'is no JSON'
   }
   if (!Array.isArray(keys)) return 'is no JWKS: an object with a list named keys'
-  if (keys.length > mostKeys) return `has more than ${mostKeys} keys`
+  if (keys.length > maxKeys) return `has more than ${maxKeys} keys`
   const usable: JwtKey[] = []
   for (const [at, jwk] of keys.entries()) {
     const key = typeof jwk === 'object' && jwk !== null ? jwtKey(jwk as Jwk) : 'is none'

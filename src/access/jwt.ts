@@ -28,7 +28,7 @@ export class NoTokenLibraryError extends Error {
 }
 type Imported = Awaited<ReturnType<Jose['importJWK']>>
 
-const longest = 16_384
+const maxTokenBytes = 16_384
 
 /** Authenticates clients whose password is a signed token. The user name in CONNECT is ignored. */
 export class JwtAuthenticator implements Authenticator {
@@ -52,7 +52,7 @@ export class JwtAuthenticator implements Authenticator {
   authenticate({ password }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     const token = password && tokenIn(password)
     if (token === undefined) return 'not-mine'
-    return password!.length > longest ? { denied: 'a token that is too long' } : this.#check(token)
+    return password!.length > maxTokenBytes ? { denied: 'a token that is too long' } : this.#check(token)
   }
 
   /** @throws NoTokenLibraryError */
@@ -63,7 +63,7 @@ export class JwtAuthenticator implements Authenticator {
       const verified = await this.#verified(jose, token)
       return typeof verified === 'string' ? { denied: verified } : this.#identity(verified.payload, verified.key)
     } catch (fault) {
-      return { denied: `token: ${why(jose, fault)}` }
+      return { denied: `token: ${faultText(jose, fault)}` }
     }
   }
 
@@ -108,14 +108,14 @@ export class JwtAuthenticator implements Authenticator {
     const { user, tenant, groups, permissions } = this.#settings.claims
     const claim = (name: string | undefined): unknown =>
       name !== undefined && Object.hasOwn(payload, name) ? payload[name] : undefined
-    const said = {
+    const claimed = {
       user: claim(user),
       tenant: claim(tenant),
       groups: claim(groups),
       permissions: claim(permissions),
       expiresAt: payload.exp,
     }
-    const identity = identityOf(said, 'jwt', 'token')
+    const identity = identityOf(claimed, 'jwt', 'token')
     return typeof identity === 'string' ? { denied: `token: ${identity}` } : { identity: { ...identity, signedWith } }
   }
 }
@@ -127,7 +127,7 @@ function tokenIn(password: Uint8Array): string | undefined {
 }
 
 /** An error text without values from the token. */
-function why({ errors }: Jose, fault: unknown): string {
+function faultText({ errors }: Jose, fault: unknown): string {
   if (fault instanceof errors.JWTExpired) return 'it has expired'
   if (fault instanceof errors.JWTClaimValidationFailed) return `the claim "${fault.claim}" is missing or wrong`
   if (fault instanceof errors.JOSEError) return fault.code

@@ -36,7 +36,7 @@ interface Bucket {
 }
 
 /** Accounts without connections that are checked for removal each time one is opened. */
-const swept = 2
+const checksPerOpen = 2
 
 /**
  * Limits messages and bytes per second by client, user and tenant.
@@ -48,18 +48,18 @@ export class MessageRates {
   /** Accounts that were removed early, so that their debt was lost. */
   forgotten = 0
   readonly #limits: MessageRateLimits
-  readonly #most: number
-  readonly #held = new Map<string, RateAccount>()
-  readonly #left = new Map<string, RateAccount>()
+  readonly #maxUnused: number
+  readonly #inUse = new Map<string, RateAccount>()
+  readonly #unused = new Map<string, RateAccount>()
 
-  /** @param most maximum number of unused accounts */
-  constructor(limits: MessageRateLimits, most = 100_000) {
+  /** @param maxUnused maximum number of unused accounts */
+  constructor(limits: MessageRateLimits, maxUnused = 100_000) {
     this.#limits = limits
-    this.#most = most
+    this.#maxUnused = maxUnused
   }
 
   get size(): number {
-    return this.#held.size + this.#left.size
+    return this.#inUse.size + this.#unused.size
   }
 
   /** @returns undefined when the client has no limits; else call `release` when its connection ends */
@@ -70,40 +70,41 @@ export class MessageRates {
       if (rates.messages || rates.bytes) accounts.push(this.#hold(key, rates, nowMs))
     }
     // Names do not contain NUL, so the keys are unique.
-    const whose = tenant?.name ?? ''
-    hold(`c${whose}\0${user ?? ''}\0${clientId}`, client)
-    if (user) hold(`u${whose}\0${user}`, ofUser)
-    if (tenant) hold(`t${whose}`, tenant.rates)
+    const tenantName = tenant?.name ?? ''
+    hold(`c${tenantName}\0${user ?? ''}\0${clientId}`, client)
+    if (user) hold(`u${tenantName}\0${user}`, ofUser)
+    if (tenant) hold(`t${tenantName}`, tenant.rates)
     this.#forgetSome(nowMs)
     return accounts.length === 0 ? undefined : new MessageRate(accounts, this.#release)
   }
 
   #hold(key: string, rates: SendingRates, nowMs: number): RateAccount {
-    const account = this.#held.get(key) ?? this.#left.get(key) ?? { key, buckets: bucketsOf(rates, nowMs), holders: 0 }
+    const account = this.#inUse.get(key) ??
+      this.#unused.get(key) ?? { key, buckets: bucketsOf(rates, nowMs), holders: 0 }
     if (account.holders++ === 0) {
-      this.#left.delete(key)
-      this.#held.set(key, account)
+      this.#unused.delete(key)
+      this.#inUse.set(key, account)
     }
     return account
   }
 
   readonly #release = (account: RateAccount): void => {
     if (--account.holders > 0) return
-    this.#held.delete(account.key)
-    this.#left.set(account.key, account)
-    if (this.#left.size <= this.#most) return
-    const [first] = this.#left.keys()
-    this.#left.delete(first!)
+    this.#inUse.delete(account.key)
+    this.#unused.set(account.key, account)
+    if (this.#unused.size <= this.#maxUnused) return
+    const [first] = this.#unused.keys()
+    this.#unused.delete(first!)
     this.forgotten++
   }
 
   /** Checks the oldest unused accounts. Those that are still in debt move to the end. */
   #forgetSome(nowMs: number): void {
-    for (let times = 0; times < swept; times++) {
-      const account = this.#left.values().next().value
+    for (let times = 0; times < checksPerOpen; times++) {
+      const account = this.#unused.values().next().value
       if (account === undefined) return
-      this.#left.delete(account.key)
-      if (!account.buckets.every(({ bucket }) => bucket.full(nowMs))) this.#left.set(account.key, account)
+      this.#unused.delete(account.key)
+      if (!account.buckets.every(({ bucket }) => bucket.full(nowMs))) this.#unused.set(account.key, account)
     }
   }
 }
@@ -113,7 +114,7 @@ export class MessageRate {
   readonly #accounts: readonly RateAccount[]
   readonly #buckets: readonly Bucket[]
   readonly #released: (account: RateAccount) => void
-  #held = true
+  #inUse = true
 
   constructor(accounts: readonly RateAccount[], released: (account: RateAccount) => void) {
     this.#accounts = accounts
@@ -152,8 +153,8 @@ export class MessageRate {
 
   /** Call it when the connection ends. Further calls have no effect. */
   release(): void {
-    if (!this.#held) return
-    this.#held = false
+    if (!this.#inUse) return
+    this.#inUse = false
     this.#accounts.forEach(this.#released)
   }
 }

@@ -194,10 +194,10 @@ const kinds = new Map([
 const base64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/][AQgw](?:==)?|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=?)?$/
 
 /** Whether the text is valid base64, with or without padding, of this length. `Buffer.from` does not check it. */
-function isBase64(text: string, least: number, most: number): boolean {
+function isBase64(text: string, minBytes: number, maxBytes: number): boolean {
   const padding = text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0
   const bytes = Math.floor(((text.length - padding) * 3) / 4)
-  return bytes >= least && bytes <= most && base64.test(text)
+  return bytes >= minBytes && bytes <= maxBytes && base64.test(text)
 }
 
 function fromBase64(text: string): Bytes {

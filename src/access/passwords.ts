@@ -16,54 +16,54 @@ import { newDecoy, type PasswordHash } from './password-hash.ts'
 export class PasswordCheck {
   readonly #hasher: PasswordHasher
   readonly #digests: DigestFunctions
-  readonly #most: number
+  readonly #maxCached: number
   /** A random key for this process, so that the cache does not reveal passwords. */
   readonly #key: Bytes
   /**
    * Results by hash and password, the least recently used first. Wrong passwords are removed as soon as the result is
    * known.
    */
-  readonly #known = new Map<string, Promise<boolean>>()
+  readonly #cache = new Map<string, Promise<boolean>>()
 
-  /** @param most maximum number of cached results */
-  constructor(hasher: PasswordHasher, digests: DigestFunctions, random: Random, most = 10_000) {
+  /** @param maxCached maximum number of cached results */
+  constructor(hasher: PasswordHasher, digests: DigestFunctions, random: Random, maxCached = 10_000) {
     this.#hasher = hasher
     this.#digests = digests
-    this.#most = most
+    this.#maxCached = maxCached
     this.#key = random.bytes(32)
   }
 
   get remembered(): number {
-    return this.#known.size
+    return this.#cache.size
   }
 
   /** Rejects with BusyError when too many checks are waiting. */
   matches(hash: PasswordHash, password: Bytes): Promise<boolean> {
     const key = this.#keyOf(hash, password)
-    const known = this.#known.get(key)
+    const known = this.#cache.get(key)
     if (known) {
-      this.#known.delete(key)
-      this.#known.set(key, known)
+      this.#cache.delete(key)
+      this.#cache.set(key, known)
       return known
     }
     // The promise is cached at once, so that simultaneous log-ins with one password compute one hash.
     const checking = this.#compute(hash, password).then(
-      (right) => {
-        if (!right) this.#known.delete(key)
-        return right
+      (isCorrect) => {
+        if (!isCorrect) this.#cache.delete(key)
+        return isCorrect
       },
       (fault: unknown) => {
-        this.#known.delete(key)
+        this.#cache.delete(key)
         throw fault
       },
     )
-    this.#known.set(key, checking)
-    if (this.#known.size > this.#most) this.#known.delete(this.#known.keys().next().value!)
+    this.#cache.set(key, checking)
+    if (this.#cache.size > this.#maxCached) this.#cache.delete(this.#cache.keys().next().value!)
     return checking
   }
 
   /** 32 pseudo-random bytes that depend on the text and this process. */
-  made(purpose: string, text: string): Bytes {
+  derive(purpose: string, text: string): Bytes {
     return this.#digests.hmacSha256(this.#key, Buffer.from(`${purpose}\0${text}`))
   }
 
@@ -90,11 +90,11 @@ export interface PasswordUser {
  * as it can have a million users.
  */
 export class PasswordTable {
-  readonly #users: ShardedMap<BookUser>
+  readonly #users: ShardedMap<TableUser>
   readonly #changed = new Map<string, PasswordUser>()
 
-  constructor(users: Iterable<readonly [name: string, user: BookUser]> = []) {
-    this.#users = users instanceof ShardedMap ? (users as ShardedMap<BookUser>) : new ShardedMap(users)
+  constructor(users: Iterable<readonly [name: string, user: TableUser]> = []) {
+    this.#users = users instanceof ShardedMap ? (users as ShardedMap<TableUser>) : new ShardedMap(users)
   }
 
   get size(): number {
@@ -118,9 +118,9 @@ export class PasswordTable {
 }
 
 /** A user without a password can only log in with SCRAM. */
-type BookUser = Omit<PasswordUser, 'password'> & { readonly password: PasswordHash | undefined }
+type TableUser = Omit<PasswordUser, 'password'> & { readonly password: PasswordHash | undefined }
 
-function withPassword(user: BookUser | undefined): PasswordUser | undefined {
+function withPassword(user: TableUser | undefined): PasswordUser | undefined {
   return user?.password && (user as PasswordUser)
 }
 
@@ -128,37 +128,37 @@ function withPassword(user: BookUser | undefined): PasswordUser | undefined {
 export class PasswordAuthenticator implements Authenticator {
   readonly source: CredentialSource
   readonly decoys: Decoys
-  readonly #book: PasswordTable
+  readonly #table: PasswordTable
   readonly #check: PasswordCheck
-  readonly #proved: (username: string, hash: PasswordHash, password: Bytes) => void
+  readonly #onVerified: (username: string, hash: PasswordHash, password: Bytes) => void
 
   /**
-   * @param book only read here; the owner of the file may change it
-   * @param proved called with each correct password, so that its hash can be replaced by a better one
+   * @param table only read here; the owner of the file may change it
+   * @param verified called with each correct password, so that its hash can be replaced by a better one
    */
   constructor(
     source: CredentialSource,
-    book: PasswordTable,
+    table: PasswordTable,
     check: PasswordCheck,
-    proved: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
+    verified: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
   ) {
     this.source = source
-    this.#book = book
+    this.#table = table
     this.#check = check
-    this.#proved = proved
-    this.decoys = new BookDecoys(book, check)
+    this.#onVerified = verified
+    this.decoys = new TableDecoys(table, check)
   }
 
   authenticate({ username, password }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     // Checked before the name is looked up, so that the time reveals nothing about users.
     if (username === undefined || password === undefined) return 'not-mine'
-    const user = this.#book.get(username)
+    const user = this.#table.get(username)
     return user ? this.#compare(username, user, password) : 'not-mine'
   }
 
   async #compare(username: string, user: PasswordUser, password: Bytes): Promise<AuthenticationResult> {
     if (!(await this.#check.matches(user.password, password))) return { denied: 'wrong password' }
-    this.#proved(username, user.password, password)
+    this.#onVerified(username, user.password, password)
     return { identity: identityOf(username, user, this.source) }
   }
 }
@@ -167,23 +167,23 @@ function identityOf(name: string, { tenant, groups }: PasswordUser, source: Cred
   return { user: name, source, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
 }
 
-class BookDecoys implements Decoys {
-  readonly #book: PasswordTable
+class TableDecoys implements Decoys {
+  readonly #table: PasswordTable
   readonly #check: PasswordCheck
 
-  constructor(book: PasswordTable, check: PasswordCheck) {
-    this.#book = book
+  constructor(table: PasswordTable, check: PasswordCheck) {
+    this.#table = table
     this.#check = check
   }
 
   get count(): number {
-    return this.#book.size
+    return this.#table.size
   }
 
   async check(username: string, password: Bytes, index: number): Promise<void> {
-    const salt = this.#check.made('salt', username)
-    const expected = this.#check.made('hash', username)
-    const decoy = this.#book.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
+    const salt = this.#check.derive('salt', username)
+    const expected = this.#check.derive('hash', username)
+    const decoy = this.#table.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
     await this.#check.matches(decoy, password)
   }
 }

@@ -24,21 +24,21 @@ export type SaveHashes = (hashes: ReadonlyMap<string, NewHash>) => Promise<void>
  */
 export class Rehashing {
   readonly #host: RehashingHost
-  readonly #book: PasswordTable
+  readonly #table: PasswordTable
   readonly #save: SaveHashes
   /** Users whose hash is being replaced. */
   readonly #begun = new Set<string>()
   #ready = new Map<string, NewHash>()
   #saving: Promise<void> | undefined
 
-  constructor(host: RehashingHost, book: PasswordTable, save: SaveHashes) {
+  constructor(host: RehashingHost, table: PasswordTable, save: SaveHashes) {
     this.#host = host
-    this.#book = book
+    this.#table = table
     this.#save = save
   }
 
   /** Call it with each correct password. The promise is for tests. */
-  async proved(username: string, hash: PasswordHash, password: Bytes): Promise<void> {
+  async verified(username: string, hash: PasswordHash, password: Bytes): Promise<void> {
     if (!hash.weak || this.#begun.has(username)) return
     this.#begun.add(username)
     try {
@@ -68,8 +68,8 @@ export class Rehashing {
   }
 
   #replace(username: string, text: string): void {
-    const user = this.#book.get(username)
+    const user = this.#table.get(username)
     const password = parseHash(text)
-    if (user && typeof password !== 'string') this.#book.set(username, { ...user, password })
+    if (user && typeof password !== 'string') this.#table.set(username, { ...user, password })
   }
 }

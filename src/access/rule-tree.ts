@@ -9,10 +9,10 @@ export class RequestedTopic {
   /** Whether it ends with "#". */
   readonly open: boolean
   /** Levels of the shortest topic that it matches: at least one, and "" is not a topic [MQTT-4.7.3-1]. */
-  readonly least: number
+  readonly minLevels: number
   readonly reserved: boolean
   /** A filter that begins with a wildcard does not match topics that begin with "$" [MQTT-4.7.2-1]. */
-  readonly wild: boolean
+  readonly startsWithWildcard: boolean
 
   /** @param text a checked topic or filter, without `$share/group/` */
   constructor(text: string) {
@@ -21,9 +21,9 @@ export class RequestedTopic {
     this.levels = levels
     this.open = levels[levels.length - 1] === '#'
     this.fixed = this.open ? levels.length - 1 : levels.length
-    this.least = this.fixed === 1 && first === '' ? 2 : Math.max(1, this.fixed)
+    this.minLevels = this.fixed === 1 && first === '' ? 2 : Math.max(1, this.fixed)
     this.reserved = first.startsWith('$')
-    this.wild = first === '+' || first === '#'
+    this.startsWithWildcard = first === '+' || first === '#'
   }
 }
 
@@ -34,7 +34,7 @@ export interface RuleBranch<T> {
   readonly any: RuleBranch<T> | undefined
   readonly placeholders: readonly PlaceholderBranch<T>[] | undefined
   below(word: string): RuleBranch<T> | undefined
-  eachWord(look: (word: string, below: RuleBranch<T>) => void): void
+  eachWord(visit: (word: string, below: RuleBranch<T>) => void): void
 }
 
 /**
@@ -76,9 +76,9 @@ class Branch<T> implements RuleBranch<T> {
     return below
   }
 
-  eachWord(look: (word: string, below: Branch<T>) => void): void {
-    if (this.#word !== undefined) look(this.#word, this.#below!)
-    this.#others?.forEach((below, word) => look(word, below))
+  eachWord(visit: (word: string, below: Branch<T>) => void): void {
+    if (this.#word !== undefined) visit(this.#word, this.#below!)
+    this.#others?.forEach((below, word) => visit(word, below))
   }
 }
 
@@ -109,12 +109,12 @@ export class RuleSearch<T, Root extends RuleBranch<T> = RuleBranch<T>> {
   }
 
   #cover(branch: RuleBranch<T>, at: number, requested: RequestedTopic, subject: Subject, found: T[]): void {
-    const { levels, fixed, open, least, reserved } = requested
-    const meetsWild = at > 0 || !reserved
-    if (meetsWild && at <= least) add(branch.opens, found)
+    const { levels, fixed, open, minLevels, reserved } = requested
+    const matchesWildcard = at > 0 || !reserved
+    if (matchesWildcard && at <= minLevels) add(branch.opens, found)
     if (!open && at === fixed) return add(branch.ends, found)
-    if (at >= least) return
-    if (meetsWild && branch.any) this.#cover(branch.any, at + 1, requested, subject, found)
+    if (at >= minLevels) return
+    if (matchesWildcard && branch.any) this.#cover(branch.any, at + 1, requested, subject, found)
     // After its fixed levels, a filter with "#" matches any level, which only "+" covers.
     if (at >= fixed) return
     const level = levels[at]!
@@ -142,24 +142,24 @@ export class RuleSearch<T, Root extends RuleBranch<T> = RuleBranch<T>> {
     found: T[],
     shortest = at,
   ): void {
-    const { levels, fixed, open, least, reserved, wild } = requested
-    const meetsWild = at > 0 || !reserved
+    const { levels, fixed, open, minLevels, reserved, startsWithWildcard } = requested
+    const matchesWildcard = at > 0 || !reserved
     // A filter without "#" matches topics of one length only, which must be long enough: "/#" does not match "".
-    if (meetsWild && (open || shortest <= fixed)) add(branch.opens, found)
-    if (open ? at >= least : at === fixed) add(branch.ends, found)
+    if (matchesWildcard && (open || shortest <= fixed)) add(branch.opens, found)
+    if (open ? at >= minLevels : at === fixed) add(branch.ends, found)
     if (!open && at >= fixed) return
-    if (meetsWild && branch.any) this.#overlap(branch.any, at + 1, requested, subject, found)
-    const meets = (word: string, ahead = 0): boolean => {
+    if (matchesWildcard && branch.any) this.#overlap(branch.any, at + 1, requested, subject, found)
+    const matches = (word: string, ahead = 0): boolean => {
       const level = at + ahead < fixed ? levels[at + ahead]! : open ? '+' : undefined
-      return level === '+' ? !(at + ahead === 0 && wild && word.startsWith('$')) : word === level
+      return level === '+' ? !(at + ahead === 0 && startsWithWildcard && word.startsWith('$')) : word === level
     }
     branch.eachWord((word, below) => {
-      if (meets(word)) this.#overlap(below, at + 1, requested, subject, found, at === 0 && word === '' ? 2 : at + 1)
+      if (matches(word)) this.#overlap(below, at + 1, requested, subject, found, at === 0 && word === '' ? 2 : at + 1)
     })
     for (const { level: placeholder, denies, below } of branch.placeholders ?? []) {
       const filled = filledLevel(placeholder, at, subject, denies)
       const words = filled === undefined ? undefined : levelsOf(filled)
-      if (words?.every(meets)) this.#overlap(below, at + words.length, requested, subject, found)
+      if (words?.every(matches)) this.#overlap(below, at + words.length, requested, subject, found)
     }
   }
 }
@@ -170,14 +170,14 @@ export class RuleTree<T> extends RuleSearch<T, Branch<T>> {
     super(new Branch<T>())
   }
 
-  add({ levels, placeholders, denies }: Pattern, said: T): void {
+  add({ levels, placeholders, denies }: Pattern, item: T): void {
     let branch = this.root
     for (const [at, level] of levels.entries()) {
-      if (level === '#') return void (branch.opens = joined(branch.opens, said))
+      if (level === '#') return void (branch.opens = joined(branch.opens, item))
       if (level === '+') branch = branch.any ??= new Branch<T>()
       else branch = placeholders.includes(at) ? branch.ensurePlaceholderChild(level, denies) : branch.ensureChild(level)
     }
-    branch.ends = joined(branch.ends, said)
+    branch.ends = joined(branch.ends, item)
   }
 }
 
@@ -188,6 +188,6 @@ export function joined<T>(list: T[] | undefined, item: T): T[] {
   return list
 }
 
-function add<T>(said: readonly T[] | undefined, found: T[]): void {
-  if (said !== undefined) for (const one of said) found.push(one)
+function add<T>(items: readonly T[] | undefined, found: T[]): void {
+  if (items !== undefined) for (const item of items) found.push(item)
 }

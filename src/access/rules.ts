@@ -120,7 +120,7 @@ export class RuleStage implements Stage {
       let tree = trees.get(same)
       if (!tree) {
         trees.set(same, (tree = new RuleTree()))
-        stage.#plant(tree, statement.who)
+        stage.#addTree(tree, statement.who)
       }
       for (const pattern of statement.patterns) tree.add(pattern, statement)
       if (statement.patterns.some(({ placeholders }) => placeholders.length > 0)) stage.withPlaceholders.push(statement)
@@ -145,30 +145,30 @@ export class RuleStage implements Stage {
     return this.statements.filter((statement) => wanted.has(statement))
   }
 
-  #plant(tree: RuleTree<Statement>, { everybody, plain, anonymous, users, groups, clientIds }: Who): void {
+  #addTree(tree: RuleTree<Statement>, { everybody, plain, anonymous, users, groups, clientIds }: Who): void {
     if (everybody && plain) this.#plain = joined(this.#plain, tree)
     else if (everybody) this.#everybody = joined(this.#everybody, tree)
     if (everybody) return
     if (anonymous) this.#anonymous = joined(this.#anonymous, tree)
-    if (users) plant(tree, users, (this.#users ??= new ShardedMap()))
-    if (groups) plant(tree, groups, (this.#groups ??= new ShardedMap()))
-    if (clientIds) plant(tree, clientIds, (this.#clientIds ??= new ShardedMap()))
+    if (users) addByName(tree, users, (this.#users ??= new ShardedMap()))
+    if (groups) addByName(tree, groups, (this.#groups ??= new ShardedMap()))
+    if (clientIds) addByName(tree, clientIds, (this.#clientIds ??= new ShardedMap()))
   }
 
-  #each(subject: Subject, look: (tree: RuleTree<Statement>) => void): void {
-    this.#everybody?.forEach(look)
-    if (this.#plain !== undefined && hasNoWildcard(subject)) this.#plain.forEach(look)
-    if (isAnonymous(subject)) this.#anonymous?.forEach(look)
-    else this.#users?.get(subject.user!)?.forEach(look)
-    this.#clientIds?.get(subject.clientId)?.forEach(look)
-    if (this.#groups !== undefined) for (const group of subject.groups) this.#groups.get(group)?.forEach(look)
+  #each(subject: Subject, visit: (tree: RuleTree<Statement>) => void): void {
+    this.#everybody?.forEach(visit)
+    if (this.#plain !== undefined && hasNoWildcard(subject)) this.#plain.forEach(visit)
+    if (isAnonymous(subject)) this.#anonymous?.forEach(visit)
+    else this.#users?.get(subject.user!)?.forEach(visit)
+    this.#clientIds?.get(subject.clientId)?.forEach(visit)
+    if (this.#groups !== undefined) for (const group of subject.groups) this.#groups.get(group)?.forEach(visit)
   }
 }
 
 type Trees = RuleTree<Statement>[]
 type TreesByName = ShardedMap<Trees>
 
-function plant(tree: RuleTree<Statement>, names: readonly string[], byName: TreesByName): void {
+function addByName(tree: RuleTree<Statement>, names: readonly string[], byName: TreesByName): void {
   for (const name of names) byName.set(name, joined(byName.get(name), tree))
 }
 

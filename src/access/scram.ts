@@ -29,7 +29,7 @@ export interface ScramUser {
 const saltBytes = 16
 const keyBytes = 32
 /** The minimum of RFC 7677, as devices must compute it too. */
-const usualIterations = 4096
+const defaultIterations = 4096
 
 /**
  * Parses `SCRAM-SHA-256$4096:<salt>$<stored key>:<server key>`. @returns an error text that does not contain the keys
@@ -40,8 +40,8 @@ export function parseVerifier(text: string): ScramVerifier | string {
   const [salt, storedKey, serverKey] = keys.map((key) => Buffer.from(key, 'base64'))
   if (!salt || storedKey?.length !== keyBytes || serverKey?.length !== keyBytes || salt.length < 8)
     return 'is no SCRAM verifier: SCRAM-SHA-256$iterations:salt$stored:server'
-  if (Number(iterations) < usualIterations || Number(iterations) > 1_000_000)
-    return `is a SCRAM verifier with iterations that are not from ${usualIterations} to 1000000`
+  if (Number(iterations) < defaultIterations || Number(iterations) > 1_000_000)
+    return `is a SCRAM verifier with iterations that are not from ${defaultIterations} to 1000000`
   return { iterations: Number(iterations), salt, storedKey, serverKey }
 }
 
@@ -55,11 +55,11 @@ export async function makeVerifier(
   const prepared = saslPrep(password)
   if (prepared === undefined) return undefined
   const salt = random.bytes(saltBytes)
-  const work = { digest: 'sha256', password: Buffer.from(prepared), salt, iterations: usualIterations } as const
+  const work = { digest: 'sha256', password: Buffer.from(prepared), salt, iterations: defaultIterations } as const
   const salted = await hasher.hash({ kind: 'pbkdf2', ...work, bytes: keyBytes })
   const stored = digests.sha256(digests.hmacSha256(salted, Buffer.from('Client Key')))
   const server = digests.hmacSha256(salted, Buffer.from('Server Key'))
-  return `${scramMethod}$${usualIterations}:${base64(salt)}$${base64(stored)}:${base64(server)}`
+  return `${scramMethod}$${defaultIterations}:${base64(salt)}$${base64(stored)}:${base64(server)}`
 }
 
 /** Normalizes a password as clients do (RFC 4013), so that different encodings of "ü" are equal. */
@@ -90,7 +90,7 @@ export class ScramUsers {
     this.#users = users
     this.#digests = digests
     this.#decoyKey = decoyKey
-    this.#decoyIterations = commonest([...users.values()].map(({ scram }) => scram.iterations)) ?? usualIterations
+    this.#decoyIterations = mostFrequent([...users.values()].map(({ scram }) => scram.iterations)) ?? defaultIterations
   }
 
   get(name: string): ScramUser | undefined {
@@ -98,12 +98,12 @@ export class ScramUsers {
   }
 
   decoy(name: string): ScramVerifier {
-    const made = (what: string) => this.#digests.hmacSha256(this.#decoyKey, Buffer.from(`${what}\0${name}`))
+    const derive = (what: string) => this.#digests.hmacSha256(this.#decoyKey, Buffer.from(`${what}\0${name}`))
     return {
       iterations: this.#decoyIterations,
-      salt: made('salt').subarray(0, saltBytes),
-      storedKey: made('stored'),
-      serverKey: made('server'),
+      salt: derive('salt').subarray(0, saltBytes),
+      storedKey: derive('stored'),
+      serverKey: derive('server'),
     }
   }
 }
@@ -113,7 +113,7 @@ export class ScramExchange {
   readonly #users: ScramUsers
   readonly #digests: DigestFunctions
   readonly #nonce: string
-  #begun: Begun | undefined
+  #state: ScramState | undefined
 
   /** @param nonce printable, without commas, and unique */
   constructor(users: ScramUsers, digests: DigestFunctions, nonce: string) {
@@ -124,7 +124,7 @@ export class ScramExchange {
 
   /** The user name in client-first; not authenticated yet. */
   get user(): string | undefined {
-    return this.#begun?.user
+    return this.#state?.user
   }
 
   /** Handles client-first. Returns server-first. */
@@ -133,60 +133,60 @@ export class ScramExchange {
     if (typeof parsed === 'string') return { denied: `SCRAM: ${parsed}` }
     const { user, bare, header, nonce } = parsed
     const verifier = this.#users.get(user)?.scram ?? this.#users.decoy(user)
-    const both = nonce + this.#nonce
-    const answer = `r=${both},s=${base64(verifier.salt)},i=${verifier.iterations}`
-    this.#begun = { user, verifier, both, header, soFar: `${bare},${answer}` }
+    const fullNonce = nonce + this.#nonce
+    const answer = `r=${fullNonce},s=${base64(verifier.salt)},i=${verifier.iterations}`
+    this.#state = { user, verifier, fullNonce, header, firstMessages: `${bare},${answer}` }
     return { data: Buffer.from(answer) }
   }
 
   /** Handles client-final. Returns the identity and server-final. */
   final(message: Bytes): { readonly identity: Identity; readonly data: Bytes } | Denial {
-    const begun = this.#begun
-    this.#begun = undefined
-    if (!begun) return { denied: 'SCRAM: nothing has begun' }
+    const state = this.#state
+    this.#state = undefined
+    if (!state) return { denied: 'SCRAM: nothing has begun' }
     const parsed = parseFinal(message)
     if (typeof parsed === 'string') return { denied: `SCRAM: ${parsed}` }
-    const { user, verifier, both, header, soFar } = begun
+    const { user, verifier, fullNonce, header, firstMessages } = state
     // The proof covers the header, so it shows whether the header was changed in transit.
     if (parsed.binding !== base64(Buffer.from(header))) return { denied: 'SCRAM: the channel binding has changed' }
-    if (parsed.nonce !== both) return { denied: 'SCRAM: the nonce is not the one that was given' }
+    if (parsed.nonce !== fullNonce) return { denied: 'SCRAM: the nonce is not the one that was given' }
 
-    const signed = Buffer.from(`${soFar},${parsed.withoutProof}`)
+    const signed = Buffer.from(`${firstMessages},${parsed.withoutProof}`)
     const mask = this.#digests.hmacSha256(verifier.storedKey, signed)
     const clientKey = parsed.proof.map((byte, at) => byte ^ mask[at]!)
-    const right = this.#digests.same(this.#digests.sha256(clientKey), verifier.storedKey)
+    const isCorrect = this.#digests.same(this.#digests.sha256(clientKey), verifier.storedKey)
     const signature = this.#digests.hmacSha256(verifier.serverKey, signed)
     const known = this.#users.get(user)
     if (!known) return { denied: 'unknown user' }
-    if (!right || known.scram !== verifier) return { denied: 'wrong password' }
+    if (!isCorrect || known.scram !== verifier) return { denied: 'wrong password' }
     const { tenant, groups } = known
     const more = { ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
     return { identity: { user, source: 'scram', ...more }, data: Buffer.from(`v=${base64(signature)}`) }
   }
 }
 
-interface Begun {
+interface ScramState {
   readonly user: string
   readonly verifier: ScramVerifier
-  readonly both: string
+  readonly fullNonce: string
   /** `n,,` */
   readonly header: string
   /** client-first without its header, and server-first, joined by a comma. */
-  readonly soFar: string
+  readonly firstMessages: string
 }
 
-const longest = 2048
+const maxMessageBytes = 2048
 /** Printable, without a comma (RFC 5802, 7). */
 const nonceShape = /^[\x21-\x2b\x2d-\x7e]{8,512}$/
 
-interface First {
+interface ClientFirst {
   readonly user: string
   readonly bare: string
   readonly header: string
   readonly nonce: string
 }
 
-function parseFirst(message: Bytes): First | string {
+function parseFirst(message: Bytes): ClientFirst | string {
   const text = textOf(message)
   if (text === undefined) return 'client-first is no text, or too long'
   const [binding, authzid, name, nonce] = text.split(',')
@@ -202,14 +202,14 @@ function parseFirst(message: Bytes): First | string {
   return { user, bare: text.slice(header.length), header, nonce: nonce.slice(2) }
 }
 
-interface Final {
+interface ClientFinal {
   readonly binding: string
   readonly nonce: string
   readonly proof: Bytes
   readonly withoutProof: string
 }
 
-function parseFinal(message: Bytes): Final | string {
+function parseFinal(message: Bytes): ClientFinal | string {
   const text = textOf(message)
   if (text === undefined) return 'client-final is no text, or too long'
   // The proof comes last. Extensions before it can be ignored.
@@ -233,7 +233,7 @@ function nameOf(text: string): string | undefined {
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 function textOf(message: Bytes): string | undefined {
-  if (message.length > longest) return undefined
+  if (message.length > maxMessageBytes) return undefined
   try {
     return utf8.decode(message)
   } catch {
@@ -245,7 +245,7 @@ function base64(bytes: Bytes): string {
   return Buffer.from(bytes).toString('base64')
 }
 
-function commonest(numbers: readonly number[]): number | undefined {
+function mostFrequent(numbers: readonly number[]): number | undefined {
   const counts = new Map<number, number>()
   for (const number of numbers) counts.set(number, (counts.get(number) ?? 0) + 1)
   return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0]

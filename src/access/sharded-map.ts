@@ -61,8 +61,8 @@ export class ShardedMap<V> implements ReadonlyMap<string, V> {
     return this.entries()
   }
 
-  forEach(look: (value: V, name: string, map: ReadonlyMap<string, V>) => void): void {
-    for (const [name, value] of this.entries()) look(value, name, this)
+  forEach(visit: (value: V, name: string, map: ReadonlyMap<string, V>) => void): void {
+    for (const [name, value] of this.entries()) visit(value, name, this)
   }
 
   #divide(): void {

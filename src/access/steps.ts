@@ -37,20 +37,20 @@ const sliceMs = 2
 /** Divides long work into slices, so that clients are served in between. */
 export class Slices {
   readonly #clock: SliceClock
-  readonly #stepsPerLook: number
+  readonly #stepsPerCheck: number
   #untilMs: number
   #steps = 0
 
-  /** @param stepsPerLook steps between two looks at the clock */
-  constructor(clock: SliceClock, stepsPerLook = 32) {
+  /** @param stepsPerCheck steps between two readings of the clock */
+  constructor(clock: SliceClock, stepsPerCheck = 32) {
     this.#clock = clock
-    this.#stepsPerLook = stepsPerLook
+    this.#stepsPerCheck = stepsPerCheck
     this.#untilMs = clock.now() + sliceMs
   }
 
   /** Counts a step of the work. True: the slice is over, and `next` must be awaited. */
   isOver(): boolean {
-    return ++this.#steps % this.#stepsPerLook === 0 && this.#clock.now() >= this.#untilMs
+    return ++this.#steps % this.#stepsPerCheck === 0 && this.#clock.now() >= this.#untilMs
   }
 
   /** Resolves in the next turn. */

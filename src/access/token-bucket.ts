@@ -13,24 +13,24 @@ export interface Rate {
  */
 export class TokenBucket {
   readonly #perMs: number
-  readonly #most: number
+  readonly #capacity: number
   readonly #msToFull: number
   #level: number
   #atMs: number
 
   constructor({ perSecond, burst }: Rate, nowMs: number) {
     this.#perMs = perSecond
-    this.#most = burst * 1000
+    this.#capacity = burst * 1000
     // After this time the bucket is full, whatever its debt was. This limit keeps all products within safe integers.
-    this.#msToFull = Math.ceil((this.#most - least) / perSecond)
-    this.#level = this.#most
+    this.#msToFull = Math.ceil((this.#capacity - minLevel) / perSecond)
+    this.#level = this.#capacity
     this.#atMs = Math.floor(nowMs)
   }
 
   /** Takes `cost`, even if that creates a debt. @returns milliseconds until the debt is gone; 0: no debt */
   spend(cost: number, nowMs: number): number {
     this.#refill(nowMs)
-    this.#level = Math.max(least, this.#level - cost * 1000)
+    this.#level = Math.max(minLevel, this.#level - cost * 1000)
     return this.#debtMs()
   }
 
@@ -44,7 +44,7 @@ export class TokenBucket {
   /** Whether `take` would succeed. */
   has(cost: number, nowMs: number): boolean {
     this.#refill(nowMs)
-    return this.#level >= Math.min(cost * 1000, this.#most)
+    return this.#level >= Math.min(cost * 1000, this.#capacity)
   }
 
   /** Milliseconds until the debt is gone. */
@@ -56,7 +56,7 @@ export class TokenBucket {
   /** Whether the bucket is full, and so equal to a new one. */
   full(nowMs: number): boolean {
     this.#refill(nowMs)
-    return this.#level === this.#most
+    return this.#level === this.#capacity
   }
 
   #debtMs(): number {
@@ -68,9 +68,10 @@ export class TokenBucket {
     // Ignore a clock that goes back.
     if (elapsedMs <= 0) return
     this.#atMs += elapsedMs
-    this.#level = elapsedMs >= this.#msToFull ? this.#most : Math.min(this.#most, this.#level + elapsedMs * this.#perMs)
+    this.#level =
+      elapsedMs >= this.#msToFull ? this.#capacity : Math.min(this.#capacity, this.#level + elapsedMs * this.#perMs)
   }
 }
 
 /** The largest debt, in thousandths of a token. */
-const least = -1e15
+const minLevel = -1e15

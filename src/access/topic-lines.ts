@@ -176,10 +176,10 @@ class NodeView implements RuleBranch<Statement> {
     return this.#view(this.#tables.child(this.#node, word))
   }
 
-  eachWord(look: (word: string, below: NodeView) => void): void {
+  eachWord(visit: (word: string, below: NodeView) => void): void {
     const { nodes, words } = this.#tables
     for (let node = nodes.get(this.#node, Node.child); node !== 0; node = nodes.get(node, Node.sibling))
-      look(words.get(node), new NodeView(this.#tables, node))
+      visit(words.get(node), new NodeView(this.#tables, node))
   }
 
   #view(node: number): NodeView | undefined {

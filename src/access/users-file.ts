@@ -77,7 +77,7 @@ function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<
     const known = readEntry(entry)
     const user = known && isName(known.name) ? userOf(known.fields) : undefined
     if (known && user) {
-      if (users.has(known.name)) found.push({ line, column: layout.indent + 1, message: twice(known.name) })
+      if (users.has(known.name)) found.push({ line, column: layout.indent + 1, message: listedTwice(known.name) })
       users.set(known.name, user)
       texts.set(known.name, entry)
     } else {
@@ -87,7 +87,7 @@ function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<
       if (document.isBroken) return undefined
       for (const fault of wrong) found.push({ ...fault, line: line + fault.line - 2 })
       for (const [name, one] of document.users) {
-        if (users.has(name)) found.push({ line, column: layout.indent + 1, message: twice(name) })
+        if (users.has(name)) found.push({ line, column: layout.indent + 1, message: listedTwice(name) })
         users.set(name, one)
         texts.set(name, entry)
       }
@@ -100,7 +100,7 @@ function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<
 
 function userOf(fields: EntryFields): FileUser | undefined {
   const found: ParsedUserFields = {}
-  for (const [key, value] of Object.entries(fields)) if (take(found, key, value) !== undefined) return undefined
+  for (const [key, value] of Object.entries(fields)) if (addField(found, key, value) !== undefined) return undefined
   return found.password || found.scram ? { ...found, password: found.password, scram: found.scram } : undefined
 }
 
@@ -223,7 +223,7 @@ function readUsers(document: Document, fault: ReportFault): ReadonlyMap<string, 
   const seen = new Set<unknown>()
   for (const { key, value } of top.items) {
     if (!isScalar(key) || key.value !== 'users') fault(offsetOf(key), 'unknown key: only "users" stands here')
-    else if (seen.size === seen.add(key.value).size) fault(offsetOf(key), twice('users'))
+    else if (seen.size === seen.add(key.value).size) fault(offsetOf(key), listedTwice('users'))
     else if (isMap(value)) readUserMaps(document, value, users, fault)
     else if (jsOf(value, document) !== null) fault(offsetOf(value), 'users: must be a map of users')
   }
@@ -235,7 +235,7 @@ function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, F
   for (const { key, value } of entries.items) {
     const name = isScalar(key) ? key.value : undefined
     if (!isName(name)) fault(offsetOf(key), 'no name of a user, or one that MQTT does not allow')
-    else if (seen.has(name)) fault(offsetOf(key), twice(name))
+    else if (seen.has(name)) fault(offsetOf(key), listedTwice(name))
     else if (!isMap(value)) fault(offsetOf(value ?? key), `users.${name}: must be a map, written out`)
     else {
       const user = readUser(document, value, (offset, message) => fault(offset, `users.${name}${message}`))
@@ -245,7 +245,7 @@ function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, F
   }
 }
 
-function twice(name: string): string {
+function listedTwice(name: string): string {
   return `"${name}" is listed twice`
 }
 
@@ -258,20 +258,20 @@ interface ParsedUserFields {
 
 function readUser(document: Document, map: YAMLMap, fault: ReportFault): FileUser | undefined {
   const found: ParsedUserFields = {}
-  let sound = true
+  let isValid = true
   const wrong = (node: unknown, message: string): void => {
-    sound = false
+    isValid = false
     fault(offsetOf(node), message)
   }
   const seen = new Set<unknown>()
   for (const { key, value: node } of map.items) {
     const name = isScalar(key) ? key.value : undefined
-    if (seen.has(name)) wrong(key, `: ${twice(String(name))}`)
+    if (seen.has(name)) wrong(key, `: ${listedTwice(String(name))}`)
     seen.add(name)
-    const message = take(found, name, jsOf(node, document))
+    const message = addField(found, name, jsOf(node, document))
     if (message !== undefined) wrong(known.has(name) ? (node ?? key) : key, message)
   }
-  if (!sound) return undefined
+  if (!isValid) return undefined
   if (found.password || found.scram) return { ...found, password: found.password, scram: found.scram }
   wrong(map, ': has neither password nor scram')
   return undefined
@@ -280,7 +280,7 @@ function readUser(document: Document, map: YAMLMap, fault: ReportFault): FileUse
 const known = new Set<unknown>(['password', 'scram', 'tenant', 'groups'])
 
 /** Checks a field of a user and adds it to `found`. @returns an error text */
-function take(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
+function addField(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
   if (name === 'password' || name === 'scram') {
     const read =
       typeof value !== 'string' ? 'must be text' : name === 'password' ? parseHash(value) : parseVerifier(value)

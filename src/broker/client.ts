@@ -1,4 +1,4 @@
-import { neighbourOf } from '../access/address.ts'
+import { addressKey } from '../access/address.ts'
 import type { ClientInfo } from '../access/hooks.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import { asError } from '../mqtt/reason.ts'
@@ -20,7 +20,7 @@ export function lacksLogIn({ state, allowAnonymous, username }: Client): boolean
 
 /** The address by which failed log-ins are counted. */
 export function addressOf({ remote }: Client): string {
-  return neighbourOf(remote.slice(0, Math.max(0, remote.lastIndexOf(':'))))
+  return addressKey(remote.slice(0, Math.max(0, remote.lastIndexOf(':'))))
 }
 
 /**

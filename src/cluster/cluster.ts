@@ -86,7 +86,7 @@ export class ClusterNode implements Cluster {
   retained!: RetainedReplication
   readonly #options: ClusterOptions
   readonly #settings: ClusterSettings
-  /** Filled by `serve`. */
+  /** Filled by `setBroker`. */
   readonly #modules: ClusterModule[] = []
   readonly #self: NodeSession
   readonly #subscriptions: LocalSubscriptions
@@ -174,8 +174,8 @@ export class ClusterNode implements Cluster {
         targets: () => nodes.drainTargets(),
         addressOf: (node) => nodes.clientAddress(node),
         disconnect: (session, reference) => session.connection?.close(Reason.serverMoved, drainingText, reference),
-        give: (session, to) => handover.give(session, to),
-        given: () => handover.counts,
+        handOver: (session, to) => handover.invite(session, to),
+        transfers: () => handover.counts,
         backlogs: () =>
           [...forwarding.nodes()].map(({ node, pending, reachable }) => ({ node, messages: pending, reachable })),
         settle: (settled) => this.#settle(settled),
@@ -377,7 +377,7 @@ export class ClusterNode implements Cluster {
       topics,
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
       keepsRemoved: (other) => this.#missedMoves.isFrom(other),
-      notedAt: () => Math.max(this.persistedTables.notedAt, this.handover.exportedAt),
+      fenceLsn: () => Math.max(this.persistedTables.fenceLsn, this.handover.exportedAt),
       subscriptions: new RemoteSubscriptions<NodeQueue>([random.below(0x1_0000_0000), random.below(0x1_0000_0000)]),
     })
   }
@@ -405,7 +405,7 @@ export class ClusterNode implements Cluster {
       changeSubscription: (session, filter, present) => {
         if (isRouted(filter.filter)) this.#subscriptions.changed(filter, session.persistent, present)
       },
-      confirm: (others, mostMs, then) => gossip.whenConfirmed(others, mostMs, then),
+      confirm: (others, timeoutMs, then) => gossip.whenConfirmed(others, timeoutMs, then),
       fence: (other, extent, then) => forwarding.fence(other, extent, then),
       lastReceived: () => forwarding.lastReceived(),
       published: () => forwarding.serial,
@@ -430,7 +430,7 @@ export class ClusterNode implements Cluster {
 
   #tableChanged(node: NodeId, key: string, value: number, before: number): void {
     if (this.#missedMoves.holds(node, key, value)) return
-    this.persistedTables.note(node, key, value)
+    this.persistedTables.persist(node, key, value)
     if (key.startsWith(KeyKind.claim)) this.handover.claimed(node, key, value)
     else if (key.startsWith(KeyKind.relay)) this.handover.relayChanged(key, value)
     else if (key.startsWith(KeyKind.clientAddress)) this.nodes.clientAddressChanged(node, keyName(key), value > 0)

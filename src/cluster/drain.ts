@@ -27,9 +27,9 @@ export interface DrainParts {
   readonly addressOf: (node: NodeId) => string | undefined
   readonly disconnect: (session: Session, serverReference: string | undefined) => void
   /** Begins to hand a session over to a node. Returns false when that is not possible now. */
-  readonly give: (session: Session, to: NodeId) => boolean
+  readonly handOver: (session: Session, to: NodeId) => boolean
   /** Sessions that are being handed over, sessions that were handed over, and the time of the last progress. */
-  readonly given: () => { readonly leaving: number; readonly left: number; readonly leftMs: number }
+  readonly transfers: () => { readonly leaving: number; readonly left: number; readonly leftMs: number }
   /** The queues for other nodes, and whether they can be delivered now. */
   readonly backlogs: () => readonly (NodeBacklog & { readonly reachable: boolean })[]
   /** Calls `then` when no more messages come from other nodes, and all that came are durable. */
@@ -79,7 +79,7 @@ export class Drain {
     this.#then = then
     this.#clientsPerSecond = clientsPerSecond
     this.#tickMs = this.#progressMs = parts.now()
-    this.#movedBefore = parts.given().left
+    this.#movedBefore = parts.transfers().left
     this.#clients = [...parts.sessions.values()].filter(({ online }) => online).values()
     this.#nextSession = parts.sessions.values()[Symbol.iterator]()
   }
@@ -93,13 +93,13 @@ export class Drain {
 
   tick(): void {
     if (this.#isOver) return
-    const { now, sessions, backlogs, given } = this.#parts
+    const { now, sessions, backlogs, transfers } = this.#parts
     const nowMs = now()
     this.#disconnectClients(nowMs)
-    this.#giveSessions(nowMs)
+    this.#handOverSessions(nowMs)
     const waiting = backlogs().filter(({ messages }) => messages > 0)
     const moving = waiting.reduce((sum, { messages, reachable }) => sum + (reachable ? messages : 0), 0)
-    this.#trackProgress(sessions.size + sessions.online + moving, given().leftMs, nowMs)
+    this.#trackProgress(sessions.size + sessions.online + moving, transfers().leftMs, nowMs)
     if (sessions.size > 0 || moving > 0 || this.#isSettling) {
       if (nowMs - this.#progressMs >= stallMs) this.end()
     } else if (waiting.length > 0) this.end()
@@ -110,9 +110,9 @@ export class Drain {
   end(done = false): void {
     if (this.#isOver) return
     this.#isOver = true
-    const { given, sessions, backlogs } = this.#parts
+    const { transfers, sessions, backlogs } = this.#parts
     const waiting = backlogs().flatMap(({ node, messages }) => (messages > 0 ? [{ node, messages }] : []))
-    this.#then({ done, moved: given().left - this.#movedBefore, remaining: sessions.size, waiting })
+    this.#then({ done, moved: transfers().left - this.#movedBefore, remaining: sessions.size, waiting })
   }
 
   #disconnectClients(nowMs: number): void {
@@ -130,11 +130,11 @@ export class Drain {
     }
   }
 
-  #giveSessions(nowMs: number): void {
-    const { give, given, targets, sessions } = this.#parts
+  #handOverSessions(nowMs: number): void {
+    const { handOver, transfers, targets, sessions } = this.#parts
     const nodes = targets()
     if (nodes.length === 0) return
-    let room = maxTransfers - given().leaving
+    let room = maxTransfers - transfers().leaving
     for (let checks = Math.min(sessionsPerTick, sessions.size); checks > 0 && room > 0; checks--) {
       let next = this.#nextSession.next()
       if (next.done === true) {
@@ -145,7 +145,7 @@ export class Drain {
       }
       const session = next.value
       if (session.online || nowMs - (this.#disconnectedMs.get(session) ?? -Infinity) < reconnectMs) continue
-      if (give(session, nodes[this.#turn++ % nodes.length]!)) room--
+      if (handOver(session, nodes[this.#turn++ % nodes.length]!)) room--
     }
   }
 

@@ -5,7 +5,7 @@ import type { Membership } from './membership/membership.ts'
 import type { Links } from './transport/links.ts'
 import type { NodeId } from './transport/peers.ts'
 
-/** A node that is reachable for so many ticks has begun to send what is missing of its table. */
+/** After a node was reachable for this number of ticks, it has begun to send the missing changes of its table. */
 const currentTicks = 10
 
 /** The other nodes, as links, membership, gossip and the tables in the store know them. */

@@ -6,7 +6,7 @@ import type { Links } from './transport/links.ts'
 
 /** Clients are accepted after this time, whether the other nodes have answered or not. */
 const maxWaitMs = 5000
-/** The conditions must hold for so many ticks: enough time to discover further nodes. */
+/** The conditions must hold for this number of ticks, which leaves time to discover further nodes. */
 const stableTicks = 3
 
 export interface ReadinessParts {

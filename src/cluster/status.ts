@@ -47,7 +47,7 @@ function* otherNodes({ membership, persistedTables, links, ready }: ClusterNode)
 }
 
 function otherStatus(cluster: ClusterNode, { node, address, incarnation, state }: NodeState): NodeStatus {
-  const queue = cluster.forwarding.known(node)
+  const queue = cluster.forwarding.findQueue(node)
   return {
     node,
     address,

@@ -59,26 +59,26 @@ export function* authOf(
 ): Steps<AuthConfig | undefined> {
   const auth = file?.values.auth
   if (!file || !auth) return undefined
-  const reading = new SecretReader(file, readFile, readPieces, problems)
+  const reader = new SecretReader(file, readFile, readPieces, problems)
   const { users, mosquitto, jwt, certificate, scram, http } = auth
   if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId'))
-    reading.wrong([], 'must configure how clients log in, or be left out')
+    reader.wrong([], 'must configure how clients log in, or be left out')
   if (mosquitto && mosquitto.password_file === undefined && mosquitto.acl_file === undefined)
-    reading.wrong(['mosquitto'], 'must name a password_file or an acl_file')
+    reader.wrong(['mosquitto'], 'must name a password_file or an acl_file')
   if (certificate && !asksForCertificates)
-    reading.wrong(['certificate'], 'no listener asks for certificates: tls: { …, ca: FILE, requestCert: true }')
-  if (scram && users === undefined) reading.wrong(['scram'], 'its verifiers are in a users file: name one with users')
+    reader.wrong(['certificate'], 'no listener asks for certificates: tls: { …, ca: FILE, requestCert: true }')
+  if (scram && users === undefined) reader.wrong(['scram'], 'its verifiers are in a users file: name one with users')
   return {
-    order: orderOf(auth, reading),
-    users: users === undefined ? undefined : yield* reading.users(users),
-    mosquitto: mosquitto?.password_file === undefined ? undefined : yield* reading.mosquitto(mosquitto.password_file),
-    acl: mosquitto?.acl_file === undefined ? undefined : yield* reading.acl(mosquitto.acl_file),
-    jwt: jwt && jwtOf(jwt, reading),
+    order: orderOf(auth, reader),
+    users: users === undefined ? undefined : yield* reader.users(users),
+    mosquitto: mosquitto?.password_file === undefined ? undefined : yield* reader.mosquitto(mosquitto.password_file),
+    acl: mosquitto?.acl_file === undefined ? undefined : yield* reader.acl(mosquitto.acl_file),
+    jwt: jwt && jwtOf(jwt, reader),
     certificate: certificate?.user,
     scram: scram ?? false,
-    http: http && httpOf(http, reading),
+    http: http && httpOf(http, reader),
     sameClientId: auth.sameClientId,
-    warnings: reading.warnings,
+    warnings: reader.warnings,
   }
 }
 
@@ -89,22 +89,22 @@ export function usersFileOf(file: ParsedFile): string | undefined {
 }
 
 /** An explicit order must list every configured method, so that none is left out by mistake. */
-function orderOf(auth: FileAuth, reading: SecretReader): readonly AuthStep[] {
-  const there = authOrder.filter(
+function orderOf(auth: FileAuth, reader: SecretReader): readonly AuthStep[] {
+  const configured = authOrder.filter(
     (step) => (step === 'mosquitto' ? auth.mosquitto?.password_file : auth[step]) !== undefined,
   )
-  if (!auth.order) return there
+  if (!auth.order) return configured
   const { order } = auth
   for (const [at, step] of order.entries()) {
-    if (!there.includes(step)) reading.wrong(['order', at], `${step} is not configured here`)
-    if (order.indexOf(step) < at) reading.wrong(['order', at], `${step} is listed twice`)
+    if (!configured.includes(step)) reader.wrong(['order', at], `${step} is not configured here`)
+    if (order.indexOf(step) < at) reader.wrong(['order', at], `${step} is listed twice`)
   }
-  const missing = there.filter((step) => !order.includes(step))
-  if (missing.length > 0) reading.wrong(['order'], `must name ${missing.join(' and ')}, too`)
+  const missing = configured.filter((step) => !order.includes(step))
+  if (missing.length > 0) reader.wrong(['order'], `must name ${missing.join(' and ')}, too`)
   return order
 }
 
-function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reading: SecretReader): JwtSettings {
+function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reader: SecretReader): JwtSettings {
   const { issuer, audience, claims, leewaySeconds } = jwt
   const { user, tenant, groups, permissions } = claims
   const names = {
@@ -113,31 +113,31 @@ function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reading: SecretReader): JwtSet
     ...(groups !== undefined && { groups }),
     ...(permissions !== undefined && { permissions }),
   }
-  return { keys: keysOf(jwt, reading), issuer, audience, claims: names, leewaySeconds }
+  return { keys: keysOf(jwt, reader), issuer, audience, claims: names, leewaySeconds }
 }
 
-function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reading: SecretReader): readonly JwtKey[] {
+function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader: SecretReader): readonly JwtKey[] {
   if ([key, jwks, secretFile].filter((file) => file !== undefined).length !== 1) {
-    reading.wrong(['jwt'], 'must name one of key (PEM), jwks and secretFile')
+    reader.wrong(['jwt'], 'must name one of key (PEM), jwks and secretFile')
     return []
   }
   if (key !== undefined)
-    return reading.keys(['jwt', 'key'], key, false, (text) => [
+    return reader.keys(['jwt', 'key'], key, false, (text) => [
       jwtKey(publicJwk(text)) ?? 'is for an algorithm that is not supported',
     ])
-  if (jwks !== undefined) return reading.keys(['jwt', 'jwks'], jwks, false, parseJwks)
-  return reading.keys(['jwt', 'secretFile'], secretFile!, true, (text) => [secretKey(text)])
+  if (jwks !== undefined) return reader.keys(['jwt', 'jwks'], jwks, false, parseJwks)
+  return reader.keys(['jwt', 'secretFile'], secretFile!, true, (text) => [secretKey(text)])
 }
 
-function httpOf(http: NonNullable<FileAuth['http']>, reading: SecretReader): HttpAuth {
+function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): HttpAuth {
   const { url, allowPlaintext, tokenFile, ca, ...numbers } = http
   const fault = urlFault(url, allowPlaintext)
-  if (fault !== undefined) reading.wrong(['http', 'url'], fault)
+  if (fault !== undefined) reader.wrong(['http', 'url'], fault)
   return {
     url,
     ...numbers,
-    token: tokenFile === undefined ? undefined : reading.token(tokenFile),
-    ca: ca === undefined ? undefined : reading.authority(ca),
+    token: tokenFile === undefined ? undefined : reader.token(tokenFile),
+    ca: ca === undefined ? undefined : reader.authority(ca),
   }
 }
 

@@ -31,8 +31,8 @@ export function clusterOf(
   problems: Problem[],
 ): ClusterConfig | undefined {
   const inFile = file?.values.cluster
-  const said = { ...inFile, ...env, ...flags }
-  const first = (Object.keys(said) as ClusterKey[])[0]
+  const merged = { ...inFile, ...env, ...flags }
+  const first = (Object.keys(merged) as ClusterKey[])[0]
   if (first === undefined && inFile === undefined) return undefined
   const where = (key: ClusterKey): ProblemPlace => {
     if (flags[key] !== undefined) return { source: clusterFlags[key] ?? key }
@@ -43,7 +43,7 @@ export function clusterOf(
     problems.push({ ...where(first ?? key), message })
   }
 
-  const { directory, joinToken, node, listen, advertise, join = [], clientAddress, ...numbers } = said
+  const { directory, joinToken, node, listen, advertise, join = [], clientAddress, ...numbers } = merged
   if (node === undefined) needs('node', 'this node needs a name: --node NAME, GODWIT_CLUSTER_NODE or cluster.node')
   if (listen === undefined)
     needs(

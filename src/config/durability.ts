@@ -5,7 +5,7 @@ import type { RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
 
 interface RequestedClasses {
-  /** Of a flag or variable. */
+  /** The class that a flag or variable sets. */
   readonly override: { readonly name: DurabilityClass | undefined; readonly source: string }
   readonly file: ParsedFile | undefined
   readonly listeners: readonly RequestedListener[]

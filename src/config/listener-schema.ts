@@ -5,7 +5,7 @@ import { parseAddress } from './listener.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { isOrigin, originShape } from './origins.ts'
 
-// From the strictest on.
+// The strictest first.
 const durabilities: readonly DurabilityClass[] = ['replicated', 'fsync', 'os', 'memory']
 
 export const durability = z.enum(durabilities, `must be ${durabilities.join(', ')}`)
@@ -96,6 +96,6 @@ export type FileListener = z.output<typeof listenerSchema>
 function isNetwork(text: string): boolean {
   const [address = '', bits, ...rest] = text.split('/')
   if (rest.length > 0 || address.includes('%')) return false
-  const most = parseV4(address) ? 32 : parseV6(address) ? 128 : -1
-  return most > 0 && (bits === undefined || (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= most))
+  const maxBits = parseV4(address) ? 32 : parseV6(address) ? 128 : -1
+  return maxBits > 0 && (bits === undefined || (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= maxBits))
 }

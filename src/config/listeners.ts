@@ -184,11 +184,11 @@ export function checkTogether(
     if (allowPublic || isLoopback(address.host) || (auth && !allowAnonymous)) continue
     const place = where('url')
     const why = auth ? 'accepts anonymous clients (allowAnonymous)' : 'clients need no log-in (auth)'
-    problems.push({ ...place, message: `${url} is open to other machines, and ${why}. ${opening(place)}` })
+    problems.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })
   }
 }
 
-function opening({ source, line }: ProblemPlace): string {
+function howToOpen({ source, line }: ProblemPlace): string {
   if (line !== undefined) return `To open it all the same, add this line to ${source}: allowPublic: true`
   if (source.startsWith('--')) return 'To open it all the same, add: --allow-public'
   if (source.startsWith(optionPrefix)) return 'To open it, pass authenticate, or allowPublic: true'

@@ -115,7 +115,7 @@ export function readFlags(flags: Flags, nameOf: NameOf, problems: Problem[]): Ov
       (key) => clusterFlags[key]!,
       problems,
     ),
-    admin: some({ listen: check('--admin', fields.admin.listen, flags.admin, problems) }),
+    admin: definedOnly({ listen: check('--admin', fields.admin.listen, flags.admin, problems) }),
   }
 }
 
@@ -159,7 +159,7 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
       (key) => variableOf('cluster', key),
       problems,
     ),
-    admin: some({
+    admin: definedOnly({
       listen: check('GODWIT_ADMIN_LISTEN', fields.admin.listen, text('GODWIT_ADMIN_LISTEN'), problems),
       tokenFile: check('GODWIT_ADMIN_TOKEN_FILE', fields.admin.tokenFile, text('GODWIT_ADMIN_TOKEN_FILE'), problems),
     }),
@@ -179,11 +179,11 @@ function cluster(
     const { element } = fields.cluster.join
     return [key, value.flatMap((text: unknown) => check(source, element, text, problems) ?? [])] as const
   })
-  return some(Object.fromEntries(entries))
+  return definedOnly(Object.fromEntries(entries))
 }
 
 /** Removes undefined values. */
-function some<T extends object>(values: T): { [Key in keyof T]?: Exclude<T[Key], undefined> } {
+function definedOnly<T extends object>(values: T): { [Key in keyof T]?: Exclude<T[Key], undefined> } {
   return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as never
 }
 

@@ -18,12 +18,12 @@ export class ConfigError extends Error {
   }
 }
 
-const mostShown = 20
+const maxShown = 20
 
 /** A line for each of the first problems, and the number of further ones. */
 export function firstProblems(problems: readonly Problem[]): readonly string[] {
-  const more = problems.length - mostShown
-  const lines = problems.slice(0, mostShown).map(problemText).map(shortened)
+  const more = problems.length - maxShown
+  const lines = problems.slice(0, maxShown).map(problemText).map(shortened)
   return more > 0 ? [...lines, `and ${more.toLocaleString('en')} more`] : lines
 }
 

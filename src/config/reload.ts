@@ -25,10 +25,10 @@ interface Next {
 export function checkReload({ config, open }: Running, { file, ...next }: Next, problems: Problem[]): void {
   if (!file) return
   const { allowPublic, listeners = [] } = file.values
-  const isMeant = ({ host, port }: Listener): boolean =>
+  const isIntended = ({ host, port }: Listener): boolean =>
     allowPublic === true ||
     (isLoopback(host) && listeners.some((now) => now.allowAnonymous && now.url.host === host && now.url.port === port))
-  const opened = config.auth && !next.auth ? open.filter((listener) => !isMeant(listener)) : []
+  const opened = config.auth && !next.auth ? open.filter((listener) => !isIntended(listener)) : []
   for (const { url, host } of opened)
     problems.push({
       ...file.where([]),

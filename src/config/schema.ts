@@ -26,7 +26,7 @@ const gibibyte = 2 ** 30
 const tebibyte = 2 ** 40
 const million = 1_000_000
 
-type Bounds = readonly [least: number, most: number]
+type Bounds = readonly [min: number, max: number]
 
 // Bounds of the limits. Some come from the protocol: 268,435,460 is the size of the largest packet (MQTT 5.0, 2.1.4), a 3.1.1
 // server must accept client ids of 23 bytes (3.1.3.1), and many fields have two or four bytes. The others detect mistakes such as
@@ -97,11 +97,11 @@ const numbers = <Name extends string>(bounds: Record<Name, Bounds>, texts: Recor
     Object.entries<Bounds>(bounds).map(([name, range]) => [name, wholeNumber(...range).describe(texts[name as Name])]),
   ) as Record<Name, z.ZodInt>
 
-const hostPort = (least: number) =>
+const hostPort = (min: number) =>
   z.string('must be an address like 127.0.0.1:7001').transform((text, context) => {
     const parsed = parseHostPort(text)
     if (typeof parsed === 'string') context.addIssue(parsed)
-    else if (parsed.port < least) context.addIssue('port 0 is not possible here: other machines must know the port')
+    else if (parsed.port < min) context.addIssue('port 0 is not possible here: other machines must know the port')
     else return parsed
     return z.NEVER
   })

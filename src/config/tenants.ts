@@ -5,7 +5,7 @@ import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { object } from './schema-parts.ts'
 import { sendingSchema } from './rates.ts'
 
-const count = (least: number) => wholeNumber(least, 1_000_000_000).optional()
+const count = (min: number) => wholeNumber(min, 1_000_000_000).optional()
 
 const tenantLimitsShape = {
   connections: count(1).describe('Open connections.'),
@@ -45,7 +45,7 @@ export const tenantsSchema = z
   .refine((map) => Object.keys(map).length > 0, 'must name a tenant, or be left out')
   .transform((map): ConfiguredTenants => {
     const named = new Map(Object.entries(map))
-    const terms = named.get(others)
+    const settings = named.get(others)
     named.delete(others)
-    return { named, others: terms }
+    return { named, others: settings }
   })

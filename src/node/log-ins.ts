@@ -39,7 +39,7 @@ export interface LogIns {
 export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
   const { clock, random } = host
   const client = auth.http && new HttpClient({ ...auth.http, sockets: auth.http.concurrency })
-  const made: Record<AuthStep, () => Authenticator> = {
+  const factories: Record<AuthStep, () => Authenticator> = {
     users: () => usersOf(auth.users!, host),
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
     jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall())),
@@ -49,7 +49,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
   const scramUsers = auth.scram && auth.users ? scramOf(auth.users.users, host.decoyKey) : undefined
   return {
     chain: new Chain(
-      auth.order.map((step) => made[step]()),
+      auth.order.map((step) => factories[step]()),
       host.check,
     ),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonceOf(random.bytes(18)))),
@@ -59,15 +59,15 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
 }
 
 function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInHost): Authenticator {
-  const book = new PasswordTable(users)
-  const rehashing = new Rehashing(host, book, (hashes) => {
+  const table = new PasswordTable(users)
+  const rehashing = new Rehashing(host, table, (hashes) => {
     for (const hash of hashes.values()) host.rehashed.set(hash.new, hash.old)
     // A deleted file is not created again.
     return changeOwned(file, (text) =>
       text === undefined ? undefined : inSlices(withHashes(text, hashes), host.clock),
     )
   })
-  return new PasswordAuthenticator('users', book, host.check, (...proof) => void rehashing.proved(...proof))
+  return new PasswordAuthenticator('users', table, host.check, (...logIn) => void rehashing.verified(...logIn))
 }
 
 function scramOf(users: ReadonlyMap<string, FileUser>, decoyKey: Bytes): ScramUsers {

@@ -27,7 +27,7 @@ export function growYoungGeneration(): () => Promise<void> {
   }
 }
 
-const leastHeadroomBytes = 32 * 1024 * 1024
+const minHeadroomBytes = 32 * 1024 * 1024
 
 /**
  * Lets a small heap grow by 32 MiB before the next major collection. V8 allows 8 MiB, and counts received chunks against
@@ -35,7 +35,7 @@ const leastHeadroomBytes = 32 * 1024 * 1024
  */
 export function keepHeapHeadroom(): void {
   const adjust = (): void => {
-    const percent = Math.round((100 * leastHeadroomBytes) / heapBytes())
+    const percent = Math.round((100 * minHeadroomBytes) / heapBytes())
     setFlagsFromString(`--heap-growing-percent=${percent < 50 ? 0 : percent}`)
   }
   setInterval(adjust, 1000).unref()
@@ -74,6 +74,6 @@ function readSocketLimit(): number {
   const { userLimits } = process.report.getReport() as unknown as {
     userLimits?: { open_files: { soft: number | 'unlimited' } }
   }
-  const most = userLimits?.open_files.soft
-  return typeof most === 'number' ? most - Math.min(reserve, Math.floor(most / 2)) : Infinity
+  const maxFiles = userLimits?.open_files.soft
+  return typeof maxFiles === 'number' ? maxFiles - Math.min(reserve, Math.floor(maxFiles / 2)) : Infinity
 }

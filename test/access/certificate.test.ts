@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { CertificateAuthenticator, type CertificateName } from '../../src/access/certificate.ts'
 import type { PeerCertificate } from '../../src/host.ts'
 import { makeCertificates } from '../support/certificates.ts'
-import { shows } from './kit.ts'
+import { credentialsOf } from './kit.ts'
 
 const nowMs = Date.parse('2026-11-21T08:00:00Z')
 const certificate: PeerCertificate = {
@@ -18,7 +18,7 @@ const certificate: PeerCertificate = {
 
 function ask(name: CertificateName, more: Partial<PeerCertificate> = {}): unknown {
   const answer = new CertificateAuthenticator(name, () => nowMs).authenticate(
-    shows('whoever', undefined, { certificate: { ...certificate, ...more } }),
+    credentialsOf('whoever', undefined, { certificate: { ...certificate, ...more } }),
   )
   if (answer === 'not-mine') return answer
   return 'denied' in answer ? answer.denied : answer.identity.user
@@ -68,14 +68,14 @@ describe('abuse 17: takes the user name unchanged from the certificate, or refus
 
 test('the authentication expires with the certificate', () => {
   expect(
-    new CertificateAuthenticator('cn', () => nowMs).authenticate(shows(undefined, undefined, { certificate })),
+    new CertificateAuthenticator('cn', () => nowMs).authenticate(credentialsOf(undefined, undefined, { certificate })),
   ).toEqual({
     identity: { user: 'device 7', source: 'certificate', expiresAt: Date.parse('2026-11-22T08:00:00Z') / 1000 },
   })
 })
 
 test('leaves clients without a certificate to other methods', () => {
-  expect(new CertificateAuthenticator('cn', () => nowMs).authenticate(shows('anna', 'x'))).toBe('not-mine')
+  expect(new CertificateAuthenticator('cn', () => nowMs).authenticate(credentialsOf('anna', 'x'))).toBe('not-mine')
 })
 
 test('reads a certificate that Node.js has parsed', async () => {
@@ -84,7 +84,7 @@ test('reads a certificate that Node.js has parsed', async () => {
   expect(subject).toBe('CN=device')
   const legacy = new X509Certificate(clientCert).toLegacyObject() as unknown as PeerCertificate
   const answer = new CertificateAuthenticator('cn', () => Date.parse(validFrom) + 1000).authenticate(
-    shows(undefined, undefined, { certificate: { ...legacy, authorized: true } }),
+    credentialsOf(undefined, undefined, { certificate: { ...legacy, authorized: true } }),
   )
   expect(answer).toEqual({ identity: { user: 'device', source: 'certificate', expiresAt: Date.parse(validTo) / 1000 } })
 })

@@ -1,7 +1,7 @@
 import { isIP, isIPv4 } from 'node:net'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { isLoopbackAddress, neighbourOf, parseV4, parseV6 } from '../../src/access/address.ts'
+import { isLoopbackAddress, addressKey, parseV4, parseV6 } from '../../src/access/address.ts'
 import { ConnectionRates } from '../../src/access/connection-rates.ts'
 import { connectionsDiffer } from './rate-limit-models.ts'
 
@@ -26,7 +26,7 @@ describe('groups clients by address', () => {
     ['1:2:3:4:5:6:7::8', 'unknown'],
     ['::1.2.3.4:5', 'unknown'],
   ] as const)
-    test(address, () => expect(neighbourOf(address)).toBe(wanted))
+    test(address, () => expect(addressKey(address)).toBe(wanted))
 
   for (const [address, wanted] of [
     ['127.0.0.1', true],

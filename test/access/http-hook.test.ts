@@ -3,7 +3,7 @@ import { HttpHook, type HttpHookSettings } from '../../src/access/http-hook.ts'
 import type { Credentials } from '../../src/access/identity.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { SeededRandom } from '../support/random.ts'
-import { shows } from './kit.ts'
+import { credentialsOf } from './kit.ts'
 
 interface Posted {
   readonly question: unknown
@@ -45,8 +45,10 @@ class FakeService {
 
 test('the request', async () => {
   const service = new FakeService()
-  await service.ask(shows('anna', 'pä ss'), { result: 'deny' })
-  await service.ask(shows(undefined, undefined, { remote: '[2001:db8::1]:7', protocol: 'wss' }), { result: 'deny' })
+  await service.ask(credentialsOf('anna', 'pä ss'), { result: 'deny' })
+  await service.ask(credentialsOf(undefined, undefined, { remote: '[2001:db8::1]:7', protocol: 'wss' }), {
+    result: 'deny',
+  })
   expect(service.posted.map(({ question }) => question)).toEqual([
     { clientId: 'c1', user: 'anna', password: 'pä ss', remote: '192.0.2.7', protocol: 'tcp' },
     { clientId: 'c1', remote: '[2001:db8::1]', protocol: 'wss' },
@@ -120,25 +122,27 @@ describe('the response', () => {
       { denied: 'http: what it allows is over already' },
     ],
   ] as const)
-    test(name, async () => expect(await new FakeService().ask(shows('anna', 'x'), body, status)).toEqual(wanted))
+    test(name, async () =>
+      expect(await new FakeService().ask(credentialsOf('anna', 'x'), body, status)).toEqual(wanted),
+    )
 
   test('allows a client without a user name in the answer', async () => {
-    expect(await new FakeService().ask(shows(), allow)).toEqual({ denied: 'http: the user is no name' })
+    expect(await new FakeService().ask(credentialsOf(), allow)).toEqual({ denied: 'http: the user is no name' })
   })
   test('a password that is not UTF-8 text is refused without a request', async () => {
     const service = new FakeService()
-    expect(await service.ask(shows('a', undefined, { password: Uint8Array.of(255) }))).toEqual({
+    expect(await service.ask(credentialsOf('a', undefined, { password: Uint8Array.of(255) }))).toEqual({
       denied: 'http: a password that is no text',
     })
     expect(service.posted).toEqual([])
   })
   test('throws without a valid answer, which denies the client', async () => {
     const service = new FakeService()
-    const answer = service.ask(shows('anna', 'x'))
+    const answer = service.ask(credentialsOf('anna', 'x'))
     service.posted[0]!.fail(new Error('no answer within 5000 ms'))
     await expect(answer).rejects.toThrow('no answer within')
     // The next log-in sends a new request.
-    await service.ask(shows('anna', 'x'), allow)
+    await service.ask(credentialsOf('anna', 'x'), allow)
     expect(service.posted.length).toBe(2)
   })
 })
@@ -154,17 +158,17 @@ describe('the cache', () => {
       [11_000, 2],
     ] as const) {
       service.nowMs = nowMs
-      expect(await service.ask(shows('anna', 'x'), allow)).toHaveProperty('identity')
+      expect(await service.ask(credentialsOf('anna', 'x'), allow)).toHaveProperty('identity')
       expect(service.posted.length).toBe(posts)
     }
   })
 
   test('keeps it no longer than the permission in the answer is valid', async () => {
     const service = new FakeService()
-    await service.ask(shows('anna', 'x'), { ...allow, expiresAt: 1_800_000_001 })
+    await service.ask(credentialsOf('anna', 'x'), { ...allow, expiresAt: 1_800_000_001 })
     service.nowMs += 1000
     service.wallMs += 1000
-    await service.ask(shows('anna', 'x'), { result: 'deny' })
+    await service.ask(credentialsOf('anna', 'x'), { result: 'deny' })
     expect(service.posted.length).toBe(2)
   })
 
@@ -174,43 +178,43 @@ describe('the cache', () => {
       await service.ask(credentials, allow)
       return service.posted.splice(0).length
     }
-    expect(await posts(shows('anna', 'x'))).toBe(1)
-    expect(await posts(shows('anna', 'x', { remote: '192.0.2.7:9' }))).toBe(0)
+    expect(await posts(credentialsOf('anna', 'x'))).toBe(1)
+    expect(await posts(credentialsOf('anna', 'x', { remote: '192.0.2.7:9' }))).toBe(0)
     for (const other of [
-      shows('anna', 'y'),
-      shows('berta', 'x'),
-      shows('anna', 'x', { clientId: 'c2' }),
-      shows('anna', 'x', { remote: '192.0.2.8:4711' }),
-      shows('anna', 'x', { protocol: 'tls' }),
-      shows('anna'),
+      credentialsOf('anna', 'y'),
+      credentialsOf('berta', 'x'),
+      credentialsOf('anna', 'x', { clientId: 'c2' }),
+      credentialsOf('anna', 'x', { remote: '192.0.2.8:4711' }),
+      credentialsOf('anna', 'x', { protocol: 'tls' }),
+      credentialsOf('anna'),
     ])
       expect(await posts(other)).toBe(1)
   })
 
   test('ignores clients with a generated client id', async () => {
     const service = new FakeService()
-    await service.ask(shows('anna', 'x'), allow)
+    await service.ask(credentialsOf('anna', 'x'), allow)
     for (const clientId of ['auto-1', 'auto-2', 'auto-3']) {
-      const answer = await service.ask(shows('berta', 'x', { clientId, idIsOurs: true }), allow)
+      const answer = await service.ask(credentialsOf('berta', 'x', { clientId, idIsOurs: true }), allow)
       expect(answer).toHaveProperty('identity')
     }
     expect([service.hook.remembered, service.posted.length]).toEqual([1, 4])
-    await service.ask(shows('anna', 'x'), allow)
+    await service.ask(credentialsOf('anna', 'x'), allow)
     expect(service.posted.length).toBe(4)
   })
 
   test('keeps no denials and no ignored requests', async () => {
     const service = new FakeService()
-    for (const result of ['deny', 'ignore', 'deny', 'allow']) await service.ask(shows('anna', 'x'), { result })
+    for (const result of ['deny', 'ignore', 'deny', 'allow']) await service.ask(credentialsOf('anna', 'x'), { result })
     expect(service.posted.length).toBe(4)
   })
 
   test('is limited, and can be disabled', async () => {
     const service = new FakeService()
-    for (const name of ['a', 'b', 'c', 'd']) await service.ask(shows(name, 'x'), allow)
+    for (const name of ['a', 'b', 'c', 'd']) await service.ask(credentialsOf(name, 'x'), allow)
     expect(service.hook.remembered).toBe(3)
     const without = new FakeService({ cacheSeconds: 0 })
-    await without.ask(shows('a', 'x'), allow)
+    await without.ask(credentialsOf('a', 'x'), allow)
     expect(without.hook.remembered).toBe(0)
   })
 })
@@ -218,12 +222,12 @@ describe('the cache', () => {
 test('limits concurrent and waiting requests, and refuses further ones as busy', async () => {
   const service = new FakeService()
   const names = ['a', 'b', 'c', 'd', 'e']
-  const answers = names.map((name) => Promise.resolve(service.hook.authenticate(shows(name, 'x'))))
+  const answers = names.map((name) => Promise.resolve(service.hook.authenticate(credentialsOf(name, 'x'))))
   expect(service.posted.length).toBe(2)
   expect(await answers[4]).toEqual({ denied: 'http: too many questions wait', busy: true })
   expect(service.hook.refused).toBe(1)
   // An identical request does not count again.
-  const same = Promise.resolve(service.hook.authenticate(shows('d', 'x')))
+  const same = Promise.resolve(service.hook.authenticate(credentialsOf('d', 'x')))
   for (let at = 0; at < 4; at++) {
     if (at === 1) service.posted[1]!.fail(new Error('gone'))
     else service.posted[at]!.answer({ result: 'allow' })
@@ -238,6 +242,6 @@ test('limits concurrent and waiting requests, and refuses further ones as busy',
     'fulfilled',
   ])
   // All requests have ended.
-  for (const name of ['f', 'g']) void Promise.resolve(service.hook.authenticate(shows(name, 'x')))
+  for (const name of ['f', 'g']) void Promise.resolve(service.hook.authenticate(credentialsOf(name, 'x')))
   expect(service.posted.length).toBe(6)
 })

@@ -5,7 +5,7 @@ import { Chain } from '../../src/access/chain.ts'
 import { jwtKey, type JwtKey, parseJwks, secretKey } from '../../src/access/jwt-keys.ts'
 import { JwtAuthenticator, type JwtSettings, NoTokenLibraryError } from '../../src/access/jwt.ts'
 import { publicJwk } from '../../src/platform/identity/public-keys.ts'
-import { checkOf, CountingHasher, shows } from './kit.ts'
+import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 
 const nowSeconds = 1_800_000_000
 const secret = 'planted secret of sixty-four bytes, so that it is enough for 512'
@@ -37,7 +37,7 @@ function sign(key: KeyObject | Uint8Array, alg: string, payload: object = good, 
 }
 async function check(token: string, given: JwtSettings, username?: string): Promise<unknown> {
   const authenticator = new JwtAuthenticator(given, () => new Date(nowSeconds * 1000))
-  const answer = await authenticator.authenticate(shows(username, token))
+  const answer = await authenticator.authenticate(credentialsOf(username, token))
   if (answer === 'not-mine') return answer
   if ('denied' in answer) return answer.denied
   const { signedWith, ...identity } = answer.identity
@@ -216,9 +216,9 @@ describe('an invalid token', () => {
 test('leaves passwords that are not tokens to other methods', async () => {
   const authenticator = new JwtAuthenticator(settings([secretOf()]), () => new Date(0))
   for (const password of ['', 'secret', 'eyJ', 'eyJ.a', 'a.b.c', 'eyJ.a.b.c', 'eyJ a.b.c', 'eyJä.b.c'])
-    expect(await authenticator.authenticate(shows('anna', password))).toBe('not-mine')
-  expect(await authenticator.authenticate(shows('anna'))).toBe('not-mine')
-  expect(await authenticator.authenticate(shows('anna', 'eyJ.a.b'))).toMatchObject({
+    expect(await authenticator.authenticate(credentialsOf('anna', password))).toBe('not-mine')
+  expect(await authenticator.authenticate(credentialsOf('anna'))).toBe('not-mine')
+  expect(await authenticator.authenticate(credentialsOf('anna', 'eyJ.a.b'))).toMatchObject({
     denied: expect.stringMatching(/^token: /) as string,
   })
 })
@@ -234,13 +234,13 @@ test('without the JWT library, refuses tokens, accepts other credentials, and le
     await new Promise((resolve) => void setImmediate(resolve))
     const chain = new Chain([authenticator], checkOf(new CountingHasher()))
     for (let times = 0; times < 2; times++)
-      await expect(authenticator.authenticate(shows('anna', 'eyJ.a.b'))).rejects.toThrow(NoTokenLibraryError)
-    expect(await chain.authenticate(shows('anna', 'eyJ.a.b'))).toMatchObject({
+      await expect(authenticator.authenticate(credentialsOf('anna', 'eyJ.a.b'))).rejects.toThrow(NoTokenLibraryError)
+    expect(await chain.authenticate(credentialsOf('anna', 'eyJ.a.b'))).toMatchObject({
       denied: 'it cannot be checked: the library that checks tokens cannot be loaded',
       busy: true,
       by: 'jwt',
     })
-    expect(await authenticator.authenticate(shows('anna', 'secret'))).toBe('not-mine')
+    expect(await authenticator.authenticate(credentialsOf('anna', 'secret'))).toBe('not-mine')
     await new Promise((resolve) => void setImmediate(resolve))
   } finally {
     process.off('unhandledRejection', note)

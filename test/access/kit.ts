@@ -32,7 +32,7 @@ export function checkOf(hasher: PasswordHasher, most?: number): PasswordCheck {
   return new PasswordCheck(hasher, digests, new SeededRandom(1), most)
 }
 
-export function shows(username?: string, password?: string, more: Partial<Credentials> = {}): Credentials {
+export function credentialsOf(username?: string, password?: string, more: Partial<Credentials> = {}): Credentials {
   return {
     clientId: 'c1',
     username,

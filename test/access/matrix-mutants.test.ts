@@ -50,21 +50,21 @@ const mutants: readonly Mutant[] = [
     'of subject.groups.slice(0, 1)) this',
   ],
   ['only the last rule of a user applies', 'access/rules.ts', 'joined(byName.get(name), tree)', '[tree]'],
-  ['"#" matches "$SYS"', 'access/rule-tree.ts', 'if (meetsWild && at <= least)', 'if (at <= least)'],
+  ['"#" matches "$SYS"', 'access/rule-tree.ts', 'if (matchesWildcard && at <= minLevels)', 'if (at <= minLevels)'],
   [
     '"+" covers "$SYS"',
     'access/rule-tree.ts',
-    'if (meetsWild && branch.any) this.#cover',
+    'if (matchesWildcard && branch.any) this.#cover',
     'if (branch.any) this.#cover',
   ],
-  ['"a/#" does not match "a"', 'access/rule-tree.ts', 'at <= least) add', 'at < least) add'],
+  ['"a/#" does not match "a"', 'access/rule-tree.ts', 'at <= minLevels) add', 'at < minLevels) add'],
   [
     'a rule that only overlaps a filter allows the subscription',
     'access/rules.ts',
     'tree.covering(requested, subject, found)',
     'tree.overlapping(requested, subject, found)',
   ],
-  ['"a/+" covers "a/#"', 'access/rule-tree.ts', 'if (!open && at === fixed)', 'if (at === least)'],
+  ['"a/+" covers "a/#"', 'access/rule-tree.ts', 'if (!open && at === fixed)', 'if (at === minLevels)'],
   ['"a" covers "a/b"', 'access/rule-tree.ts', 'if (!open && at === fixed)', 'if (!open)'],
   [
     'a placeholder is compared as text',
@@ -130,7 +130,7 @@ const mutants: readonly Mutant[] = [
   [
     'deny rules that begin with a wildcard are ignored for subscriptions',
     'access/rule-tree.ts',
-    'if (meetsWild && branch.any) this.#overlap(',
+    'if (matchesWildcard && branch.any) this.#overlap(',
     'if (at > 0 && branch.any) this.#overlap(',
   ],
 ]

@@ -117,18 +117,18 @@ function topicIsIn(filter: string, topic: string): boolean {
  * wildcards of `narrow`.
  */
 function filterIsIn(wide: string, narrow: string): boolean {
-  const stranger = '~~'
+  const unknown = '~~'
   const n = narrow.split('/')
   const open = n[n.length - 1] === '#'
   const fixed: string[] = []
-  for (const level of open ? n.slice(0, -1) : n) fixed.push(level === '+' ? stranger : level)
+  for (const level of open ? n.slice(0, -1) : n) fixed.push(level === '+' ? unknown : level)
   const samples: string[] = []
   const longest = Math.max(wide.split('/').length, n.length) + 1
   if (!open) samples.push(fixed.join('/'))
   else
     for (let length = fixed.length; length <= longest; length++) {
       const levels = [...fixed]
-      while (levels.length < length) levels.push(stranger)
+      while (levels.length < length) levels.push(unknown)
       if (levels.join('/') !== '') samples.push(levels.join('/'))
     }
   // The word for "+" may also be empty, which only "+" can match as well, so one unique word is enough.

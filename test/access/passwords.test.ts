@@ -7,7 +7,7 @@ import { hashPassword, parseHash, type PasswordHash } from '../../src/access/pas
 import { PasswordAuthenticator, PasswordTable } from '../../src/access/passwords.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { SeededRandom } from '../support/random.ts'
-import { checkOf, CountingHasher, shows } from './kit.ts'
+import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 
 // Created with mosquitto_passwd 2.0.11, -H sha512 and -H sha512-pbkdf2.
 const passwords = ['secret', 'a', 'pä$$wörd 日本', 'with:colon', ' spaces around ', 'x'.repeat(200)]
@@ -158,8 +158,8 @@ describe('caches correct passwords', () => {
   test('limits the cache to the most recently used entries', async () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher, 2)
-    const book = mosquitto('sha512')
-    const right = (at: number) => check.matches(book.get(`u${at + 1}`)!.password, Buffer.from(passwords[at]!))
+    const table = mosquitto('sha512')
+    const right = (at: number) => check.matches(table.get(`u${at + 1}`)!.password, Buffer.from(passwords[at]!))
     for (const at of [0, 1, 0, 2]) await right(at)
     expect(check.remembered).toBe(2)
     hasher.take()
@@ -199,18 +199,18 @@ describe('the chain of authentication methods', () => {
   for (const [name, credentials, wanted] of [
     [
       'the first file',
-      shows('anna', 'password'),
+      credentialsOf('anna', 'password'),
       { identity: { user: 'anna', source: 'users', tenant: 't1', groups: ['g'] } },
     ],
-    ['the second file', shows('u2', 'a'), { identity: { user: 'u2', source: 'mosquitto' } }],
-    ['a wrong password', shows('anna', 'X'), { denied: 'wrong password', by: 'users' }],
-    ['nobody', shows('berta', 'x'), { denied: 'unknown user', by: undefined }],
-    ['no password', shows('anna'), { denied: 'no password', by: undefined }],
-    ['no name', shows(), { denied: 'nothing to say who it is', by: undefined }],
-    ['a password alone', shows(undefined, 'x'), { denied: 'nothing to say who it is', by: undefined }],
-    ['__proto__', shows('__proto__', 'x'), { denied: 'unknown user', by: undefined }],
-    ['constructor', shows('constructor', 'x'), { denied: 'unknown user', by: undefined }],
-    ['an empty name', shows('', 'x'), { denied: 'unknown user', by: undefined }],
+    ['the second file', credentialsOf('u2', 'a'), { identity: { user: 'u2', source: 'mosquitto' } }],
+    ['a wrong password', credentialsOf('anna', 'X'), { denied: 'wrong password', by: 'users' }],
+    ['nobody', credentialsOf('berta', 'x'), { denied: 'unknown user', by: undefined }],
+    ['no password', credentialsOf('anna'), { denied: 'no password', by: undefined }],
+    ['no name', credentialsOf(), { denied: 'nothing to say who it is', by: undefined }],
+    ['a password alone', credentialsOf(undefined, 'x'), { denied: 'nothing to say who it is', by: undefined }],
+    ['__proto__', credentialsOf('__proto__', 'x'), { denied: 'unknown user', by: undefined }],
+    ['constructor', credentialsOf('constructor', 'x'), { denied: 'unknown user', by: undefined }],
+    ['an empty name', credentialsOf('', 'x'), { denied: 'unknown user', by: undefined }],
   ] as const)
     test(name, async () => expect(await chainOf(new CountingHasher()).authenticate(credentials)).toEqual(wanted))
 
@@ -225,7 +225,7 @@ describe('the chain of authentication methods', () => {
       ],
       check,
     )
-    expect(await chain.authenticate(shows('u1', 'secret'))).toEqual({ denied: 'wrong password', by: 'users' })
+    expect(await chain.authenticate(credentialsOf('u1', 'secret'))).toEqual({ denied: 'wrong password', by: 'users' })
   })
 
   test('an exception denies the client without counting as a failure, and a busy method says so', async () => {
@@ -235,7 +235,7 @@ describe('the chain of authentication methods', () => {
         throw new Error('no answer')
       },
     }
-    expect(await chainOf(new CountingHasher(), throwing).authenticate(shows('berta', 'x'))).toEqual({
+    expect(await chainOf(new CountingHasher(), throwing).authenticate(credentialsOf('berta', 'x'))).toEqual({
       denied: 'it cannot be checked: no answer',
       busy: true,
       by: 'http',
@@ -243,13 +243,21 @@ describe('the chain of authentication methods', () => {
     const hasher = new CountingHasher()
     hasher.busy = true
     const chain = chainOf(hasher)
-    expect(await chain.authenticate(shows('anna', 'x'))).toEqual({ denied: 'too many', busy: true, by: 'users' })
-    expect(await chain.authenticate(shows('berta', 'x'))).toEqual({ denied: 'too many', busy: true, by: undefined })
+    expect(await chain.authenticate(credentialsOf('anna', 'x'))).toEqual({
+      denied: 'too many',
+      busy: true,
+      by: 'users',
+    })
+    expect(await chain.authenticate(credentialsOf('berta', 'x'))).toEqual({
+      denied: 'too many',
+      busy: true,
+      by: undefined,
+    })
   })
 
   test('without any method nobody is accepted', async () => {
     const chain = new Chain([], checkOf(new CountingHasher()))
-    expect(await chain.authenticate(shows('anna', 'x'))).toEqual({ denied: 'unknown user', by: undefined })
+    expect(await chain.authenticate(credentialsOf('anna', 'x'))).toEqual({ denied: 'unknown user', by: undefined })
   })
 })
 
@@ -260,7 +268,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
     const chain = new Chain([new PasswordAuthenticator('mosquitto', mosquitto('pbkdf2'), check)], check)
     const costs = new Set<string>()
     for (const name of ['u1', 'u2', 'nobody', 'x', 'ü', 'u1 ']) {
-      await chain.authenticate(shows(name, 'wrong'))
+      await chain.authenticate(credentialsOf(name, 'wrong'))
       const paid = hasher.take()
       expect(paid.length).toBe(1)
       costs.add(paid[0]!)
@@ -281,7 +289,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
     )
     let ofUsers = 0
     for (let i = 0; i < 1400; i++) {
-      await chain.authenticate(shows(`n${i}`, 'wrong'))
+      await chain.authenticate(credentialsOf(`n${i}`, 'wrong'))
       const [paid, ...more] = hasher.take()
       expect(more).toEqual([])
       if (paid === 'argon2id 8 1 1 32 password 5 salt 8') ofUsers++
@@ -297,7 +305,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
     const check = checkOf(hasher)
     const chain = new Chain([new PasswordAuthenticator('mosquitto', mosquitto('pbkdf2'), check)], check)
     const many = async (name: string): Promise<number> => {
-      await Promise.all(Array.from({ length: 10 }, () => chain.authenticate(shows(name, 'wrong'))))
+      await Promise.all(Array.from({ length: 10 }, () => chain.authenticate(credentialsOf(name, 'wrong'))))
       return hasher.take().length
     }
     expect(await many('nobody')).toBe(await many('u1'))
@@ -307,7 +315,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher)
     const chain = new Chain([new PasswordAuthenticator('mosquitto', mosquitto('pbkdf2'), check)], check)
-    for (const name of ['u1', 'nobody']) await chain.authenticate(shows(name))
+    for (const name of ['u1', 'nobody']) await chain.authenticate(credentialsOf(name))
     expect(hasher.take()).toEqual([])
   })
 
@@ -315,7 +323,7 @@ describe('abuse 16: an unknown user costs as much as a known one', () => {
     const hasher = new CountingHasher()
     const check = checkOf(hasher)
     const chain = new Chain([new PasswordAuthenticator('users', new PasswordTable(), check)], check)
-    await chain.authenticate(shows('nobody', 'wrong'))
+    await chain.authenticate(credentialsOf('nobody', 'wrong'))
     expect(hasher.take()).toEqual(['argon2id 19456 2 1 32 password 5 salt 16'])
   })
 })
@@ -326,7 +334,7 @@ test('reports a correct password with a weak hash, so that the file can be updat
   const authenticator = new PasswordAuthenticator('users', mosquitto('sha512'), check, (name, hash, password) =>
     told.push(`${name} ${hash.weak} ${Buffer.from(password).toString()}`),
   )
-  await authenticator.authenticate(shows('u1', 'wrong'))
-  await authenticator.authenticate(shows('u1', 'secret'))
+  await authenticator.authenticate(credentialsOf('u1', 'wrong'))
+  await authenticator.authenticate(credentialsOf('u1', 'secret'))
   expect(told).toEqual(['u1 true secret'])
 })

@@ -20,7 +20,7 @@ class NaiveBucket {
   }
 
   passTo(nowMs: number): void {
-    for (; this.#atMs < nowMs; this.#atMs++) this.#drip()
+    for (; this.#atMs < nowMs; this.#atMs++) this.#refill()
   }
 
   take(cost: number): boolean {
@@ -40,7 +40,7 @@ class NaiveBucket {
   wait(): number {
     const before = this.level
     let ms = 0
-    for (; this.level < 0n; ms++) this.#drip()
+    for (; this.level < 0n; ms++) this.#refill()
     this.level = before
     return ms
   }
@@ -49,7 +49,7 @@ class NaiveBucket {
     return this.level === BigInt(this.burst) * 1000n
   }
 
-  #drip(): void {
+  #refill(): void {
     const most = BigInt(this.burst) * 1000n
     this.level += BigInt(this.perSecond)
     if (this.level > most) this.level = most
@@ -115,7 +115,7 @@ class NaiveConnections {
 }
 
 /** Address → key under which it is counted. */
-const people: readonly (readonly [address: string, who: string])[] = [
+const addresses: readonly (readonly [address: string, who: string])[] = [
   ['192.0.2.1', 'one'],
   ['::ffff:192.0.2.1', 'one'],
   ['192.0.2.2', 'two'],
@@ -134,7 +134,7 @@ export function connectionsDiffer(seed: number, rounds = 80): string | undefined
     let now = 0
     for (let step = 0; step < 100; step++) {
       now += random.once(2) ? 0 : random.below(900)
-      const [address, who] = random.pick(people)
+      const [address, who] = random.pick(addresses)
       if (random.once(3)) {
         if (naive.close(who)) ours.close(address)
         continue

@@ -8,7 +8,7 @@ const mutants: readonly Mutant[] = [
   [
     'the tokens exceed the burst size',
     'access/token-bucket.ts',
-    'Math.min(this.#most, this.#level + elapsedMs * this.#perMs)',
+    'Math.min(this.#capacity, this.#level + elapsedMs * this.#perMs)',
     'this.#level + elapsedMs * this.#perMs',
   ],
   [
@@ -20,7 +20,7 @@ const mutants: readonly Mutant[] = [
   [
     'a negative balance is reset to 0',
     'access/token-bucket.ts',
-    'Math.max(least, this.#level - cost * 1000)',
+    'Math.max(minLevel, this.#level - cost * 1000)',
     'Math.max(0, this.#level - cost * 1000)',
   ],
   [
@@ -32,7 +32,7 @@ const mutants: readonly Mutant[] = [
   [
     'a message larger than the burst size never passes',
     'access/token-bucket.ts',
-    'Math.min(cost * 1000, this.#most)',
+    'Math.min(cost * 1000, this.#capacity)',
     'cost * 1000',
   ],
   [
@@ -44,10 +44,10 @@ const mutants: readonly Mutant[] = [
   [
     'one connection too many is accepted',
     'access/connection-rates.ts',
-    'neighbour.open >= this.#limits.atOnce',
-    'neighbour.open > this.#limits.atOnce',
+    'state.open >= this.#limits.atOnce',
+    'state.open > this.#limits.atOnce',
   ],
-  ['a closed connection still counts', 'access/connection-rates.ts', '--neighbour.open > 0', 'neighbour.open > 0'],
+  ['a closed connection still counts', 'access/connection-rates.ts', '--state.open > 0', 'state.open > 0'],
   [
     'the rate of an address is forgotten when its last connection closes',
     'access/connection-rates.ts',
@@ -68,12 +68,7 @@ const mutants: readonly Mutant[] = [
     'group === (at === 7 ? 1 : 0)',
     'group === (at === 7 ? 2 : 0)',
   ],
-  [
-    'a reconnection resets a negative balance',
-    'access/message-rates.ts',
-    'this.#held.get(key) ?? this.#left.get(key) ??',
-    'this.#held.get(key) ??',
-  ],
+  ['a reconnection resets a negative balance', 'access/message-rates.ts', 'this.#unused.get(key) ?? ', ''],
   [
     'the last wait counts instead of the longest',
     'access/message-rates.ts',
@@ -89,14 +84,14 @@ const mutants: readonly Mutant[] = [
   [
     'clients with the same id share a limit although their users differ',
     'access/message-rates.ts',
-    "`c${whose}\\0${user ?? ''}\\0${clientId}`",
+    "`c${tenantName}\\0${user ?? ''}\\0${clientId}`",
     '`c${clientId}`',
   ],
   [
     'each client of a user has its own limit',
     'access/message-rates.ts',
-    '`u${whose}\\0${user}`',
-    '`u${whose}\\0${user}${clientId}`',
+    '`u${tenantName}\\0${user}`',
+    '`u${tenantName}\\0${user}${clientId}`',
   ],
 ]
 
@@ -105,7 +100,7 @@ function differ({ bucketsDiffer, connectionsDiffer, messagesDiffer }: typeof Mod
 }
 
 test('a copy without a bug passes', async () => {
-  const line = '`u${whose}\\0${user}`'
+  const line = '`u${tenantName}\\0${user}`'
   expect(
     differ(
       await importWithMutant<typeof Models>('access/rate-limit-models.ts', [

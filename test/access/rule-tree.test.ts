@@ -5,7 +5,7 @@ import { RequestedTopic, RuleTree } from '../../src/access/rule-tree.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'
 
 const runs = { numRuns: Number(process.env.COVERAGE_RUNS ?? 3000) }
-const nobody = { user: undefined, groups: [], clientId: '' }
+const anonymous = { user: undefined, groups: [], clientId: '' }
 
 function treeOf(...texts: readonly string[]): RuleTree<string> {
   const tree = new RuleTree<string>()
@@ -15,13 +15,13 @@ function treeOf(...texts: readonly string[]): RuleTree<string> {
 
 function covering(tree: RuleTree<string>, asked: string): string[] {
   const found: string[] = []
-  tree.covering(new RequestedTopic(asked), nobody, found)
+  tree.covering(new RequestedTopic(asked), anonymous, found)
   return found
 }
 
 function overlapping(tree: RuleTree<string>, asked: string): string[] {
   const found: string[] = []
-  tree.overlapping(new RequestedTopic(asked), nobody, found)
+  tree.overlapping(new RequestedTopic(asked), anonymous, found)
   return found
 }
 
@@ -40,9 +40,9 @@ test('matches topics as the MQTT standard defines', () => {
 // All topics of up to four levels, made of the words in the filters and one other word. That is enough to distinguish any two filters of up
 // to three levels.
 const words = ['', 'a', '$s', 'z']
-const universe: string[] = []
+const allTopics: string[] = []
 const grow = (levels: readonly string[]): void => {
-  if (levels.length > 0 && levels.join('/') !== '') universe.push(levels.join('/'))
+  if (levels.length > 0 && levels.join('/') !== '') allTopics.push(levels.join('/'))
   if (levels.length < 4) for (const word of words) grow([...levels, word])
 }
 grow([])
@@ -58,7 +58,7 @@ for (const open of [false, true]) {
 }
 
 test('covering and overlapping filters agree with a check of every topic, alone and in one tree', () => {
-  const sets = small.map((filter) => universe.map((topic) => naiveMatches(filter, topic)))
+  const sets = small.map((filter) => allTopics.map((topic) => naiveMatches(filter, topic)))
   const all = treeOf(...small)
   const wrong: string[] = []
   for (const [b, narrow] of small.entries()) {

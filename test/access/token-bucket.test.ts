@@ -79,10 +79,10 @@ describe('limits messages and bytes, by client and by user', () => {
 
   test('two clients of a user share only the limits of the user', () => {
     const all = rates()
-    const [one, other, stranger] = [all.open('ann', 'x', 0)!, all.open('ann', 'y', 0)!, all.open('bob', 'x', 0)!]
+    const [one, other, unknown] = [all.open('ann', 'x', 0)!, all.open('ann', 'y', 0)!, all.open('bob', 'x', 0)!]
     expect(one.spend(1500, 0)).toBe(500)
     expect(other.waitMs(0)).toBe(500)
-    expect([other.take(1, 0), stranger.take(1, 0)]).toEqual([false, true])
+    expect([other.take(1, 0), unknown.take(1, 0)]).toEqual([false, true])
   })
 
   test('a refused message counts towards no limit', () => {

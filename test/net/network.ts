@@ -76,7 +76,7 @@ export class Network {
     )
   }
 
-  mend(from: string, to: string): void {
+  restoreLink(from: string, to: string): void {
     ip('-n', this.#space(from), 'neigh', 'del', this.address(to), 'dev', 'eth0')
   }
 
@@ -86,7 +86,7 @@ export class Network {
   }
 
   heal(left: readonly string[], right: readonly string[]): void {
-    this.#pairs(left, right, (one, other) => this.mend(one, other))
+    this.#pairs(left, right, (one, other) => this.restoreLink(one, other))
   }
 
   /** Limits the bandwidth of `node` for sending. */

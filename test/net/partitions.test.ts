@@ -42,7 +42,7 @@ const faults: readonly Fault[] = [
   {
     name: 'a hears c, c does not hear a',
     begin: (network) => network.cut('a', 'c'),
-    end: (network) => network.mend('a', 'c'),
+    end: (network) => network.restoreLink('a', 'c'),
   },
 ]
 

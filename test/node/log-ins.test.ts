@@ -18,7 +18,7 @@ import { readTextFile } from '../../src/cli/read-file.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { nodeHost } from '../../src/platform/host.ts'
 import { SeededRandom } from '../support/random.ts'
-import { checkOf, CountingHasher, shows } from '../access/kit.ts'
+import { checkOf, CountingHasher, credentialsOf } from '../access/kit.ts'
 
 // From the configuration text to the result of a log-in.
 
@@ -118,37 +118,37 @@ async function enter(credentials: Credentials): Promise<string> {
 test('each credential has its method, and gives the reason of a refusal', async () => {
   const exp = Math.floor(Date.now() / 1000) + 3600
   for (const [credentials, wanted] of [
-    [shows('anna', 'planted-anna'), 'anna of users'],
-    [shows('anna', 'planted-wrong'), 'denied by users: wrong password'],
-    [shows('u2', 'a'), 'u2 of mosquitto'],
-    [shows('u2', 'planted-wrong'), 'denied by mosquitto: wrong password'],
-    [shows('whoever', await token({ exp })), 'thing of jwt'],
-    [shows('whoever', await token({ exp: 1 })), 'denied by jwt: token: it has expired'],
-    [shows('anna', await token({ exp })), 'denied by users: wrong password'],
-    [shows(undefined, undefined, { certificate }), 'device of certificate'],
+    [credentialsOf('anna', 'planted-anna'), 'anna of users'],
+    [credentialsOf('anna', 'planted-wrong'), 'denied by users: wrong password'],
+    [credentialsOf('u2', 'a'), 'u2 of mosquitto'],
+    [credentialsOf('u2', 'planted-wrong'), 'denied by mosquitto: wrong password'],
+    [credentialsOf('whoever', await token({ exp })), 'thing of jwt'],
+    [credentialsOf('whoever', await token({ exp: 1 })), 'denied by jwt: token: it has expired'],
+    [credentialsOf('anna', await token({ exp })), 'denied by users: wrong password'],
+    [credentialsOf(undefined, undefined, { certificate }), 'device of certificate'],
     [
-      shows(undefined, undefined, { certificate: { ...certificate, authorized: false } }),
+      credentialsOf(undefined, undefined, { certificate: { ...certificate, authorized: false } }),
       'denied by certificate: certificate: TLS has not found it good',
     ],
-    [shows('scram', 'planted-scram'), 'denied by undefined: unknown user'],
-    [shows('nobody', 'planted-wrong'), 'denied by undefined: unknown user'],
-    [shows('nobody'), 'denied by undefined: no password'],
-    [shows(), 'denied by undefined: nothing to say who it is'],
+    [credentialsOf('scram', 'planted-scram'), 'denied by undefined: unknown user'],
+    [credentialsOf('nobody', 'planted-wrong'), 'denied by undefined: unknown user'],
+    [credentialsOf('nobody'), 'denied by undefined: no password'],
+    [credentialsOf(), 'denied by undefined: nothing to say who it is'],
   ] as const)
     expect(await enter(credentials)).toBe(wanted)
 })
 
 test('the HTTP hook is asked last, for users that no other method knows', async () => {
   answer.body = '{"result":"allow","user":"hooked"}'
-  expect(await enter(shows('nobody', 'planted-x'))).toBe('hooked of http')
-  expect(await enter(shows('anna', 'planted-x'))).toBe('denied by users: wrong password')
+  expect(await enter(credentialsOf('nobody', 'planted-x'))).toBe('hooked of http')
+  expect(await enter(credentialsOf('anna', 'planted-x'))).toBe('denied by users: wrong password')
   for (const [status, body, wanted] of [
     [200, '{"result":"deny"}', 'http: denied'],
     [500, '{"result":"allow"}', 'http: the answer has the status 500'],
     [200, '', 'http: the answer is no JSON'],
   ] as const) {
     answer = { status, body }
-    expect(await enter(shows('nobody', 'planted-y'))).toBe(`denied by http: ${wanted}`)
+    expect(await enter(credentialsOf('nobody', 'planted-y'))).toBe(`denied by http: ${wanted}`)
   }
 })
 
@@ -159,15 +159,15 @@ test('SCRAM works for users with a verifier in the users file', () => {
 })
 
 test('replaces a weak hash in the file', async () => {
-  expect(await enter(shows('old', 'secret'))).toBe('old of users')
+  expect(await enter(credentialsOf('old', 'secret'))).toBe('old of users')
   const isWeak = () => parseUsers(readTextFile(join(folder, 'users.yaml'), true), []).get('old')!.password!.weak
   await expect.poll(isWeak, { timeout: 10_000 }).toBe(false)
-  expect(await enter(shows('old', 'secret'))).toBe('old of users')
+  expect(await enter(credentialsOf('old', 'secret'))).toBe('old of users')
 })
 
 test('abuse 16: an unknown user costs one hash, like a known one', async () => {
   for (const name of ['anna', 'u1', 'old', 'nobody', 'scram', 'x']) {
-    await enter(shows(name, 'planted-wrong'))
+    await enter(credentialsOf(name, 'planted-wrong'))
     expect(hasher.take().length).toBe(1)
   }
 })
@@ -182,17 +182,17 @@ test('abuse 19: refusals, audit lines and logs contain no secrets', async () => 
     `${tokens[0]}x`,
     'eyJwbGFudGVk.eyJwbGFudGVk.cGxhbnRlZA',
   ])
-    for (const name of ['anna', 'u1', 'nobody', undefined]) await enter(shows(name, password))
+    for (const name of ['anna', 'u1', 'nobody', undefined]) await enter(credentialsOf(name, password))
   answer = { status: 500, body: 'planted' }
-  await enter(shows('nobody', 'planted-again'))
+  await enter(credentialsOf('nobody', 'planted-again'))
   server.closeAllConnections()
   await new Promise((done) => server.close(done))
-  await enter(shows('nobody', 'planted-and-nobody-there'))
+  await enter(credentialsOf('nobody', 'planted-and-nobody-there'))
   hasher.busy = true
-  await enter(shows('u1', 'planted-and-busy'))
+  await enter(credentialsOf('u1', 'planted-and-busy'))
   hasher.busy = false
   rmSync(join(folder, 'users.yaml'))
-  await enter(shows('old', 'secret'))
+  await enter(credentialsOf('old', 'secret'))
   await new Promise<void>((done) => server.listen(0, '127.0.0.1', done))
   expect(told.length).toBeGreaterThan(60)
   const all = told.join('\n')

@@ -39,7 +39,7 @@ export class Checker {
         if (known) known.push(delivery)
         else copies.set(publication, [delivery])
       }
-      for (const [publication, deliveries] of copies) this.#notTooMany(session, publication, deliveries)
+      for (const [publication, deliveries] of copies) this.#checkCopyCount(session, publication, deliveries)
       this.#inOrder(session)
       this.#neverStale(session)
       if (!session.alive) continue
@@ -62,18 +62,18 @@ export class Checker {
     if (publication.topic !== delivery.topic) this.#fail('topic', `${about} came on ${delivery.topic}`)
     const live = this.#sources(session, publication, delivery.seq)
     const feeds = delivery.retain ? retainedSources(session, delivery, this.#simulation.history.publications) : []
-    const sources = this.#retainRight(delivery, live, feeds, about)
+    const sources = this.#checkRetainFlag(delivery, live, feeds, about)
     const most = Math.max(...sources.map(({ qos }) => Math.min(qos, publication.qos)))
     if (delivery.qos > most) this.#fail('MQTT-3.8.4-8', `${about} came with QoS ${delivery.qos}, ${most} at most`)
-    if (!isShared(publication.topic)) this.#mergedRight(session, delivery, publication, sources, about)
-    this.#propertiesRight(session, delivery, publication, about)
+    if (!isShared(publication.topic)) this.#checkMerged(session, delivery, publication, sources, about)
+    this.#checkProperties(session, delivery, publication, about)
     // QoS 0 messages are not queued, so none may follow UNSUBACK.
     if (delivery.qos === 0 && sources.every(({ maybeTo }) => maybeTo < delivery.seq))
       this.#fail('MQTT-3.10.4-3', `${about} came after UNSUBACK`)
   }
 
   /** The retain flag requires "retain as published" or a new subscription [MQTT-3.3.1-8, -12, -13]. */
-  #retainRight(
+  #checkRetainFlag(
     delivery: Delivery,
     live: SubscriptionHistory[],
     feeds: SubscriptionHistory[],
@@ -92,7 +92,7 @@ export class Checker {
   }
 
   /** Overlapping subscriptions give one copy with the highest QoS and all subscription ids [MQTT-3.3.4-2, -3]. */
-  #mergedRight(
+  #checkMerged(
     session: SessionHistory,
     delivery: Delivery,
     publication: Publication,
@@ -113,7 +113,7 @@ export class Checker {
     }
   }
 
-  #propertiesRight(session: SessionHistory, delivery: Delivery, publication: Publication, about: string): void {
+  #checkProperties(session: SessionHistory, delivery: Delivery, publication: Publication, about: string): void {
     const both = session.client.options.version === 5 && publication.by.options.version === 5 && !publication.isWill
     if (delivery.contentType !== (both ? publication.contentType : ''))
       this.#fail('MQTT-3.3.2-20', `${about} came with content type "${delivery.contentType}"`)
@@ -148,7 +148,7 @@ export class Checker {
       this.#fail('not subscribed', `an empty message on ${topic} came to ${session.client.options.id}`)
   }
 
-  #notTooMany(session: SessionHistory, publication: Publication, deliveries: readonly Delivery[]): void {
+  #checkCopyCount(session: SessionHistory, publication: Publication, deliveries: readonly Delivery[]): void {
     if (isShared(publication.topic)) return
     const about = this.#about(session, publication)
     const most = publication.qos === 1 || this.#isForgotten(publication) ? publication.sends : 1

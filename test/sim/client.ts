@@ -111,9 +111,9 @@ export class Client implements WireEvents {
     this.outbound.publish(this.wire, this.#parts.history.publication(this, message))
   }
 
-  subscribe(wishes: readonly SubscribeOptions[], subscriptionId: number): void {
+  subscribe(requested: readonly SubscribeOptions[], subscriptionId: number): void {
     if (this.wire && this.subscriber.size < 10)
-      this.subscriber.subscribe(this.wire, this.session, wishes, subscriptionId)
+      this.subscriber.subscribe(this.wire, this.session, requested, subscriptionId)
   }
 
   unsubscribe(names: readonly string[]): void {
@@ -240,7 +240,7 @@ export class Client implements WireEvents {
     const present = version === 3 ? this.#known && !this.#wantsClean && !mayBeOver : packet.sessionPresent === true
     // The session may have expired, and a CONNECT without an answer may have started another one. Start clean to be
     // certain.
-    const mayBeNew = (this.#attempts > 1 || this.#hasGhost) && mayBeOver
+    const mayBeNew = (this.#attempts > 1 || this.#hasAbandonedLink) && mayBeOver
     if (present && this.#known && mayBeNew) {
       this.#wantsClean = true
       return this.connect({ clean: true })
@@ -264,7 +264,7 @@ export class Client implements WireEvents {
   }
 
   /** Whether an earlier CONNECT, delayed by a hook, was still pending when the last connection ended. */
-  get #hasGhost(): boolean {
+  get #hasAbandonedLink(): boolean {
     const lastMs = this.#links.at(-1)?.overMs ?? Infinity
     return this.#links.slice(0, -1).some(({ overMs }) => overMs > lastMs)
   }

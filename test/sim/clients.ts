@@ -33,12 +33,12 @@ const deniedTopics = ['deny/a', '$SYS/mine']
 export class ClientGroup {
   readonly #simulation: BrokerSimulation
   readonly #random: SimulationRandom
-  readonly #habits: LoadProfile
+  readonly #profile: LoadProfile
   #stopped = false
 
   constructor(simulation: BrokerSimulation, habits: LoadProfile) {
     this.#simulation = simulation
-    this.#habits = habits
+    this.#profile = habits
     this.#random = simulation.random.fork(5)
     simulation.onLink = (link) => this.#planFault(link)
     for (let number = 0; number < habits.clients; number++) this.#start(this.#newClient(`c${number}`))
@@ -47,7 +47,7 @@ export class ClientGroup {
   /** Runs until each client has performed its actions; then faults stop and all clients reconnect. */
   run(): void {
     const simulation = this.#simulation
-    const { actions, crashes } = this.#habits
+    const { actions, crashes } = this.#profile
     const spanMs = (actions * 60) / (crashes + 1)
     for (let left = crashes; left > 0; left--) {
       simulation.run(this.#random.between(0, 2 * spanMs))
@@ -71,7 +71,7 @@ export class ClientGroup {
   /** Ends all connections in one of several ways. */
   disconnectAll(): void {
     for (const client of this.#simulation.clients) client.onClosed = () => {}
-    if (this.#habits.crashes > 0 && this.#random.chance(0.2)) return this.#crash()
+    if (this.#profile.crashes > 0 && this.#random.chance(0.2)) return this.#crash()
     if (this.#random.chance(0.2)) return this.#simulation.drain()
     for (const client of this.#simulation.clients) {
       if (!client.online) continue
@@ -82,7 +82,7 @@ export class ClientGroup {
 
   /** Publishes a message of each QoS to each topic. Without faults, every subscriber must receive them. */
   publishToAllTopics(): void {
-    const everyTopic = this.#habits.sharedSubscriptions ? [...topics, ...sharedTopics] : topics
+    const everyTopic = this.#profile.sharedSubscriptions ? [...topics, ...sharedTopics] : topics
     const online = this.#simulation.clients.filter((client) => client.online)
     for (const topic of everyTopic)
       for (const qos of [0, 1, 2] as const)
@@ -132,7 +132,7 @@ export class ClientGroup {
     const random = this.#random
     if (client.wire && !client.online && !client.wire.isClosed && !client.wire.isIgnored && random.chance(0.7)) return
     if (!client.online) return random.chance(0.7) ? this.#connect(client) : undefined
-    const { faultWeight } = this.#habits
+    const { faultWeight } = this.#profile
     random.weighted<() => void>([
       [60, () => this.#publish(client)],
       [20, () => this.#subscribe(client)],
@@ -226,11 +226,11 @@ export class ClientGroup {
 
   #message(): { -readonly [K in keyof PublishOptions]: PublishOptions[K] } {
     const random = this.#random
-    const choices = [...topics, ...(this.#habits.sharedSubscriptions ? sharedTopics : [])]
+    const choices = [...topics, ...(this.#profile.sharedSubscriptions ? sharedTopics : [])]
     const retain = random.chance(0.15)
     return {
       ...defaultMessage,
-      topic: this.#habits.deniedPublishes && random.chance(0.1) ? random.pick(deniedTopics) : random.pick(choices),
+      topic: this.#profile.deniedPublishes && random.chance(0.1) ? random.pick(deniedTopics) : random.pick(choices),
       qos: random.pick([0, 1, 1, 2, 2]),
       retain,
       payloadBytes: retain && random.chance(0.3) ? 0 : random.chance(0.04) ? random.pick([3000, 5000, 70_000]) : 1,
@@ -240,26 +240,26 @@ export class ClientGroup {
   }
 
   get #filters(): readonly string[] {
-    return this.#habits.sharedSubscriptions
+    return this.#profile.sharedSubscriptions
       ? [...filters, ...sharedFilters, ...sharedFilters]
       : [...filters, ...wideFilters]
   }
 
   #subscribe(client: Client): void {
     const random = this.#random
-    const wishes = new Map<string, SubscribeOptions>()
+    const requested = new Map<string, SubscribeOptions>()
     for (let i = random.chance(0.8) ? 1 : 3; i > 0; i--) {
       const name = random.pick(this.#filters)
       const noLocal = !name.startsWith('$share') && random.chance(0.2)
       const retainHandling = random.pick([0, 0, 1, 2] as const)
       const qos = random.pick([0, 1, 1, 2, 2] as const)
-      wishes.set(name, { name, qos, noLocal, retainAsPublished: random.chance(0.3), retainHandling })
+      requested.set(name, { name, qos, noLocal, retainAsPublished: random.chance(0.3), retainHandling })
     }
-    client.subscribe([...wishes.values()], random.chance(0.4) ? 1 + random.below(200) : 0)
+    client.subscribe([...requested.values()], random.chance(0.4) ? 1 + random.below(200) : 0)
   }
 
   #planFault(link: Link): void {
-    if (this.#stopped || this.#habits.faultWeight === 0) return
+    if (this.#stopped || this.#profile.faultWeight === 0) return
     const random = this.#random
     const fault = random.weighted<(() => void) | undefined>([
       [70, undefined],

@@ -117,7 +117,7 @@ function overwrite(older: Write, bytes: Uint8Array, position: number): void {
 }
 
 /** A change of a directory that is not durable. `to` undefined: removed. */
-interface Naming {
+interface DirectoryChange {
   readonly from: string | undefined
   readonly to: string | undefined
   readonly content: Content
@@ -143,7 +143,7 @@ export class SimDisk implements Disk {
   readonly #random: SimulationRandom
   readonly #names = new Map<string, Content>()
   readonly #durableNames = new Map<string, Content>()
-  #namings: Naming[] = []
+  #directoryChanges: DirectoryChange[] = []
   readonly #faults = new Map<string, string>()
   #gone = false
 
@@ -177,7 +177,7 @@ export class SimDisk implements Disk {
     }
     for (const [name, content] of this.#names) disk.#names.set(name, copyOf(content))
     for (const [name, content] of this.#durableNames) disk.#durableNames.set(name, copyOf(content))
-    disk.#namings = this.#namings.map((naming) => ({ ...naming, content: copyOf(naming.content) }))
+    disk.#directoryChanges = this.#directoryChanges.map((naming) => ({ ...naming, content: copyOf(naming.content) }))
     return disk
   }
 
@@ -189,7 +189,7 @@ export class SimDisk implements Disk {
     // Either nothing, a prefix or a random selection of the unsynced writes survives.
     const mode = random.pick(['all', 'none', 'prefix', 'any', 'any'] as const)
     const names = new Map(this.#durableNames)
-    for (const naming of this.#namings) {
+    for (const naming of this.#directoryChanges) {
       if (mode === 'none' || (mode !== 'all' && random.chance(0.3))) continue
       if (naming.from !== undefined) names.delete(naming.from)
       if (naming.to !== undefined) names.set(naming.to, naming.content)
@@ -250,7 +250,7 @@ export class SimDisk implements Disk {
     if (!content) {
       content = new Content()
       this.#names.set(name, content)
-      this.#namings.push({ from: undefined, to: name, content })
+      this.#directoryChanges.push({ from: undefined, to: name, content })
     }
     this.opened++
     return this.#fileOf(content)
@@ -260,7 +260,7 @@ export class SimDisk implements Disk {
     const content = this.#names.get(name)
     if (!content) throw faultOf('ENOENT')
     this.#names.delete(name)
-    this.#namings.push({ from: name, to: undefined, content })
+    this.#directoryChanges.push({ from: name, to: undefined, content })
   }
 
   rename(from: string, to: string): void {
@@ -268,18 +268,18 @@ export class SimDisk implements Disk {
     if (!content) throw faultOf('ENOENT')
     this.#names.delete(from)
     this.#names.set(to, content)
-    this.#namings.push({ from, to, content })
+    this.#directoryChanges.push({ from, to, content })
   }
 
   syncFolder(folder: string, done: (fault: DiskFault | undefined) => void): void {
-    const asked = new Set(this.#namings.filter(({ from, to }) => folderOf(to ?? from!) === folder))
+    const asked = new Set(this.#directoryChanges.filter(({ from, to }) => folderOf(to ?? from!) === folder))
     this.#answer(this.#fault('sync'), done, (failed) => {
       if (failed) return
       for (const naming of asked) {
         if (naming.from !== undefined) this.#durableNames.delete(naming.from)
         if (naming.to !== undefined) this.#durableNames.set(naming.to, naming.content)
       }
-      this.#namings = this.#namings.filter((naming) => !asked.has(naming))
+      this.#directoryChanges = this.#directoryChanges.filter((naming) => !asked.has(naming))
     })
   }
 

@@ -117,7 +117,7 @@ test('returns all output pages when a client disconnects while a hook is pending
 test('of two CONNECTs with one client id the later one wins, although the hook answers the earlier one later', () => {
   let delayMs = 500
   const simulation = faultFreeSimulation({
-    hooks: ({ time }) => ({ authenticate: () => slowHooks(time, delayMs).authorizePublish!(nobody, nothing) }),
+    hooks: ({ time }) => ({ authenticate: () => slowHooks(time, delayMs).authorizePublish!(anyClient, nothing) }),
   })
   const early = simulation.client({ id: 'a', version: 4 })
   early.connect({ clean: true })
@@ -143,7 +143,7 @@ test('acknowledges a clean start after the end of the old session is on disk', (
   }
 })
 
-const nobody = { id: '', username: undefined, tenant: undefined, remote: '', version: 5 } as const
+const anyClient = { id: '', username: undefined, tenant: undefined, remote: '', version: 5 } as const
 const nothing = { topic: '', payload: new Uint8Array(), qos: 0, retain: false, will: false } as const
 
 test('a forwarded expiry interval is never longer than the received one, despite rounding', () => {

@@ -37,8 +37,8 @@ export function connectClient(
 }
 
 /** Subscribes, and waits for SUBACK. */
-export function subscribe(simulation: BrokerSimulation, client: Client, ...wishes: SubscribeOptions[]): void {
-  client.subscribe(wishes, 0)
+export function subscribe(simulation: BrokerSimulation, client: Client, ...requested: SubscribeOptions[]): void {
+  client.subscribe(requested, 0)
   expect(simulation.run(60_000, () => client.subscriber.size === 0)).toBe(true)
 }
 

@@ -131,7 +131,7 @@ export class Link implements Stream {
     this.pause(false)
     // Like a real stream: the connection is destroyed if the peer does not close it.
     this.#time.after(2000, () => this.#finish(undefined), true)
-    this.#hangUp()
+    this.#disconnect()
   }
 
   destroy(): void {
@@ -164,7 +164,7 @@ export class Link implements Stream {
     this.break()
     this.isFinished = true
     this.#depart()
-    this.#up.send(this.#latency(), () => this.#arrive(() => this.#hangUp()))
+    this.#up.send(this.#latency(), () => this.#arrive(() => this.#disconnect()))
   }
 
   /**
@@ -274,7 +274,7 @@ export class Link implements Stream {
   }
 
   /** One end has closed: the remaining data of the broker is delivered, then the other end closes. */
-  #hangUp(): void {
+  #disconnect(): void {
     if (this.#ending) return
     this.#ending = true
     this.#outgoing.take()

@@ -167,8 +167,8 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
         Session.prototype,
         'sendRetained',
         (feed) =>
-          function (this: Session, ...wish) {
-            if (!forget()) feed.apply(this, wish)
+          function (this: Session, ...wanted) {
+            if (!forget()) feed.apply(this, wanted)
           },
       )
     },

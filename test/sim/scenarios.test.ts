@@ -229,7 +229,7 @@ describe('slow readers', () => {
   })
 
   /** Publishes `count` messages as fast as the broker accepts them, and returns the time that this took. */
-  function pour(simulation: BrokerSimulation, sender: Client, count: number): number {
+  function publishAll(simulation: BrokerSimulation, sender: Client, count: number): number {
     let sent = 0
     return timeUntil(simulation, 60_000, () => {
       while (sent < count && sender.outbound.size < sender.window) {
@@ -244,7 +244,7 @@ describe('slow readers', () => {
     const simulation = faultFreeSimulation({ limits: { queueMessages: 50 } })
     const reader = connectClient(simulation, simulation.client({ id: 'reader', receiveMaximum: 10, maxAckDelayMs: 2 }))
     subscribe(simulation, reader, subscribeOptions('t'))
-    pour(simulation, connectClient(simulation, simulation.client({ id: 'sender' })), 1000)
+    publishAll(simulation, connectClient(simulation, simulation.client({ id: 'sender' })), 1000)
     simulation.settle()
     expect(simulation.broker.ledger.lostTotal).toBe(0)
     expect(deliveriesOn(reader, 't')).toHaveLength(1000)
@@ -256,7 +256,7 @@ describe('slow readers', () => {
     const reader = connectClient(simulation, simulation.client({ id: 'reader' }))
     for (const client of [stalled, reader]) subscribe(simulation, client, subscribeOptions('t'))
     stalled.wire!.link.stall(20_000)
-    const tookMs = pour(simulation, connectClient(simulation, simulation.client({ id: 'sender' })), 1000)
+    const tookMs = publishAll(simulation, connectClient(simulation, simulation.client({ id: 'sender' })), 1000)
     expect(tookMs).toBeGreaterThan(900)
     expect(tookMs).toBeLessThan(2500)
     simulation.settle()

@@ -185,7 +185,7 @@ export class BrokerSimulation {
     const { broker, time, probe } = this
     const idle = () => !time.busy && broker.pending === 0 && probe.lentBytes === 0
     const rest = () => idle() && this.clients.every((client) => client.takenOver || client.settled)
-    if (!this.run(forMs, rest)) this.fail('rest', `activity did not end: ${this.#unrest()}`)
+    if (!this.run(forMs, rest)) this.fail('rest', `activity did not end: ${this.#activity()}`)
   }
 
   /** Crashes the broker; clients cannot connect until `restart`. */
@@ -296,7 +296,7 @@ export class BrokerSimulation {
     }
   }
 
-  #unrest(): string {
+  #activity(): string {
     const clients = this.clients.filter((c) => !c.settled && !c.takenOver)
     const waiting = clients.map((c) => `${c.options.id} (${c.outbound.size} flights, ${c.subscriber.size} requests)`)
     return `${this.broker.pending} copies pending, ${this.probe.lentBytes} bytes of pages lent; ${waiting.join(', ')}`

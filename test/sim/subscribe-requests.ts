@@ -47,10 +47,10 @@ export class SubscribeRequests {
     this.#requests.clear()
   }
 
-  subscribe(wire: Wire, session: SessionHistory, wishes: readonly SubscribeOptions[], subscriptionId: number): void {
+  subscribe(wire: Wire, session: SessionHistory, requested: readonly SubscribeOptions[], subscriptionId: number): void {
     const v5 = this.#version === 5
     const { seq } = this.#parts.time
-    const subscriptions = wishes.map((message) => {
+    const subscriptions = requested.map((message) => {
       const known = session.subscriptions.filter(({ name }) => name === message.name)
       const subscription: SubscriptionHistory = {
         ...message,
@@ -69,7 +69,7 @@ export class SubscribeRequests {
       session.subscriptions.push(subscription)
       return subscription
     })
-    const packetId = this.#request({ cmd: 'suback', names: wishes.map(({ name }) => name), subscriptions })
+    const packetId = this.#request({ cmd: 'suback', names: requested.map(({ name }) => name), subscriptions })
     wire.expectAck('suback', packetId)
     const packet: ISubscribePacket = {
       cmd: 'subscribe',

@@ -32,7 +32,7 @@ export interface ForwardingParts {
   /** Are removed subscriptions of the node still in use? See `MissedMoves`. */
   readonly keepsRemoved: (node: NodeId) => boolean
   /** The lsn of the last record that must be durable before a fence is answered. */
-  readonly notedAt: () => Lsn
+  readonly fenceLsn: () => Lsn
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
 }
@@ -72,7 +72,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   /** Messages that were dropped when their node was evicted. */
   evicted = 0
   readonly #clock: Clock
-  readonly #notedAt: () => Lsn
+  readonly #fenceLsn: () => Lsn
   readonly #subscriptions: RemoteSubscriptions<NodeQueue>
   readonly #delayedUnsubscribes: DelayedUnsubscribes
   readonly #unserved: UnservedMessages
@@ -113,7 +113,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       () => void this.unserved++,
     )
     this.#clock = clock
-    this.#notedAt = parts.notedAt
+    this.#fenceLsn = parts.fenceLsn
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
     // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
     this.#serial = incarnation * 1024
@@ -162,7 +162,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** The queue to a node, if there is one. */
-  known(node: NodeId): NodeQueue | undefined {
+  findQueue(node: NodeId): NodeQueue | undefined {
     return this.#queues.get(node)
   }
 
@@ -181,7 +181,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.#delayedUnsubscribes.forget(node)
     const queue = this.#queues.get(node)
     const dropped = { messages: queue?.pending ?? 0, bytes: queue?.bytes ?? 0 }
-    queue?.giveUp()
+    queue?.evict()
     this.#receivers.get(node)?.end()
     this.#receivers.delete(node)
     this.evicted += dropped.messages
@@ -221,8 +221,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     return this.#serial
   }
 
-  get notedAt(): Lsn {
-    return this.#notedAt()
+  get fenceLsn(): Lsn {
+    return this.#fenceLsn()
   }
 
   /** Gives a message its serial, which with the node's name is unique in the cluster and over restarts. */
@@ -250,7 +250,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   #refusalOf(queue: NodeQueue, message: Message, isPersistent: boolean, isStored: boolean): string | undefined {
-    if (queue.gone || (!queue.reachable && !isPersistent)) return undefined
+    if (queue.isEvicted || (!queue.reachable && !isPersistent)) return undefined
     if (isStored && this.store.full && (queue.storing || message.qos === 2)) return whyFull(this.store)
     if (!queue.full) return undefined
     queue.refused++
@@ -283,7 +283,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     return forwarded
   }
 
-  /** To selected nodes that have no other subscribers. */
+  /** Sends the message to selected nodes that have no other subscribers. */
   #forwardToGroups(message: Message, durability: Durability, isAwaited: boolean): void {
     for (const [queue, { groups, persistent }] of this.#groupsByNode)
       this.#enqueue(queue, message, new StreamDeliveryOptions(durability, false, groups, persistent), isAwaited)
@@ -302,7 +302,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   #enqueue(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, isAwaited: boolean): void {
     const forwarded = this.#forwarded
-    if (queue.gone) return
+    if (queue.isEvicted) return
     if (message.qos === 0) {
       forwarded.nodes++
       return queue.sendQos0(message, options)
@@ -356,7 +356,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
         peek,
       ) ??
       group.pick(
-        (queue, { persistent }) => (queue.reachable || queue.gone || tried.includes(queue.node) ? 0 : persistent),
+        (queue, { persistent }) => (queue.reachable || queue.isEvicted || tried.includes(queue.node) ? 0 : persistent),
         peek,
       )
     )
@@ -391,7 +391,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** See `NodeQueueContext.keepsForNode`. */
   keepsForNode(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, wasSent: boolean): boolean {
-    // The node may have delivered it, so nobody else may get it [MQTT-4.3.3].
+    // The node may have delivered it, so no other member may get it [MQTT-4.3.3].
     if (wasSent && message.qos === 2) return true
     const groups = options.groups.filter((name) => this.#subscriptions.group(name)?.persists(queue) !== true)
     for (const name of groups)

@@ -20,7 +20,7 @@ export interface NodeQueueContext extends OutboxContext {
   /** The serial of the last message that was published here. */
   readonly serial: number
   /** The lsn of the last record that must be durable before a fence is answered. */
-  readonly notedAt: Lsn
+  readonly fenceLsn: Lsn
   readonly settings: {
     readonly handoffMessages: number
     readonly handoffBytes: number
@@ -36,7 +36,7 @@ export interface NodeQueueContext extends OutboxContext {
 interface PendingFence {
   readonly id: number
   readonly serial: number
-  readonly notedAt: Lsn
+  readonly fenceLsn: Lsn
   readonly ends: readonly (readonly [stream: OutgoingStream, next: number])[]
 }
 
@@ -62,7 +62,7 @@ export class NodeQueue implements StreamLink {
   /** New messages are stored here, and sent from the store. */
   storing = true
   /** The node was evicted: it gets nothing. */
-  gone = false
+  isEvicted = false
   /** The serial of the last message for this node. */
   lastSerial = 0
   droppedQos0 = 0
@@ -133,7 +133,7 @@ export class NodeQueue implements StreamLink {
 
   /**
    * Queues a message of QoS 1 or 2.
-   * @param wait of its publisher
+   * @param wait delays the acknowledgement to the publisher
    * @param isOnlyHere no publisher would send it again, so it must be stored
    * @returns true if the store was given a recipient: then the record must be completed
    */
@@ -183,7 +183,7 @@ export class NodeQueue implements StreamLink {
 
   linkUp(): void {
     this.#frames = new PublishWriter()
-    this.#isDead = this.gone = false
+    this.#isDead = this.isEvicted = false
     this.#announceStreams()
     for (const stream of this.streams) stream.resume()
     this.updateReachable()
@@ -222,7 +222,7 @@ export class NodeQueue implements StreamLink {
   updateReachable(): void {
     const { handoffAfterMs } = this.#context.settings
     const isLinked = this.linked || this.#context.now() - this.#unlinkedMs < handoffAfterMs
-    const reachable = !this.#isDead && !this.gone && isLinked
+    const reachable = !this.#isDead && !this.isEvicted && isLinked
     if (reachable === this.reachable) return
     this.reachable = reachable
     if (reachable) return
@@ -248,18 +248,18 @@ export class NodeQueue implements StreamLink {
    * must be durable before.
    */
   fence(id: number): void {
-    const { serial, notedAt } = this.#context
+    const { serial, fenceLsn } = this.#context
     const ends = this.streams.map((stream) => [stream, stream.outbox.next] as const)
-    this.#fences.push({ id, serial, notedAt, ends })
+    this.#fences.push({ id, serial, fenceLsn, ends })
     this.#update()
   }
 
   /** The node was evicted: drops all messages, and new ones until it has a link again. */
-  giveUp(): void {
-    this.gone = true
+  evict(): void {
+    this.isEvicted = true
     this.reachable = false
     this.storing = true
-    for (const stream of this.streams) stream.giveUp()
+    for (const stream of this.streams) stream.dropAll()
     this.#update()
   }
 
@@ -302,11 +302,11 @@ export class NodeQueue implements StreamLink {
     if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes() * 2 < slowBytes)) this.#releasePublishers()
   }
 
-  #isReached({ notedAt, ends }: PendingFence): boolean {
+  #isReached({ fenceLsn, ends }: PendingFence): boolean {
     const { store } = this.#context
     // A full disk stores no changes, but must not block handovers between other nodes.
-    const isNoted = notedAt < store.durable || notedAt === 0 || skipsWaiting(store)
-    return isNoted && ends.every(([{ outbox }, next]) => outbox.head >= next)
+    const isStored = fenceLsn < store.durable || fenceLsn === 0 || skipsWaiting(store)
+    return isStored && ends.every(([{ outbox }, next]) => outbox.head >= next)
   }
 
   #answer({ id, serial }: PendingFence): void {

@@ -12,7 +12,7 @@ export interface KnownTable {
 }
 
 const shards = 64
-/** Keys that `prove` compares in one call. */
+/** Keys that `verify` compares in one call. */
 const keysPerTurn = 2000
 
 /**
@@ -46,24 +46,24 @@ class PersistedTableShard extends InternalSession {
  * The persistent subscriptions and sessions of the other nodes, in this node's store. A node that starts while another one is not
  * reachable needs them to queue messages for it, and to know which sessions it owns.
  *
- *   start ─▶ `restore` ─▶ gossip has the current table of the node ─▶ `prove` removes what is not in it
+ *   start ─▶ `restore` ─▶ gossip has the current table of the node ─▶ `verify` removes what is not in it
  */
 export class PersistedTables {
   readonly #store: Store
   readonly #internalSessions: InternalSessions
   readonly #nodes = new Map<NodeId, (PersistedTableShard | undefined)[]>()
-  /** Restored tables that `prove` has not compared completely, and its position in each. */
-  readonly #unproven = new Map<NodeId, Iterator<string> | undefined>()
-  /** The lsn of the last change. */
-  notedAt: Lsn = 0
+  /** Restored tables that `verify` has not compared completely, and its position in each. */
+  readonly #unverified = new Map<NodeId, Iterator<string> | undefined>()
+  /** The lsn of the last change. It must be durable before a fence is answered. */
+  fenceLsn: Lsn = 0
 
   constructor(store: Store, internalSessions: InternalSessions) {
     this.#store = store
     this.#internalSessions = internalSessions
   }
 
-  /** @param known called for each restored key */
-  restore(sessions: readonly RecoveredSession[], known: (node: NodeId, key: string, value: number) => void): void {
+  /** @param onRestored called for each restored key */
+  restore(sessions: readonly RecoveredSession[], onRestored: (node: NodeId, key: string, value: number) => void): void {
     for (const { number, clientId, subscriptions } of sessions) {
       if (!clientId.startsWith(tablePrefix)) continue
       const slash = clientId.lastIndexOf('/')
@@ -73,14 +73,14 @@ export class PersistedTables {
         Number(clientId.slice(slash + 1)),
         new PersistedTableShard(number, clientId, subscriptions),
       )
-      this.#unproven.set(node, undefined)
-      for (const key of shard.keys()) known(node, key, shard.get(key))
+      this.#unverified.set(node, undefined)
+      for (const key of shard.keys()) onRestored(node, key, shard.get(key))
     }
   }
 
   /** Nodes whose restored table has not been compared with the current one. */
   unverified(): Iterable<NodeId> {
-    return this.#unproven.keys()
+    return this.#unverified.keys()
   }
 
   nodes(): Iterable<NodeId> {
@@ -92,7 +92,7 @@ export class PersistedTables {
   }
 
   /** Stores a changed value of a node's table, if it is about persistent sessions. */
-  note(node: NodeId, key: string, value: number): void {
+  persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)
     if (this.get(node, key) === persistent || this.#store.next === 0) return
     const shard = this.#nodes.get(node)?.[shardOf(key)] ?? this.#begin(node, shardOf(key))
@@ -106,44 +106,44 @@ export class PersistedTables {
     if (shard.word(key) === word) return
     if (word === 0) {
       subscriptions.delete(key)
-      this.notedAt = this.#store.unsubscribed(number, key)
+      this.fenceLsn = this.#store.unsubscribed(number, key)
     } else {
       subscriptions.set(key, word)
-      this.notedAt = this.#store.subscribed(number, key, word)
+      this.fenceLsn = this.#store.subscribed(number, key, word)
     }
   }
 
   /**
    * Compares some keys of a restored table with the current one, and corrects them.
-   * @param gone called for each key that the node has removed
+   * @param onRemoved called for each key that the node has removed
    * @returns true when all keys have been compared
    */
-  verify(node: NodeId, table: KnownTable, gone: (key: string) => void): boolean {
-    if (!this.#unproven.has(node)) return true
-    const keys = this.#unproven.get(node) ?? this.#keys(node)
-    this.#unproven.set(node, keys)
+  verify(node: NodeId, table: KnownTable, onRemoved: (key: string) => void): boolean {
+    if (!this.#unverified.has(node)) return true
+    const keys = this.#unverified.get(node) ?? this.#keys(node)
+    this.#unverified.set(node, keys)
     for (let left = keysPerTurn; left > 0; left--) {
       const next = keys.next()
-      if (next.done === true) return this.#unproven.delete(node)
+      if (next.done === true) return this.#unverified.delete(node)
       const key = next.value
       const value = table.get(key)
       if (persistentPart(key, value) === this.get(node, key)) continue
-      if (value === 0) gone(key)
-      this.note(node, key, value)
+      if (value === 0) onRemoved(key)
+      this.persist(node, key, value)
     }
     return false
   }
 
-  /** The node has left or was evicted. @param gone called for each of its keys */
-  forget(node: NodeId, gone: (key: string) => void): void {
-    for (const key of this.#keys(node)) gone(key)
+  /** The node has left or was evicted. @param onRemoved called for each of its keys */
+  forget(node: NodeId, onRemoved: (key: string) => void): void {
+    for (const key of this.#keys(node)) onRemoved(key)
     for (const shard of this.#nodes.get(node) ?? []) {
       if (shard === undefined) continue
       this.#internalSessions.remove(shard)
       this.#store.ended(shard.number)
     }
     this.#nodes.delete(node)
-    this.#unproven.delete(node)
+    this.#unverified.delete(node)
   }
 
   *#keys(node: NodeId): Generator<string, void> {

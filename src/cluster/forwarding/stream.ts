@@ -73,7 +73,7 @@ export interface StreamLink {
 interface StreamMessage {
   readonly message: Message
   readonly options: StreamDeliveryOptions
-  /** Of its publisher, if that still waits. */
+  /** Delays the acknowledgement to the publisher; undefined if it does not wait any more. */
   readonly wait: RemoteAckCounter | undefined
 }
 
@@ -110,7 +110,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   /** By seq: how often an acknowledged message is held. */
   readonly #held = new Map<number, number>()
   #acknowledged = -1
-  /** Of the message that is being pushed. */
+  /** The options of the message that is being pushed. */
   #pushedOptions: StreamDeliveryOptions | undefined = undefined
   #fetching: Lsn = 0
   #lastSent = -1
@@ -336,8 +336,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     return copy && { message: copy.message, options: StreamDeliveryOptions.of(copy.subscriptionIds, copy.shared), wait }
   }
 
-  /** Drops all messages. */
-  giveUp(): void {
+  dropAll(): void {
     const { outbox } = this
     for (let seq = outbox.head; seq < outbox.next; seq++) outbox.drop(seq, 'session-ended')
     this.releaseEnded()

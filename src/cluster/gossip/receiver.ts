@@ -29,7 +29,7 @@ export class GossipCounts {
   rejectedOwners = 0
 }
 
-/** While further frames of a table are pending, so many are confirmed together, because each confirmation is a write to the socket. */
+/** While further frames of a table are pending, this number of frames is confirmed at once, because each confirmation is a write to the socket. */
 const framesPerConfirmation = 16
 const requestIntervalMs = 1000
 const maxEvicted = 10_000

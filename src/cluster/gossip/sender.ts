@@ -292,7 +292,9 @@ export class GossipSender {
       return this.#sendChunk(feed, feed.cursor)
     }
     const from = cursor.position
-    const count = feed.sentVersion === replica.version ? this.#encodeEntries(cursor, table) : this.#clearBody()
+    this.#body.clear()
+    this.#bodySince = -1
+    const count = feed.sentVersion === replica.version ? this.#encodeEntries(cursor, table) : 0
     const writer = this.#peers.begin(feed.to, FrameType.tableSnapshot)
     if (writer === undefined) return false
     writer.text(replica.node)
@@ -313,16 +315,8 @@ export class GossipSender {
     return true
   }
 
-  /** Returns 0, the number of entries. */
-  #clearBody(): number {
-    this.#body.clear()
-    this.#bodySince = -1
-    return 0
-  }
-
-  /** Fills `#body` with entries from the cursor on. Returns their number. */
+  /** Appends to `#body` the entries from the cursor on. Returns their number. */
   #encodeEntries(cursor: SnapshotCursor, table: ReplicatedTable): number {
-    this.#clearBody()
     const body = this.#body
     let count = 0
     while (cursor.position < positions) {

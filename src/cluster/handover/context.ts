@@ -41,8 +41,8 @@ export interface HandoverParts {
   readonly tables: (key: string) => Iterable<readonly [NodeId, number]>
   /** Adds a subscription to this node's table, or removes it. */
   readonly changeSubscription: (session: Session, filter: ParsedFilter, present: boolean) => void
-  /** Calls `then` when `nodes` have the current version of this node's table, or with false after `mostMs`. */
-  readonly confirm: (nodes: Iterable<NodeId>, mostMs: number, then: (confirmed: boolean) => void) => void
+  /** Calls `then` when `nodes` have the current version of this node's table, or with false after `timeoutMs`. */
+  readonly confirm: (nodes: Iterable<NodeId>, timeoutMs: number, then: (confirmed: boolean) => void) => void
   /** Calls `then` when everything that a node has sent to this one is stored here. */
   readonly fence: (node: NodeId, extent: FenceExtent, then: FenceListener) => void
   /** The last message of each node that was received here. */
@@ -177,8 +177,8 @@ export class HandoverContext {
   }
 
   /**
-   * `directSince` of a session. One that may lack messages has a duplicate filter, which is stored. So one without a filter gets
-   * everything directly, also after a restart.
+   * `directSince` of a session. A session that may lack messages has a stored duplicate filter. So a session without a filter gets
+   * all messages directly, also after a restart.
    */
   directSinceOf(session: Session): ReadonlyMap<NodeId, number> {
     const { peers, members } = this.parts

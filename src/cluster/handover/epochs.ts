@@ -21,9 +21,9 @@ import type { NodeId } from '../transport/peers.ts'
 // slot is the node with the highest hash of (node, slot) (rendezvous hashing). Two nodes that know each other compare the same two
 // hashes, so they agree on every slot, whatever else each of them knows. Releases without slots draw all 23 or 11 bits at random.
 
-const births = 2 ** 24
+const birthValues = 2 ** 24
 const cleanBit = 2 ** 23
-const floors = 2 ** 12
+const takeoverValues = 2 ** 12
 const slots = 2 ** 11
 const otherRandom = cleanBit / slots
 
@@ -43,18 +43,18 @@ export class Epochs {
 
   /** For a client without a known session. */
   first(): number {
-    return births + this.#otherBirth()
+    return birthValues + this.#otherBirth()
   }
 
   /** For a session that begins while the one of `epoch` cannot be reached, and will be merged with it. */
   fresh(epoch: number): number {
-    return (takeovers(epoch) + 1) * births + this.#otherBirth()
+    return (takeovers(epoch) + 1) * birthValues + this.#otherBirth()
   }
 
   /** For a clean start, which ends the session of `epoch`. */
   clean(epoch: number): number {
     const count = takeovers(epoch) + 1
-    return count * births + cleanBit + (count % floors) * slots + this.#slot(this.#random.below(slots))
+    return count * birthValues + cleanBit + (count % takeoverValues) * slots + this.#slot(this.#random.below(slots))
   }
 
   #otherBirth(): number {
@@ -64,14 +64,14 @@ export class Epochs {
 
   /** The first slot of this node from `start` on; `start` itself in a cluster so large that this node has none. */
   #slot(start: number): number {
-    const rivals = Array.from(this.#others(), (node) => ({ node, seed: this.#seed(node) }))
+    const others = Array.from(this.#others(), (node) => ({ node, seed: this.#seed(node) }))
     const seed = this.#seed(this.#self)
     for (let step = 0; step < slots; step++) {
       const slot = (start + step) % slots
       const own = mix(seed + slot)
-      const isOwn = rivals.every((rival) => {
-        const other = mix(rival.seed + slot)
-        return own > other || (own === other && this.#self > rival.node)
+      const isOwn = others.every((candidate) => {
+        const other = mix(candidate.seed + slot)
+        return own > other || (own === other && this.#self > candidate.node)
       })
       if (isOwn) return slot
     }
@@ -86,33 +86,33 @@ export class Epochs {
 
 /** The epoch of a session after its move to another node. */
 export function movedEpoch(epoch: number): number {
-  return epoch + births
+  return epoch + birthValues
 }
 
 /**
- * The epoch of a session that is used again on a node that had given all of it to another one, and does not know whether that one has it.
- * There it may have moved on since: this one is higher unless that were more than 14 moves.
+ * The epoch of a session that continues on its node after an export whose result is not known. It is higher than the epoch of the
+ * exported copy, unless that has moved on more than 14 times.
  */
 export function resumedEpoch(epoch: number): number {
-  return epoch + 16 * births
+  return epoch + 16 * birthValues
 }
 
 /** Does the session of `epoch` contain all that the one of `earlier` had? */
 export function isLater(epoch: number, earlier: number): boolean {
-  return epoch % births === earlier % births && epoch > earlier
+  return epoch % birthValues === earlier % birthValues && epoch > earlier
 }
 
 /** Did the clean start with which the session of `epoch` began end the one of `earlier`? */
 export function hasEnded(epoch: number, earlier: number): boolean {
-  const birth = epoch % births
+  const birth = epoch % birthValues
   if (birth < cleanBit) return false
   const count = takeovers(epoch)
   const floor = Math.floor((birth - cleanBit) / slots)
   // The birth has the takeovers of that time modulo 4,096: the session has moved less often than that since.
-  const began = count - ((((count - floor) % floors) + floors) % floors)
+  const began = count - ((((count - floor) % takeoverValues) + takeoverValues) % takeoverValues)
   return takeovers(earlier) < began
 }
 
 function takeovers(epoch: number): number {
-  return Math.floor(epoch / births)
+  return Math.floor(epoch / birthValues)
 }

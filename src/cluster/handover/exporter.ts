@@ -26,7 +26,7 @@ interface PendingInvitation {
 /** The claim of a session that was handed over. It stays until all nodes know that of the new owner. */
 interface HeldClaim {
   readonly owner: NodeId
-  /** Of the transfer; undefined if the owner got the session from another node. */
+  /** Undefined if the owner got the session from another node. */
   readonly transferKey: string | undefined
   readonly deadlineMs: number
 }
@@ -46,7 +46,7 @@ export interface ExportResult {
   readonly missingNodes: readonly NodeId[]
 }
 
-/** The JSON of an export in the store. */
+/** The JSON of an export in the store: `completedTo`, `missingNodes` and `receivedUpTo`, under names that must not change. */
 interface StoredExport {
   readonly to: NodeId
   readonly at: number
@@ -72,7 +72,7 @@ export class SessionExporter {
   readonly #results = new Map<Session, Map<NodeId, ExportResult>>()
   /** Sessions of which another node may have a later version, with `ExportedSession.receivedUpTo`. See `resume`. */
   readonly #mayHaveMoved = new Map<Session, ReadonlyMap<NodeId, number>>()
-  /** Both of these maps in the store. */
+  /** `#results` and `#mayHaveMoved` in the store. */
   readonly #notes = new Map<Session, SessionNotes>()
   readonly #heldClaims = new Map<string, HeldClaim>()
 

@@ -87,7 +87,7 @@ import { FrameType } from '../transport/wire.ts'
 // lower claim exports only its queue. It sends `offer` instead of `given`, and continues as in sending. The other node appends each
 // `entry` to the queue of its own session, and answers `complete` with `taken`. Late messages are relayed in the same way.
 
-/** A client waits so long for a missing table, which may be on its way. */
+/** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
 
 /** The progress of a merge has no list of nodes. */
@@ -207,7 +207,7 @@ export class Handover implements ClusterModule {
   }
 
   /** Offers a session without its client to another node. False if that is not possible now. If the node refuses, the session stays. */
-  give(session: Session, to: NodeId): boolean {
+  invite(session: Session, to: NodeId): boolean {
     return this.#exporter.invite(session, to)
   }
 

@@ -27,7 +27,7 @@ interface PendingImport {
   readonly from: NodeId
   readonly id: number
   readonly clientId: string
-  /** Of the owner's claim. */
+  /** The epoch in the owner's claim. */
   readonly epoch: number
   /** Undefined: the client has not connected here. */
   waiting: WaitingClient | undefined
@@ -292,7 +292,7 @@ export class SessionImporter {
     pending.waiting?.decide(reason === HandoverRefusal.foreign ? refusedOtherUser : refusedTakenOver)
   }
 
-  /** The session stays with its owner, and the client tries again. @param isKnown the owner knows it */
+  /** The session stays with its owner, and the client tries again. @param isKnown the owner knows of the failure, so no `refused` is sent */
   fail(pending: PendingImport, isKnown = false): void {
     this.#abandon(pending)
     if (!isKnown) this.#context.refuse(pending.from, pending.id, HandoverRefusal.notNow)

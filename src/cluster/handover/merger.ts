@@ -21,7 +21,7 @@ interface OfferedSession {
   readonly clientId: string
   /** The messages are for the session itself: it was on the other node before, and they arrived there late. */
   readonly isRelayed: boolean
-  /** That the session had on the other node; 0 if it is not known, or another session. */
+  /** The epoch that the session had on the other node; 0 if it is not known, or another session. */
   readonly epoch: number
   readonly progress: TransferProgress
 }

@@ -87,14 +87,14 @@ export class ReceivedMessages {
     return this.#ranges.some(([node, after, upTo]) => node === origin && serial > after && serial <= upTo)
   }
 
-  /** Adds a single message. False if it is known. @param lasting store a note of it */
-  add(origin: NodeId, serial: number, lasting: boolean): boolean {
+  /** Adds a single message. False if it is known. @param isStored it is also written as a note */
+  add(origin: NodeId, serial: number, isStored: boolean): boolean {
     let serials = this.#singles.get(origin)
     if (serials === undefined) this.#singles.set(origin, (serials = new Set()))
     if (serials.has(serial)) return false
     serials.add(serial)
     if (++this.#size > maxSerials) this.#forgetOldest()
-    if (lasting && this.#notes) this.#write(this.#notes, origin, serial)
+    if (isStored && this.#notes) this.#write(this.#notes, origin, serial)
     return true
   }
 
@@ -108,7 +108,7 @@ export class ReceivedMessages {
     this.#notes?.add(`since ${serial} ${node}`)
   }
 
-  /** Of the node with the most serials. */
+  /** Forgets the oldest serial of the node with the most serials. */
   #forgetOldest(): void {
     const [largest] = [...this.#singles.values()].sort((a, b) => b.size - a.size)
     const [oldest] = largest!

@@ -40,15 +40,15 @@ export class RunningTime {
     this.#lateMs = lateMs
   }
 
-  /** `late`: the process was suspended. `judge`: received frames have been read since, so timeouts may be checked. */
-  tick(clockMs: number): { late: boolean; judge: boolean } {
+  /** `late`: the process was suspended. `checksTimeouts`: received frames have been read since, so timeouts may be checked. */
+  tick(clockMs: number): { late: boolean; checksTimeouts: boolean } {
     const elapsedMs = clockMs - this.#tickedMs
     this.#tickedMs = clockMs
     const late = elapsedMs > this.#tickMs + this.#lateMs
     // A process that is always late still reads frames between its ticks, so its time advances, but slowly.
-    const judge = !late || this.#wasLate
+    const checksTimeouts = !late || this.#wasLate
     this.#wasLate = late
-    if (judge) this.nowMs += late ? this.#tickMs : elapsedMs
-    return { late, judge }
+    if (checksTimeouts) this.nowMs += late ? this.#tickMs : elapsedMs
+    return { late, checksTimeouts }
   }
 }

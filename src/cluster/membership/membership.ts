@@ -260,7 +260,7 @@ export class Membership implements ClusterModule {
 
   // ── updates ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** A node that does not belong to the cluster any more is believed only what it says about itself. */
+  /** From a node that was removed from the cluster, only updates about itself are accepted. */
   #receiveAll(updates: readonly MemberUpdate[], from: NodeId, isFullList: boolean): void {
     const isRemoved = this.#table.get(from)?.isRemoved
     for (const update of updates) if (!isRemoved || update.node === from) this.#receive(update, from, isFullList)
@@ -301,7 +301,7 @@ export class Membership implements ClusterModule {
     const member = this.#table.add(update.node)
     this.#update(member, update)
     // A few nodes that broadcast it are enough then.
-    if (isWidelyKnown && update.status === 'alive' && !this.#isVolunteer()) this.#broadcasts.delete(member)
+    if (isWidelyKnown && update.status === 'alive' && !this.#isSampled()) this.#broadcasts.delete(member)
     this.#prober.add(member)
   }
 
@@ -324,7 +324,7 @@ export class Membership implements ClusterModule {
     if (update.status === 'dead') this.#broadcasts.delete(member)
     else this.#broadcasts.add(member)
     // A few nodes probe the suspect themselves, which also informs it.
-    if (member.suspicion && this.#isVolunteer()) this.#prober.prioritize(member)
+    if (member.suspicion && this.#isSampled()) this.#prober.prioritize(member)
     else this.#prober.deprioritize(member)
     for (const listener of this.#listeners) {
       const { node, isAlive, isRemoved } = member
@@ -335,16 +335,16 @@ export class Membership implements ClusterModule {
     }
   }
 
-  #isVolunteer(): boolean {
+  #isSampled(): boolean {
     return this.#random.below(this.#table.size) < sampleSize
   }
 
   // ── timeouts ───────────────────────────────────────────────────────────────────────────────────────────────────
 
   #tick(): void {
-    const { late, judge } = this.#time.tick(this.#clock.now())
+    const { late, checksTimeouts } = this.#time.tick(this.#clock.now())
     if (late) this.#health.degrade()
-    if (!judge) return
+    if (!checksTimeouts) return
     const { nowMs } = this.#time
     this.#checkSuspicions(nowMs)
     if (nowMs >= this.#nextProbeMs) this.#probeNext(nowMs)

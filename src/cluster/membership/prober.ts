@@ -39,7 +39,7 @@ export interface ProberEffects {
 /** A probe of this node that is under way. */
 interface Probe {
   readonly member: MemberRecord
-  /** The newest of the member when the probe began. */
+  /** Incarnation and refutation of the member when the probe began. */
   readonly incarnation: number
   readonly refutation: number
   /** The direct ping was sent. Without a link it was not. */

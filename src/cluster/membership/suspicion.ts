@@ -51,9 +51,9 @@ export class Suspicion {
     return true
   }
 
-  /** When the suspect is declared dead. @param witnesses nodes that could confirm the suspicion @param nodes size of the cluster */
-  deadlineMs({ minMs, maxMs, confirmations, refusedMs }: SuspicionTimeouts, witnesses: number, nodes: number): number {
-    const needed = Math.min(confirmations, witnesses)
+  /** When the suspect is declared dead. @param aliveNodes nodes that could confirm the suspicion @param nodes size of the cluster */
+  deadlineMs({ minMs, maxMs, confirmations, refusedMs }: SuspicionTimeouts, aliveNodes: number, nodes: number): number {
+    const needed = Math.min(confirmations, aliveNodes)
     const confirmed = Math.max(0, this.#accusers.length - 1)
     const share = needed === 0 ? 1 : Math.min(1, Math.log1p(confirmed) / Math.log1p(needed))
     // In a large cluster a suspicion and its refutation need more rounds to spread.

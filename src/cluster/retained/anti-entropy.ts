@@ -25,7 +25,7 @@ const maxOpenBuckets = 8
 const maxOpenTopics = 4096
 /** A comparison without progress ends after this time. */
 const stallMs = 30_000
-/** A node with so many topics less, and less than half of them, is considered new. */
+/** A node counts as new if it has less than half of our topics, and lacks more than this number. */
 const newNodeTopics = 10_000
 
 export interface RetainedAntiEntropyParts {
@@ -104,11 +104,11 @@ export class RetainedAntiEntropy {
     if (this.#comparison !== undefined && nowMs - this.#comparison.activeMs > stallMs) this.#finish()
   }
 
-  /** Requests the digest of a node. @param give the answer must contain the hashes of its buckets */
-  requestDigest(node: NodeId, give = false): void {
+  /** Requests the digest of a node. @param wantsBuckets the answer must contain the hashes of its buckets */
+  requestDigest(node: NodeId, wantsBuckets = false): void {
     const other = this.#nodes.get(node)
     if (other?.requestedAt === -1) other.requestedAt = this.#parts.buckets.changes
-    this.#sendDigest(node, true, give, false)
+    this.#sendDigest(node, true, wantsBuckets, false)
   }
 
   // ── digests ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -118,18 +118,24 @@ export class RetainedAntiEntropy {
     const digest = readDigest(reader)
     const ours = this.#parts.buckets
     const isSame = digest.root[0] === ours.root[0] && digest.root[1] === ours.root[1]
-    if (!digest.ask) this.#compareDigest(from, digest, isSame)
+    if (!digest.wantsAnswer) this.#compareDigest(from, digest, isSame)
     else if (isSame) this.#sendDigest(from, false, false, false)
-    else if (digest.give) this.#sendDigest(from, false, false, true)
+    else if (digest.wantsBuckets) this.#sendDigest(from, false, false, true)
     // The current comparison may remove the differences.
     else if (this.#comparison !== undefined) this.#waiting.add(from)
     else if (this.#shouldLead(digest.topics, ours.size)) this.#sendDigest(from, false, false, true)
     else this.requestDigest(from, true)
   }
 
-  #sendDigest(node: NodeId, ask: boolean, give: boolean, withBuckets: boolean): void {
+  #sendDigest(node: NodeId, wantsAnswer: boolean, wantsBuckets: boolean, withBuckets: boolean): void {
     const { hashes, root, size } = this.#parts.buckets
-    const digest = { ask, give, topics: size, root: root.slice(), buckets: withBuckets ? hashes.slice() : undefined }
+    const digest = {
+      wantsAnswer,
+      wantsBuckets,
+      topics: size,
+      root: root.slice(),
+      buckets: withBuckets ? hashes.slice() : undefined,
+    }
     this.#parts.durability.whenSettled((durable) => {
       const writer = this.#options.peers.begin(node, FrameType.retainedDigest)
       if (writer === undefined) return
@@ -266,7 +272,7 @@ export class RetainedAntiEntropy {
     for (const [name, stamp] of stamps) {
       const ours = retained.stampOf(name)
       if (ours !== undefined && isNewer(ours, stamp)) newer.push(name)
-      else if (ours === undefined ? !isFull() : isNewer(stamp, ours)) if (!clock.isAhead(stamp.ms)) requested.push(name)
+      else if ((ours === undefined ? !isFull() : isNewer(stamp, ours)) && !clock.isAhead(stamp.ms)) requested.push(name)
     }
     for (const name of buckets.names(bucket))
       if (!stamps.has(name) && !(isLeaderFull && retained.get(name) !== undefined)) newer.push(name)

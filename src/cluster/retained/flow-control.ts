@@ -64,7 +64,7 @@ export class RetainedFlowControl {
     this.#sentBytes += message.bytes
   }
 
-  /** The node has handled so many bytes since the link came up. @throws WireError */
+  /** The node reports the bytes that it has handled since the link came up. @throws WireError */
   applied(bytes: number): void {
     if (bytes < this.#confirmedBytes || bytes > this.#sentBytes)
       throw new WireError('confirmed more bytes than were sent, or less than before')

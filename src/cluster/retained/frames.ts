@@ -12,14 +12,14 @@ import { WireError } from '../transport/wire.ts'
 //   retainedRequest   bucket u16 · topics…
 //   retainedApplied   bytes of `retained` frames on this link that were handled, varint
 
-const Flags = { ask: 1, durable: 2, give: 4, buckets: 8 } as const
+const Flags = { wantsAnswer: 1, durable: 2, wantsBuckets: 4, buckets: 8 } as const
 
 /** The retained messages of a node. */
 export interface RetainedDigest {
   /** Requests an answer. */
-  readonly ask: boolean
+  readonly wantsAnswer: boolean
   /** The answer must contain the hashes of the buckets. */
-  readonly give: boolean
+  readonly wantsBuckets: boolean
   /** Everything is on disk. */
   readonly durable: boolean
   readonly topics: number
@@ -27,9 +27,15 @@ export interface RetainedDigest {
   readonly buckets: ArrayLike<number> | undefined
 }
 
-export function writeDigest(writer: RecordWriter, { ask, give, durable, topics, root, buckets }: RetainedDigest): void {
+export function writeDigest(
+  writer: RecordWriter,
+  { wantsAnswer, wantsBuckets, durable, topics, root, buckets }: RetainedDigest,
+): void {
   writer.u8(
-    (ask ? Flags.ask : 0) | (durable ? Flags.durable : 0) | (give ? Flags.give : 0) | (buckets ? Flags.buckets : 0),
+    (wantsAnswer ? Flags.wantsAnswer : 0) |
+      (durable ? Flags.durable : 0) |
+      (wantsBuckets ? Flags.wantsBuckets : 0) |
+      (buckets ? Flags.buckets : 0),
   )
   writer.varint(topics)
   for (let i = 0; i < 2; i++) writer.u32(root[i]!)
@@ -42,8 +48,8 @@ export function readDigest(reader: RecordReader): RetainedDigest {
   const topics = reader.varint()
   const root = words(reader, 2)
   return {
-    ask: (flags & Flags.ask) !== 0,
-    give: (flags & Flags.give) !== 0,
+    wantsAnswer: (flags & Flags.wantsAnswer) !== 0,
+    wantsBuckets: (flags & Flags.wantsBuckets) !== 0,
     durable: (flags & Flags.durable) !== 0,
     topics,
     root,

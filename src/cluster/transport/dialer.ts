@@ -6,8 +6,8 @@ export interface DialTarget {
   /** Undefined for a seed: an address of a node whose name is not known yet. */
   node: NodeId | undefined
   address: string
-  /** `resting`: there is a link, or one is being established. */
-  state: 'waiting' | 'dialling' | 'resting'
+  /** `connected`: there is a link, or one is being established. */
+  state: 'waiting' | 'dialling' | 'connected'
   dueMs: number
   delayMs: number
   /** Its failure was logged as a warning. Further ones are logged for debugging only. */
@@ -61,7 +61,7 @@ export class Dialer {
     if (known === undefined) {
       const target = this.#createTarget(node, address, delayMs)
       this.#targets.set(node, target)
-      if (isLinked) target.state = 'resting'
+      if (isLinked) target.state = 'connected'
       else if (delayMs === 0) this.#dial(target)
     } else if (known.address !== address) {
       known.address = address
@@ -92,14 +92,14 @@ export class Dialer {
     this.removeSeed(target)
     if (this.#targets.has(node)) return
     const identified = this.#createTarget(node, address, 0)
-    identified.state = 'resting'
+    identified.state = 'connected'
     this.#targets.set(node, identified)
   }
 
   linked(node: NodeId): void {
     const target = this.#targets.get(node)
     if (target === undefined) return
-    target.state = 'resting'
+    target.state = 'connected'
     target.isReported = false
     target.delayMs = 0
   }

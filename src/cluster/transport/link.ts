@@ -63,7 +63,7 @@ export interface LinkOwner {
  */
 export class Link implements StreamEvents, LinkFrameSink {
   state: 'hello' | 'welcomed' | 'up' | 'over' = 'hello'
-  /** Of the peer; set when the state is not `hello`. */
+  /** The hello of the peer; set when the state is not `hello`. */
   hello!: Hello
   version = 0
   welcomedMs = 0

@@ -205,8 +205,8 @@ export class Links implements Peers, LinkOwner {
     const { node, hello } = link
     if (node === this.self && hello.incarnation === this.#options.incarnation)
       return link.refuse('itself', 'it is the node itself')
-    const objection = this.#refusalReason(hello, node)
-    if (objection !== undefined) return link.refuse('refused', objection)
+    const refusal = this.#refusalReason(hello, node)
+    if (refusal !== undefined) return link.refuse('refused', refusal)
     for (const other of this.#openLinksTo(node)) {
       if (other === link || other.state === 'hello') continue
       if (other.hello.incarnation < hello.incarnation) other.abort('closed', 'the node has restarted')
@@ -262,7 +262,7 @@ export class Links implements Peers, LinkOwner {
 
   #opened(target: DialTarget, stream: Stream, node: NodeId): StreamEvents {
     if (this.#isStopped || !this.#dialer.isWanted(target)) return destroyed(stream)
-    if (target.node === undefined || target.node === node) target.state = 'resting'
+    if (target.node === undefined || target.node === node) target.state = 'connected'
     else this.#dialer.foundOther(target, node)
     const isConnecting = this.#openLinksTo(node).some(({ state, target }) => state !== 'hello' || target !== undefined)
     if (isConnecting) {

@@ -3,7 +3,7 @@ import type { Log } from '../../host.ts'
 import { readOnlyCause } from '../read-only.ts'
 
 /** Most bytes that wait for the disk. */
-const mostBytes = 4 * 1024 * 1024
+const maxBytes = 4 * 1024 * 1024
 
 /** Appends lines to a file in the background. Lines that cannot be written are kept, up to a limit, and tried again. */
 export class AuditFile {
@@ -30,7 +30,7 @@ export class AuditFile {
 
   write(line: string): boolean {
     const bytes = Buffer.byteLength(line)
-    if (this.#closed || this.#bytes + bytes > mostBytes) return false
+    if (this.#closed || this.#bytes + bytes > maxBytes) return false
     this.#bytes += bytes
     this.#lines.push(line)
     this.#next()

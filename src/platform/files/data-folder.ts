@@ -114,11 +114,11 @@ const ignoredNames = new Set(['lock', 'index.new', `${identityName}.new`, 'lost+
 export function identityOf(root: string): FolderIdentity | undefined {
   const names = namesIn(root)
   if (names.includes(identityName)) return parseIdentity(root, readFileSync(join(root, identityName), 'utf8'))
-  const strange = names.find((name) => !ignoredNames.has(name))
-  if (strange === undefined) return undefined
+  const unexpected = names.find((name) => !ignoredNames.has(name))
+  if (unexpected === undefined) return undefined
   throw new DataFolderError(
     'foreign',
-    `${root} is not a store of godwit: it contains "${strange}" and no ${identityName}; name an empty or new directory`,
+    `${root} is not a store of godwit: it contains "${unexpected}" and no ${identityName}; name an empty or new directory`,
   )
 }
 

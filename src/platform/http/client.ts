@@ -16,7 +16,7 @@ export interface HttpClientOptions {
   readonly sockets: number
 }
 
-const mostBytes = 65_536
+const maxBytes = 65_536
 
 /** Posts JSON to one URL. It follows no redirects, which could send the token to another server. */
 export class HttpClient implements HttpService {
@@ -110,7 +110,7 @@ async function collect(response: IncomingMessage): Promise<{ status: number; bod
   let bytes = 0
   for await (const chunk of response as AsyncIterable<Buffer>) {
     bytes += chunk.length
-    if (bytes > mostBytes) throw new Error(`an answer of more than ${mostBytes} bytes`)
+    if (bytes > maxBytes) throw new Error(`an answer of more than ${maxBytes} bytes`)
     chunks.push(chunk)
   }
   return { status: response.statusCode ?? 0, body: Buffer.concat(chunks) }

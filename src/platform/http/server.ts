@@ -151,8 +151,8 @@ function sendAnswer(response: ServerResponse, answer: HttpAnswer): void {
   events(eventStream(response))
 }
 
-function grown(body: Buffer, needed: number, most: number): Buffer {
-  const larger = Buffer.allocUnsafe(Math.min(most, Math.max(needed, 2 * body.length, 4096)))
+function grown(body: Buffer, needed: number, maxBytes: number): Buffer {
+  const larger = Buffer.allocUnsafe(Math.min(maxBytes, Math.max(needed, 2 * body.length, 4096)))
   body.copy(larger)
   return larger
 }

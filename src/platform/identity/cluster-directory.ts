@@ -216,7 +216,7 @@ export class ClusterDirectory {
   }
 }
 
-/** Keeps them for another day, so that a clock that is set back does not make a used token valid. */
+/** Records of expired tokens are kept for another day, so that a clock that is set back does not make a used token valid. */
 const sweepMs = 86_400_000
 
 /** @throws ClusterIdentityError */
@@ -238,8 +238,8 @@ function readRotation(file: string): Rotation | undefined {
 export function authorityOf(pem: string, source: string): string {
   try {
     const certificate = new X509Certificate(pem)
-    const whose = certificateOwner(certificate)
-    if (certificate.ca && whose && whose.node === undefined) return whose.clusterId
+    const owner = certificateOwner(certificate)
+    if (certificate.ca && owner && owner.node === undefined) return owner.clusterId
   } catch {
     // Not a certificate.
   }

@@ -47,7 +47,7 @@ async function answerTo(
 
 /** Whether the client has authenticated as `node` with its certificate. */
 function isProven(socket: TLSSocket, { clusterId }: ClusterDirectory, node: string): boolean {
-  const shown = socket.authorized ? socket.getPeerX509Certificate() : undefined
-  const whose = shown && certificateOwner(new X509Certificate(shown.raw))
-  return whose?.clusterId === clusterId && whose.node === node
+  const presented = socket.authorized ? socket.getPeerX509Certificate() : undefined
+  const owner = presented && certificateOwner(new X509Certificate(presented.raw))
+  return owner?.clusterId === clusterId && owner.node === node
 }

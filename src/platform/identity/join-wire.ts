@@ -22,7 +22,7 @@ export type JoinAnswer =
 const lineBytes = 16 * 1024
 
 /** Reads one line of JSON with an object. Rejects when it is invalid, too long or late. */
-export function readLine(socket: Socket, mostMs: number): Promise<object> {
+export function readLine(socket: Socket, timeoutMs: number): Promise<object> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = []
     let bytes = 0
@@ -39,18 +39,18 @@ export function readLine(socket: Socket, mostMs: number): Promise<object> {
       if (bytes > lineBytes) return fail(new Error('its message is too long'))
       if (!chunk.includes(0x0a)) return
       try {
-        const said: unknown = JSON.parse(Buffer.concat(chunks).toString())
-        if (typeof said !== 'object' || said === null) throw new Error('no object')
-        end(() => resolve(said))
+        const message: unknown = JSON.parse(Buffer.concat(chunks).toString())
+        if (typeof message !== 'object' || message === null) throw new Error('no object')
+        end(() => resolve(message))
       } catch {
         fail(new Error('its message is not valid JSON'))
       }
     }
-    const timer = setTimeout(() => fail(new Error('it does not answer in time')), mostMs)
+    const timer = setTimeout(() => fail(new Error('it does not answer in time')), timeoutMs)
     socket.on('data', take).on('error', fail).on('close', closed)
   })
 }
 
-export function writeLine(socket: Socket, said: JoinRequest | JoinAnswer): void {
-  socket.write(`${JSON.stringify(said)}\n`)
+export function writeLine(socket: Socket, message: JoinRequest | JoinAnswer): void {
+  socket.write(`${JSON.stringify(message)}\n`)
 }

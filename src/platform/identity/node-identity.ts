@@ -38,28 +38,28 @@ export interface IdentityOptions {
  *   cluster/node.pem        certificate of the node
  *   cluster/ca.pem          certificate of the authority
  *
- * @param held the identity in use; it is returned unless it needs a renewal
+ * @param current the identity in use; it is returned unless it needs a renewal
  * @throws ClusterIdentityError, JoinError
  */
-export async function openNodeIdentity(options: IdentityOptions, held?: NodeIdentity): Promise<NodeIdentity> {
+export async function openNodeIdentity(options: IdentityOptions, current?: NodeIdentity): Promise<NodeIdentity> {
   const { directory, node, data } = options
-  const kept = held ?? (data === undefined ? undefined : readIdentity(data))
-  if (kept) checkOwner(kept, data, node, directory?.clusterId)
-  const certificate = kept && new X509Certificate(kept.certificate)
+  const stored = current ?? (data === undefined ? undefined : readIdentity(data))
+  if (stored) checkOwner(stored, data, node, directory?.clusterId)
+  const certificate = stored && new X509Certificate(stored.certificate)
   const nowMs = Date.now()
-  if (kept && !needsRenewal(certificate!, nowMs) && (!directory || isCurrent(kept, directory))) return kept
-  const good = kept && !hasExpired(certificate!, nowMs) ? kept : undefined
+  if (stored && !needsRenewal(certificate!, nowMs) && (!directory || isCurrent(stored, directory))) return stored
+  const valid = stored && !hasExpired(certificate!, nowMs) ? stored : undefined
   try {
     const fresh = directory
-      ? await issueIdentity(directory, node, kept?.key)
-      : await fetchIdentity(options, kept?.key, good)
+      ? await issueIdentity(directory, node, stored?.key)
+      : await fetchIdentity(options, stored?.key, valid)
     if (data !== undefined) writeIdentity(data, fresh)
     return fresh
   } catch (fault) {
-    if (!(fault instanceof JoinError) || !good) throw fault
+    if (!(fault instanceof JoinError) || !valid) throw fault
     const until = certificate!.validTo
     options.log.warn({ err: fault.message, until }, 'the certificate of this node could not be renewed; trying again')
-    return good
+    return valid
   }
 }
 
@@ -74,14 +74,14 @@ interface JoinOptions {
 
 /** Gets and stores a new certificate and the current authorities, even if the node has valid ones. @throws ClusterIdentityError, JoinError */
 export async function joinCluster({ address, joinToken, node: name, data }: JoinOptions): Promise<NodeIdentity> {
-  const kept = readIdentity(data)
-  const node = name ?? kept?.node
+  const stored = readIdentity(data)
+  const node = name ?? stored?.node
   if (node === undefined)
     throw new ClusterIdentityError(`${data} has not joined a cluster yet: use --join-token TOKEN and --node NAME`)
-  if (kept) checkOwner(kept, data, node)
-  const proof = joinToken === undefined ? kept : undefined
-  const fresh = await fetchIdentity({ joinToken, join: [address], node, data }, kept?.key, proof)
-  if (kept) checkOwner(kept, data, node, fresh.clusterId)
+  if (stored) checkOwner(stored, data, node)
+  const proof = joinToken === undefined ? stored : undefined
+  const fresh = await fetchIdentity({ joinToken, join: [address], node, data }, stored?.key, proof)
+  if (stored) checkOwner(stored, data, node, fresh.clusterId)
   writeIdentity(data, fresh)
   return fresh
 }
@@ -92,11 +92,13 @@ export function expiryOf({ certificate }: NodeIdentity): number {
 }
 
 /** @throws ClusterIdentityError when the stored identity is that of another node or cluster */
-function checkOwner(kept: NodeIdentity, data: string | undefined, node: string, clusterId = kept.clusterId): void {
-  if (kept.node !== node)
-    throw new ClusterIdentityError(`${data} belongs to node ${kept.node}: use this name, or another data directory`)
-  if (kept.clusterId !== clusterId)
-    throw new ClusterIdentityError(`${data} belongs to another cluster (${kept.clusterId}): use another data directory`)
+function checkOwner(stored: NodeIdentity, data: string | undefined, node: string, clusterId = stored.clusterId): void {
+  if (stored.node !== node)
+    throw new ClusterIdentityError(`${data} belongs to node ${stored.node}: use this name, or another data directory`)
+  if (stored.clusterId !== clusterId)
+    throw new ClusterIdentityError(
+      `${data} belongs to another cluster (${stored.clusterId}): use another data directory`,
+    )
 }
 
 function isCurrent({ certificate, authority }: NodeIdentity, { authorities }: ClusterDirectory): boolean {
@@ -109,19 +111,19 @@ async function issueIdentity(directory: ClusterDirectory, node: string, key = ne
   return { clusterId, node, certificate, key, authority }
 }
 
-/** @param good the current identity, if its certificate is still valid */
+/** @param valid the current identity, if its certificate is still valid */
 async function fetchIdentity(
   { joinToken, join, node, data }: Omit<IdentityOptions, 'directory' | 'log'>,
   known: string | undefined,
-  good: NodeIdentity | undefined,
+  valid: NodeIdentity | undefined,
 ): Promise<NodeIdentity> {
-  if (joinToken === undefined && !good)
+  if (joinToken === undefined && !valid)
     throw new ClusterIdentityError(
       `${data ?? 'this node'} has no valid certificate: use --cluster DIR on the machine with the cluster directory, or --join-token TOKEN on another`,
     )
   // Always the same key, so that the request can be repeated with the same token when the answer was lost.
   const key = known ?? (data === undefined ? newKey() : openKey(data))
-  const proof = good ?? joinToken!
+  const proof = valid ?? joinToken!
   const { certificate, authority } = await fetchCertificate({ join, node, key, proof })
   return { clusterId: authorityOf(authority, 'the answer'), node, certificate, key, authority }
 }
@@ -142,13 +144,13 @@ function readIdentity(data: string): NodeIdentity | undefined {
   const clusterId = authorityOf(authority, join(folder, files.authority))
   try {
     const parsed = new X509Certificate(certificate)
-    const whose = certificateOwner(parsed)
+    const owner = certificateOwner(parsed)
     // Any of them, because a crash during a key rotation may leave the new authorities with the previous certificate.
     const fits =
       parsed.checkPrivateKey(createPrivateKey(key)) &&
       parseAuthorities(authority).some(({ publicKey }) => parsed.verify(publicKey))
-    if (fits && whose?.node !== undefined && whose.clusterId === clusterId)
-      return { clusterId, node: whose.node, certificate, key, authority }
+    if (fits && owner?.node !== undefined && owner.clusterId === clusterId)
+      return { clusterId, node: owner.node, certificate, key, authority }
   } catch {
     // Not a certificate or key.
   }

@@ -25,9 +25,9 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
   get certificate(): PeerCertificate | undefined {
     const { transport } = this
     if (!(transport instanceof TLSSocket)) return undefined
-    const shown = transport.getPeerCertificate()
+    const presented = transport.getPeerCertificate()
     // Node returns an empty object when there is none.
-    return shown.valid_to === undefined ? undefined : { ...shown, authorized: transport.authorized }
+    return presented.valid_to === undefined ? undefined : { ...presented, authorized: transport.authorized }
   }
 
   identified(): void {

@@ -89,7 +89,7 @@ class ConnectionAcceptor {
   readonly #isSecure: boolean
   readonly #isHttp: boolean
   /** Server for TLS, HTTP or both, which never listens itself; undefined for plain TCP. */
-  readonly #secureServer: Server | undefined
+  readonly #protocolServer: Server | undefined
   #settings: ListenSettings
 
   /** @param upgraded creates the HTTP server of WebSocket listeners */
@@ -99,8 +99,8 @@ class ConnectionAcceptor {
     this.#settings = settings
     this.#isSecure = transport === 'tls' || transport === 'wss'
     this.#isHttp = upgraded !== undefined
-    this.#secureServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
-    this.#secureServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
+    this.#protocolServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
+    this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
   }
 
   accept(socket: Socket): void {
@@ -126,13 +126,13 @@ class ConnectionAcceptor {
   change(settings: ListenSettings): void {
     this.#settings = settings
     if (!this.#isSecure || !settings.tls) return
-    ;(this.#secureServer as TlsServer).setSecureContext(settings.tls.options)
+    ;(this.#protocolServer as TlsServer).setSecureContext(settings.tls.options)
     // Node keeps these two options in the server, not in the secure context.
-    Object.assign(this.#secureServer!, certificateRequest(settings.tls))
+    Object.assign(this.#protocolServer!, certificateRequest(settings.tls))
   }
 
   #serve(connection: PendingConnection): void {
-    if (this.#secureServer) this.#secureServer.emit('connection', connection.socket)
+    if (this.#protocolServer) this.#protocolServer.emit('connection', connection.socket)
     else this.#openStream(connection, connection.socket)
   }
 

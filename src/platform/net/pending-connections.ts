@@ -150,8 +150,8 @@ export class PendingConnections {
     connection.bytes += bytes
     connection.sent += bytes
     this.#bytes += bytes
-    const most = this.limits.packetBytesBeforeConnect + framingBytes
-    if (connection.sent > most) this.refuse(connection, 'too-much', `${connection.sent} bytes without a CONNECT`)
+    const maxBytes = this.limits.packetBytesBeforeConnect + framingBytes
+    if (connection.sent > maxBytes) this.refuse(connection, 'too-much', `${connection.sent} bytes without a CONNECT`)
     else this.#makeRoom(connection)
   }
 
@@ -217,12 +217,12 @@ export class PendingConnections {
   /** Closes connections until the memory limit holds. @returns false when this one was closed */
   #makeRoom(connection: PendingConnection): boolean {
     const nowMs = this.#options.clock.now()
-    const most = this.limits.bytesBeforeConnectTotal
-    while (this.#bytes > most) {
+    const maxBytes = this.limits.bytesBeforeConnectTotal
+    while (this.#bytes > maxBytes) {
       const [oldest] = this.#waiting
-      const gone = oldest && nowMs - oldest.openedMs >= minWaitMs ? oldest : connection
-      this.refuse(gone, 'no-room', `connections without a CONNECT use the permitted ${most} bytes`)
-      if (gone === connection) return false
+      const closed = oldest && nowMs - oldest.openedMs >= minWaitMs ? oldest : connection
+      this.refuse(closed, 'no-room', `connections without a CONNECT use the permitted ${maxBytes} bytes`)
+      if (closed === connection) return false
     }
     return true
   }

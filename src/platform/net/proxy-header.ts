@@ -14,11 +14,11 @@ export type ProxyReading =
   | { readonly kind: 'fault'; readonly why: string }
 
 /** The longest line of version 1, with its end (haproxy's proxy-protocol.txt, 2.1). */
-const longestLine = 107
+const maxLineBytes = 107
 const signature = Buffer.from('0d0a0d0a000d0a515549540a', 'hex')
 const fixedBytes = 16
 /** Version 2 allows 65,535 bytes. This is enough for the largest address and the extensions of known proxies. */
-const longestBody = 4096
+const maxBodyBytes = 4096
 
 const word = Buffer.from('PROXY ')
 const more: ProxyReading = { kind: 'more' }
@@ -31,7 +31,7 @@ const more: ProxyReading = { kind: 'more' }
  * It buffers at most 4,112 bytes, and 107 before version 2 has declared its length. It never throws, and a fault is final.
  */
 export class ProxyHeader {
-  #held = Buffer.alloc(longestLine)
+  #held = Buffer.alloc(maxLineBytes)
   #size = 0
   #end: ProxyReading | undefined
 
@@ -40,13 +40,13 @@ export class ProxyHeader {
     let at = 0
     while (this.#end === undefined && at < chunk.length) {
       this.#held[this.#size++] = chunk[at++]!
-      this.#end = this.#look(chunk, at)
+      this.#end = this.#check(chunk, at)
     }
     return this.#end ?? more
   }
 
   /** Checks the header after each byte; `at` is the position after it in the chunk. */
-  #look(chunk: Bytes, at: number): ProxyReading | undefined {
+  #check(chunk: Bytes, at: number): ProxyReading | undefined {
     const size = this.#size
     const last = this.#held[size - 1]!
     if (this.#held[0] === signature[0]) {
@@ -54,14 +54,14 @@ export class ProxyHeader {
       if (size < fixedBytes) return size === 13 ? unknownCommand(last) : undefined
       const bytes = fixedBytes + this.#held.readUInt16BE(14)
       if (size === fixedBytes) {
-        if (bytes > fixedBytes + longestBody) return fault(`a PROXY header of ${bytes} bytes`)
+        if (bytes > fixedBytes + maxBodyBytes) return fault(`a PROXY header of ${bytes} bytes`)
         this.#held = Buffer.concat([this.#held.subarray(0, size)], Math.max(bytes, size))
       }
       return size < bytes ? undefined : readBinary(this.#held, chunk, at)
     }
     if (size <= word.length) return last === word[size - 1] ? undefined : fault('no PROXY header')
     if (last === 0x0a) return readLine(this.#held.toString('latin1', 0, size), chunk, at)
-    return size < longestLine ? undefined : fault('a PROXY line without an end')
+    return size < maxLineBytes ? undefined : fault('a PROXY line without an end')
   }
 }
 

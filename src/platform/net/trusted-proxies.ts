@@ -41,7 +41,7 @@ function addressIn(hop: string): string | undefined {
 
 /** Result of reading the first bytes of a trusted proxy. */
 export type ProxyResult =
-  | { readonly kind: 'told'; readonly source: PeerAddress | undefined }
+  | { readonly kind: 'header'; readonly source: PeerAddress | undefined }
   | { readonly kind: 'fault'; readonly why: string }
   /** No PROXY header, where it is optional. */
   | { readonly kind: 'none' }
@@ -63,7 +63,7 @@ export function readProxyHeader(socket: Socket, optional: boolean, then: (result
     if (!begun && optional && chunk[0] !== 0x50 && chunk[0] !== 0x0d) return done({ kind: 'none' }, chunk)
     begun = true
     const reading = header.receive(chunk)
-    if (reading.kind === 'read') done({ kind: 'told', source: reading.source }, reading.rest)
+    if (reading.kind === 'read') done({ kind: 'header', source: reading.source }, reading.rest)
     else if (reading.kind === 'fault') done(reading, new Uint8Array(0))
   }
   socket.on('data', take)

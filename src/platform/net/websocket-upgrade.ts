@@ -17,7 +17,7 @@ export interface UpgradeOptions {
 
 // MQTT 3.1 does not specify WebSockets; its clients, such as mqtt.js, offer "mqttv3.1".
 const subprotocols = ['mqtt', 'mqttv3.1']
-const mostHeaders = 100
+const maxHeaders = 100
 
 /** HTTP server that only accepts WebSocket upgrades. It does not listen; emit `connection` for each socket. */
 export function upgradeServer(options: UpgradeOptions, secure: TlsOptions | undefined): HttpServer {
@@ -48,7 +48,7 @@ export function upgradeServer(options: UpgradeOptions, secure: TlsOptions | unde
 }
 
 function webSocketOptions(messageBytes: number): ServerOptions {
-  const most = {
+  const limits = {
     maxPayload: messageBytes,
     // A fragment or buffered chunk uses memory even when it has only one byte.
     maxFragments: Math.max(1024, messageBytes >> 9),
@@ -58,13 +58,13 @@ function webSocketOptions(messageBytes: number): ServerOptions {
     noServer: true,
     clientTracking: false,
     perMessageDeflate: false,
-    ...most,
+    ...limits,
     handleProtocols: (offered) => subprotocols.find((name) => offered.has(name)) ?? false,
   }
 }
 
 function refusalOf({ headers, rawHeaders }: IncomingMessage) {
-  if (rawHeaders.length > 2 * mostHeaders) return { status: 431, why: `more than ${mostHeaders} headers` }
+  if (rawHeaders.length > 2 * maxHeaders) return { status: 431, why: `more than ${maxHeaders} headers` }
   // The client must offer "mqtt" [MQTT-6.0.0-3], and it is what we select [MQTT-6.0.0-4].
   const offered = String(headers['sec-websocket-protocol'] ?? '').split(',')
   if (offered.some((name) => subprotocols.includes(name.trim()))) return undefined

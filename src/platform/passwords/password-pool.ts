@@ -25,7 +25,7 @@ interface PasswordJob {
  */
 export class PasswordPool implements PasswordHasher {
   readonly #threads: number
-  readonly #mostWaiting: number
+  readonly #maxWaiting: number
   readonly #script: URL
   readonly #idle: Worker[] = []
   readonly #busy = new Map<Worker, PasswordJob>()
@@ -35,7 +35,7 @@ export class PasswordPool implements PasswordHasher {
 
   constructor(options: PasswordPoolOptions = {}) {
     this.#threads = options.threads ?? Math.max(1, availableParallelism() >> 1)
-    this.#mostWaiting = options.waiting ?? 256
+    this.#maxWaiting = options.waiting ?? 256
     this.#script = options.script ?? new URL('./password-worker.js', import.meta.url)
   }
 
@@ -46,7 +46,7 @@ export class PasswordPool implements PasswordHasher {
 
   hash(work: PasswordWork): Promise<Bytes> {
     if (this.#closed) return Promise.reject(new Error('the pool is closed'))
-    if (this.#busy.size >= this.#threads && this.#queue.length >= this.#mostWaiting) {
+    if (this.#busy.size >= this.#threads && this.#queue.length >= this.#maxWaiting) {
       this.#refused++
       return Promise.reject(new BusyError('too many passwords are being checked'))
     }

@@ -87,7 +87,7 @@ export class TlsNet implements Net {
   /**
    * Listens for the links of other nodes, and for nodes that want to join.
    * @returns the port
-   * @throws the system's error, with `code`, when that cannot be
+   * @throws the system's error, with `code`, when it cannot listen
    */
   async listen(
     { host, port }: { readonly host: string; readonly port: number },
@@ -160,9 +160,9 @@ export class TlsNet implements Net {
 
   /** The node name in the peer's certificate; undefined when it is not a node of this cluster. */
   #peerName(socket: TLSSocket): string | undefined {
-    const shown = socket.authorized ? socket.getPeerX509Certificate() : undefined
-    const whose = shown && certificateOwner(shown)
-    return whose?.clusterId === this.#identity.clusterId ? whose.node : undefined
+    const presented = socket.authorized ? socket.getPeerX509Certificate() : undefined
+    const owner = presented && certificateOwner(presented)
+    return owner?.clusterId === this.#identity.clusterId ? owner.node : undefined
   }
 
   #credentials() {
@@ -191,8 +191,8 @@ const plainCauses = new Map([
 
 function withPlainCause(fault: Error & { code?: string }): Error & { readonly code?: string } {
   const { code = '', message } = fault
-  const plainly = plainCauses.get(code)
-  if (plainly !== undefined) return Object.assign(new Error(plainly, { cause: fault }), { code })
+  const text = plainCauses.get(code)
+  if (text !== undefined) return Object.assign(new Error(text, { cause: fault }), { code })
   const foreign = code.startsWith('ERR_SSL') || code.includes('CERT') || code.includes('SIGNATURE') || code === 'EPROTO'
   if (!foreign) return fault
   return Object.assign(new Error(`the server there is not a node of this cluster: ${message}`, { cause: fault }), {

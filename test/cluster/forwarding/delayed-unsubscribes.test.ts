@@ -18,14 +18,14 @@ function moved() {
   return { cluster, client: cluster.client('b', 's', lasting), publisher }
 }
 
-function reunite(cluster: TestCluster): void {
+function healPartition(cluster: TestCluster): void {
   cluster.heal()
   cluster.until(() => ['a', 'b'].every((node) => cluster.node('c').links.version(node) > 0))
 }
 
 test('a message published after UNSUBACK is not delivered, although its node still sends to the old one', () => {
   const { cluster, client, publisher } = moved()
-  reunite(cluster)
+  healPartition(cluster)
   client.unsubscribe('t')
   cluster.run(100)
   cluster.publish(publisher, 't', ['1', '2'], 2)
@@ -53,7 +53,7 @@ test.each([
     cluster.restart('b')
     cluster.run(3000)
   }
-  reunite(cluster)
+  healPartition(cluster)
   cluster.run(10_000)
   const again = cluster.client('b', 's', lasting)
   cluster.run(1000)
@@ -70,7 +70,7 @@ test('nor when the session returns to the old node', () => {
   cluster.publish(publisher, 't', ['1'], 2)
   cluster.publish(publisher, 'u/x', ['2'], 2)
   const again = cluster.client('a', 's', lasting)
-  reunite(cluster)
+  healPartition(cluster)
   cluster.run(10_000)
   expect(again.texts).toEqual(['2'])
   cluster.audit()
@@ -81,7 +81,7 @@ test('after a clean start, the client gets no messages of the ended session', ()
   client.disconnect()
   cluster.publish(publisher, 't', ['1'], 2)
   const clean = cluster.client('b', 's', { clean: true, expirySeconds: 10_000 })
-  reunite(cluster)
+  healPartition(cluster)
   cluster.run(10_000)
   expect(clean.texts).toEqual([])
   cluster.audit()
@@ -97,7 +97,7 @@ test('an old node of an earlier release does not name the session of forwarded m
   })
   const { cluster, client, publisher } = moved()
   cluster.publish(publisher, 't', ['1'], 2)
-  reunite(cluster)
+  healPartition(cluster)
   cluster.run(10_000)
   earlier.mockRestore()
   expect(client.texts).toEqual(['1'])

@@ -12,7 +12,7 @@ interface Publisher {
   readonly sent: { readonly id: number; readonly text: string; readonly qos: 1 | 2; readonly topic: string }[]
 }
 
-function chaos(seed: number): void {
+function runFaults(seed: number): void {
   const random = new SimulationRandom(seed)
   const names = ['a', 'b', 'c'].slice(0, 2 + random.below(2))
   const cluster = new TestCluster(names, { settings: { handoffAfterMs: 300 } }, seed)
@@ -44,11 +44,11 @@ function chaos(seed: number): void {
   }
   for (let step = 0; step < 40; step++) {
     const [one, other] = [names[random.below(names.length)]!, names[random.below(names.length)]!]
-    const deed = random.below(12)
+    const action = random.below(12)
     tell(
-      `${deed} ${one} ${other}  ${publishers.map(({ name, client, sent }) => `${name}:${client.acked.length}/${sent.length}`).join(' ')}`,
+      `${action} ${one} ${other}  ${publishers.map(({ name, client, sent }) => `${name}:${client.acked.length}/${sent.length}`).join(' ')}`,
     )
-    switch (deed) {
+    switch (action) {
       case 0:
         if (cluster.machine(one).isUp) {
           cluster.crash(one, random.chance(0.5) ? 'kill' : 'power')
@@ -122,4 +122,4 @@ function chaos(seed: number): void {
 const first = Number(process.env['SIM_SEED'] ?? 1)
 const count = process.env['SIM_SEED'] === undefined ? Number(process.env['SIM_SEEDS'] ?? 40) : 1
 
-test.each(Array.from({ length: count }, (_, i) => first + i))('seed %i', (seed) => chaos(seed))
+test.each(Array.from({ length: count }, (_, i) => first + i))('seed %i', (seed) => runFaults(seed))

@@ -54,11 +54,11 @@ export class ForwardingNetwork {
     return this.nodes.get(name)!
   }
 
-  client(node: NodeId, id: string, wish?: SessionOptions): TestClient {
+  client(node: NodeId, id: string, wanted?: SessionOptions): TestClient {
     const { broker, process } = this.node(node)
     const lane = new OrderedChannel(this.time)
     const later = (run: () => void) => lane.send(0, () => process.enter(run))
-    const client = new TestClient(id, broker, { later }, wish)
+    const client = new TestClient(id, broker, { later }, wanted)
     this.until(() => client.state === 'connected')
     return client
   }
@@ -221,7 +221,7 @@ export class Node implements Peers {
       topics,
       subscriptions: this.interest,
       isLinkedToAll: () => true,
-      notedAt: () => 0,
+      fenceLsn: () => 0,
       incarnation: Date.UTC(2025, 0) + ++this.#starts,
       settings: { handoffMessages: habits.handoffMessages, handoffBytes: 1e9, handoffAfterMs: 2000 },
     })
@@ -234,7 +234,7 @@ export class Node implements Peers {
       restore: (sessions) => forwarding.restore(sessions),
       state: (number) => forwarding.internalSessions.get(number),
       moved: (number, seq, lsn) => forwarding.internalSessions.get(number)?.moved(seq, lsn),
-      locateSession: (_newcomer, then) => then({ epoch: 0 }),
+      locateSession: (_request, then) => then({ epoch: 0 }),
       sessionBegan: () => undefined,
       sessionEnded: () => undefined,
       subscriptionChanged: (session, filter, present) => own.changed(filter, session.persistent, present),

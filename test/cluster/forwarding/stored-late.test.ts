@@ -31,7 +31,7 @@ test('a message that was in memory at a checkpoint keeps its number', () => {
   cluster.breakLinks('a', 'b')
   cluster.until(() => publisher.hasAck(id))
   restart()
-  expect(cluster.node('a').forwarding.known('b')!.messages).toBe(2)
+  expect(cluster.node('a').forwarding.findQueue('b')!.messages).toBe(2)
 })
 
 test('a checkpoint contains messages that were stored after a much later one', () => {

@@ -12,12 +12,12 @@ const nameOf = (node: string) => names.hash53(node)
 
 /** Creates node n0 with one key and a link to n1, about which it knows nothing yet. */
 function fresh(settings?: ConstructorParameters<typeof SingleGossipNode>[2]): SingleGossipNode {
-  const lone = new SingleGossipNode('n0', ['n1'], settings)
-  lone.gossip.own.set('fown', 1)
-  lone.gossip.linked('n1')
-  while (lone.endTurn());
-  lone.sent.length = 0
-  return lone
+  const single = new SingleGossipNode('n0', ['n1'], settings)
+  single.gossip.own.set('fown', 1)
+  single.gossip.linked('n1')
+  while (single.endTurn());
+  single.sent.length = 0
+  return single
 }
 
 /** The complete relevant state. */
@@ -53,19 +53,19 @@ for (const [what, frame] of [
   ['a word of an incarnation that nothing can follow', frameOf(tableConfirmation, nameOf('n0'), most, 1, 1)],
 ] as const)
   test(`refuses a frame without changes: ${what}`, () => {
-    const lone = fresh()
-    const before = stateOf(lone)
+    const single = fresh()
+    const before = stateOf(single)
     let thrown: unknown
     try {
-      lone.frame('n1', frame)
+      single.frame('n1', frame)
     } catch (fault) {
       thrown = fault
     }
     expect(isFaultOfPeer(thrown), String(thrown)).toBe(true)
-    while (lone.endTurn());
-    expect(stateOf(lone)).toBe(before)
+    while (single.endTurn());
+    expect(stateOf(single)).toBe(before)
     // The valid part before the error may cause a request.
-    for (const { bytes } of lone.sent) expect(bytes[0]).toBe(tableRequest)
+    for (const { bytes } of single.sent) expect(bytes[0]).toBe(tableRequest)
   })
 
 // ── well-formed frames with wrong content ───────────────────────────────────────────────────────────────────────
@@ -76,11 +76,11 @@ test('frames of other nodes do not change the local table', () => {
     frameOf(tableChanges, 'n0', 4, 0, 1, 'fstrange', 1),
     frameOf(tableSnapshot, 'n0', 5, 90, 1, 1, 0, 1024, hashOf(), 1, 'fstrange', 1),
   ]) {
-    const lone = fresh()
-    lone.frame('n1', frame)
-    while (lone.endTurn());
-    expect([...lone.gossip.own.entries()]).toEqual([['fown', 1]])
-    expect([lone.gossip.own.incarnation, lone.taken]).toEqual([5, []])
+    const single = fresh()
+    single.frame('n1', frame)
+    while (single.endTurn());
+    expect([...single.gossip.own.entries()]).toEqual([['fown', 1]])
+    expect([single.gossip.own.incarnation, single.taken]).toEqual([5, []])
   }
 })
 
@@ -90,93 +90,93 @@ for (const [what, frame] of [
   ['a wish', frameOf(tableRequest, nameOf('n0'), 9, 0, hashOf(), 0, 0)],
 ] as const)
   test(`${what} of the local node with a newer incarnation: takes a higher incarnation, with its own keys`, () => {
-    const lone = fresh()
-    lone.frame('n1', frame)
-    expect([lone.gossip.own.incarnation, lone.taken]).toEqual([10, [9]])
-    expect([...lone.gossip.own.entries()]).toEqual([['fown', 1]])
+    const single = fresh()
+    single.frame('n1', frame)
+    expect([single.gossip.own.incarnation, single.taken]).toEqual([10, [9]])
+    expect([...single.gossip.own.entries()]).toEqual([['fown', 1]])
   })
 
 test('refuses a snapshot without its beginning, and requests one with gaps again', () => {
-  const lone = fresh()
-  lone.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 0, 1, 0, 1024, hashOf(), 1, 'fa', 1))
-  while (lone.endTurn());
-  expect(lone.gossip.replica('n1')!.size).toBe(0)
-  lone.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 1, 9000, 0, 10, hashOf(), 0))
-  lone.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 0, 9000, 11, 12, hashOf(), 1, 'fa', 1))
-  while (lone.endTurn());
-  expect(lone.gossip.replica('n1')).toMatchObject({ size: 0, version: 0, isComplete: false })
-  expect(lone.sent.filter(({ bytes }) => bytes[0] === tableRequest)).toHaveLength(1)
+  const single = fresh()
+  single.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 0, 1, 0, 1024, hashOf(), 1, 'fa', 1))
+  while (single.endTurn());
+  expect(single.gossip.replica('n1')!.size).toBe(0)
+  single.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 1, 9000, 0, 10, hashOf(), 0))
+  single.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 0, 9000, 11, 12, hashOf(), 1, 'fa', 1))
+  while (single.endTurn());
+  expect(single.gossip.replica('n1')).toMatchObject({ size: 0, version: 0, isComplete: false })
+  expect(single.sent.filter(({ bytes }) => bytes[0] === tableRequest)).toHaveLength(1)
 })
 
 test('refuses a snapshot with a wrong hash, and requests it again after a delay', () => {
-  const lone = fresh()
+  const single = fresh()
   for (let times = 0; times < 100; times++) {
-    lone.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 1, 1, 0, 1024, hashOf(7, 7), 1, 'fa', 1))
-    while (lone.endTurn());
+    single.frame('n1', frameOf(tableSnapshot, 'n1', 1, 5, 1, 1, 0, 1024, hashOf(7, 7), 1, 'fa', 1))
+    while (single.endTurn());
   }
-  expect(lone.gossip.replica('n1')).toMatchObject({ version: 0, isComplete: false })
-  expect(lone.gossip.counts.mismatches).toBe(100)
-  expect(lone.sent.filter(({ bytes }) => bytes[0] === tableRequest)).toHaveLength(1)
+  expect(single.gossip.replica('n1')).toMatchObject({ version: 0, isComplete: false })
+  expect(single.gossip.counts.mismatches).toBe(100)
+  expect(single.sent.filter(({ bytes }) => bytes[0] === tableRequest)).toHaveLength(1)
 })
 
 test('does not answer requests about unknown nodes', () => {
-  const lone = fresh()
-  lone.frame('n1', frameOf(tableRequest, nameOf('n7'), 1, 1, hashOf(), 0, 0))
-  lone.frame('n1', frameOf(tableConfirmation, nameOf('n7'), 1, 1, most))
-  lone.frame('n1', frameOf(tableDigest, 77, 1, 2, 3))
-  lone.frame('n1', frameOf(0x2f as FrameType, 1, 2, 3))
-  while (lone.endTurn());
-  expect(lone.sent).toEqual([])
+  const single = fresh()
+  single.frame('n1', frameOf(tableRequest, nameOf('n7'), 1, 1, hashOf(), 0, 0))
+  single.frame('n1', frameOf(tableConfirmation, nameOf('n7'), 1, 1, most))
+  single.frame('n1', frameOf(tableDigest, 77, 1, 2, 3))
+  single.frame('n1', frameOf(0x2f as FrameType, 1, 2, 3))
+  while (single.endTurn());
+  expect(single.sent).toEqual([])
 })
 
 test('limits a peer that confirms more than it has received to its window', () => {
-  const lone = fresh({ windowFrames: 4, frameBytes: 100 })
-  for (let key = 0; key < 2000; key++) lone.gossip.own.set(`filter/${key}`, 1)
-  lone.frame('n1', frameOf(tableRequest, nameOf('n0'), 0, 0, hashOf(), 0, 0))
-  while (lone.endTurn());
-  expect(lone.sent).toHaveLength(4)
-  lone.frame('n1', frameOf(tableConfirmation, nameOf('n0'), 5, 0, most))
-  while (lone.endTurn());
-  expect(lone.sent).toHaveLength(8)
+  const single = fresh({ windowFrames: 4, frameBytes: 100 })
+  for (let key = 0; key < 2000; key++) single.gossip.own.set(`filter/${key}`, 1)
+  single.frame('n1', frameOf(tableRequest, nameOf('n0'), 0, 0, hashOf(), 0, 0))
+  while (single.endTurn());
+  expect(single.sent).toHaveLength(4)
+  single.frame('n1', frameOf(tableConfirmation, nameOf('n0'), 5, 0, most))
+  while (single.endTurn());
+  expect(single.sent).toHaveLength(8)
 })
 
 test('limits a peer that requests repeatedly without confirming to one window', () => {
-  const lone = fresh({ windowFrames: 4, frameBytes: 100 })
-  for (let key = 0; key < 2000; key++) lone.gossip.own.set(`filter/${key}`, 1)
+  const single = fresh({ windowFrames: 4, frameBytes: 100 })
+  for (let key = 0; key < 2000; key++) single.gossip.own.set(`filter/${key}`, 1)
   for (let times = 0; times < 1000; times++) {
-    lone.frame('n1', frameOf(tableRequest, nameOf('n0'), 0, 0, hashOf(), times % 1025, times))
-    while (lone.endTurn());
+    single.frame('n1', frameOf(tableRequest, nameOf('n0'), 0, 0, hashOf(), times % 1025, times))
+    while (single.endTurn());
   }
-  expect(lone.sent).toHaveLength(4)
+  expect(single.sent).toHaveLength(4)
 })
 
 test('limits the number of unknown nodes, and counts the others', () => {
-  const lone = fresh({ maxOwners: 50 })
+  const single = fresh({ maxOwners: 50 })
   for (let node = 0; node < 1000; node++) {
-    lone.frame('n1', frameOf(tableChanges, `x${node}`, 1, 0, 1, 'fa', 1))
-    lone.frame('n1', frameOf(tableDigest, 2, 1, nameOf(`y${node}`), 1, 1, hashOf()))
-    while (lone.endTurn());
+    single.frame('n1', frameOf(tableChanges, `x${node}`, 1, 0, 1, 'fa', 1))
+    single.frame('n1', frameOf(tableDigest, 2, 1, nameOf(`y${node}`), 1, 1, hashOf()))
+    while (single.endTurn());
   }
-  expect([...lone.gossip.owners()]).toHaveLength(49)
-  expect(lone.gossip.counts.rejectedOwners).toBe(951)
+  expect([...single.gossip.owners()]).toHaveLength(49)
+  expect(single.gossip.counts.rejectedOwners).toBe(951)
   // The sender is told that it can stop sending them.
-  expect(lone.sent.filter(({ bytes }) => bytes[0] === tableConfirmation).length).toBeGreaterThan(951)
+  expect(single.sent.filter(({ bytes }) => bytes[0] === tableConfirmation).length).toBeGreaterThan(951)
 })
 
 test('drops and counts frames above the limit per turn, and requests them later', () => {
   let ms = 0
-  const lone = new SingleGossipNode('n0', ['n1'], { sliceMs: 0, pendingBytes: 3000 }, () => ms)
+  const single = new SingleGossipNode('n0', ['n1'], { sliceMs: 0, pendingBytes: 3000 }, () => ms)
   const frame = (version: number) =>
     frameOf(tableChanges, 'n1', 1, version, 1, 'filter/with/a/name/of/some/length', version + 1)
-  for (let version = 0; version < 1000; version++) lone.frame('n1', frame(version))
-  while (lone.endTurn());
-  const { overruns } = lone.gossip.counts
+  for (let version = 0; version < 1000; version++) single.frame('n1', frame(version))
+  while (single.endTurn());
+  const { overruns } = single.gossip.counts
   expect(overruns).toBeGreaterThan(900)
-  expect(lone.gossip.replica('n1')!.version).toBe(1000 - overruns)
+  expect(single.gossip.replica('n1')!.version).toBe(1000 - overruns)
   ms = 5000
-  lone.frame('n1', frame(1000))
-  while (lone.endTurn());
-  expect(lone.sent.filter(({ bytes }) => bytes[0] === tableRequest)).toHaveLength(1)
+  single.frame('n1', frame(1000))
+  while (single.endTurn());
+  expect(single.sent.filter(({ bytes }) => bytes[0] === tableRequest)).toHaveLength(1)
 })
 
 // ── all frames, truncated or with one changed byte ──────────────────────────────────────────────────────────────
@@ -201,12 +201,12 @@ function corpus(): Buffer[] {
 
 /** A node that has old data of n1 and n2. */
 function behind(): SingleGossipNode {
-  const lone = new SingleGossipNode('n0', ['n1', 'n2'], { frameBytes: 60, ownChanges: 5 })
-  for (let key = 0; key < 30; key++) lone.gossip.own.set(`f${key}`, 1)
-  for (const node of ['n1', 'n2']) lone.frame(node, frameOf(tableChanges, node, 1, 0, 2, 'f1', 1, 'f2', 1))
-  while (lone.endTurn());
-  lone.sent.length = 0
-  return lone
+  const single = new SingleGossipNode('n0', ['n1', 'n2'], { frameBytes: 60, ownChanges: 5 })
+  for (let key = 0; key < 30; key++) single.gossip.own.set(`f${key}`, 1)
+  for (const node of ['n1', 'n2']) single.frame(node, frameOf(tableChanges, node, 1, 0, 2, 'f1', 1, 'f2', 1))
+  while (single.endTurn());
+  single.sent.length = 0
+  return single
 }
 
 test('refuses truncated and changed frames, or reads other valid content', { tags: 'slow' }, () => {
@@ -216,16 +216,16 @@ test('refuses truncated and changed frames, or reads other valid content', { tag
   )
   let refused = 0
   const take = (bytes: Buffer) => {
-    const lone = behind()
+    const single = behind()
     try {
-      lone.frame('n1', bytes)
+      single.frame('n1', bytes)
     } catch (fault) {
       refused++
       expect(isFaultOfPeer(fault), `${bytes.toString('hex')}: ${String(fault)}`).toBe(true)
     }
     let turns = 0
-    while (lone.endTurn()) expect(++turns).toBeLessThan(1000)
-    const bytesSent = lone.sent.reduce((sum, sent) => sum + sent.bytes.length, 0)
+    while (single.endTurn()) expect(++turns).toBeLessThan(1000)
+    const bytesSent = single.sent.reduce((sum, sent) => sum + sent.bytes.length, 0)
     expect(bytesSent, bytes.toString('hex')).toBeLessThan(10_000)
   }
   for (const frame of frames) {
@@ -248,8 +248,8 @@ const frameBytes = 500
 
 /** A node whose clock advances with each changed key and each sent frame. Also returns the longest turn. */
 function counting(self: string, peers: string[]) {
-  const clock = (): number => lone.changes + lone.sent.length
-  const lone: SingleGossipNode = new SingleGossipNode(
+  const clock = (): number => single.changes + single.sent.length
+  const single: SingleGossipNode = new SingleGossipNode(
     self,
     peers,
     { sliceMs: budget, shardAtKeys: 100, frameBytes },
@@ -259,26 +259,26 @@ function counting(self: string, peers: string[]) {
   const turn = (begin: () => void = () => {}) => {
     const before = clock()
     begin()
-    const more = lone.endTurn()
+    const more = single.endTurn()
     most = Math.max(most, clock() - before)
     return more
   }
-  return { lone, turn, most: () => most }
+  return { single, turn, most: () => most }
 }
 
-/** Exchanges frames between `giver` and `taker`. Each processes everything that was sent to it in one turn. */
-function talk(giver: ReturnType<typeof counting>, taker: ReturnType<typeof counting>): void {
+/** Exchanges frames between `sender` and `taker`. Each processes everything that was sent to it in one turn. */
+function talk(sender: ReturnType<typeof counting>, taker: ReturnType<typeof counting>): void {
   for (let turns = 0; turns < 100_000; turns++) {
-    const there = giver.lone.sent
-    const here = taker.lone.sent
-    const [toTaker, toGiver] = [there.filter((_, at) => at >= given), here.filter((_, at) => at >= taken)]
+    const there = sender.single.sent
+    const here = taker.single.sent
+    const [toTaker, toSender] = [there.filter((_, at) => at >= given), here.filter((_, at) => at >= taken)]
     given = there.length
     taken = here.length
     const more = [
-      giver.turn(() => toGiver.forEach(({ bytes }) => giver.lone.frame('n1', bytes))),
-      taker.turn(() => toTaker.forEach(({ bytes }) => taker.lone.frame('n0', bytes))),
+      sender.turn(() => toSender.forEach(({ bytes }) => sender.single.frame('n1', bytes))),
+      taker.turn(() => toTaker.forEach(({ bytes }) => taker.single.frame('n0', bytes))),
     ]
-    if (!more.includes(true) && toTaker.length + toGiver.length === 0) return
+    if (!more.includes(true) && toTaker.length + toSender.length === 0) return
   }
   throw new Error('they do not come to an end')
 }
@@ -286,35 +286,35 @@ let [given, taken] = [0, 0]
 
 test('handles a snapshot, its difference, changes and an eviction in time slices', () => {
   given = taken = 0
-  const giver = counting('n0', ['n1'])
+  const sender = counting('n0', ['n1'])
   const taker = counting('n1', ['n0'])
-  const { own } = giver.lone.gossip
+  const { own } = sender.single.gossip
   for (let key = 0; key < keys; key++) own.set(`filter/${key}`, 1)
-  giver.lone.gossip.linked('n1')
-  taker.lone.gossip.linked('n0')
-  talk(giver, taker)
-  const replica = () => taker.lone.gossip.replica('n0')
+  sender.single.gossip.linked('n1')
+  taker.single.gossip.linked('n0')
+  talk(sender, taker)
+  const replica = () => taker.single.gossip.replica('n0')
   expect(replica()).toMatchObject({ size: keys, version: own.version, hash: own.hash })
   // The reverse: all keys are removed by an empty snapshot.
-  for (const peer of [giver, taker]) peer.lone.gossip.unlinked(peer === giver ? 'n1' : 'n0')
+  for (const peer of [sender, taker]) peer.single.gossip.unlinked(peer === sender ? 'n1' : 'n0')
   for (let key = 0; key < keys; key++) own.set(`filter/${key}`, 0)
   for (let key = 0; key < 60_000; key++) own.set('filter/again', 1 + (key % 2))
-  giver.lone.gossip.linked('n1')
-  taker.lone.gossip.linked('n0')
-  talk(giver, taker)
+  sender.single.gossip.linked('n1')
+  taker.single.gossip.linked('n0')
+  talk(sender, taker)
   expect(replica()).toMatchObject({ size: 1, version: own.version, hash: own.hash })
   // The keys arrive as single changes.
   for (let key = 0; key < keys; key++) own.set(`filter/${key}`, 1)
-  talk(giver, taker)
+  talk(sender, taker)
   expect(replica()).toMatchObject({ size: keys + 1, hash: own.hash })
   // And they stay removed.
-  taker.lone.gossip.forget('n0')
+  taker.single.gossip.forget('n0')
   while (taker.turn());
   expect(replica()).toBe(undefined)
-  expect(taker.lone.changes).toBe(4 * keys + 2)
+  expect(taker.single.changes).toBe(4 * keys + 2)
   // The limit of a time slice, half of it again if other work took long, and the frame that was being processed each time.
   const keysInFrame = frameBytes / 'filter/1\n\x01'.length
-  for (const peer of [giver, taker]) expect(peer.most()).toBeLessThan(1.5 * budget + 2 * keysInFrame)
+  for (const peer of [sender, taker]) expect(peer.most()).toBeLessThan(1.5 * budget + 2 * keysInFrame)
 })
 
 // ── the hash ─────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -97,7 +97,7 @@ class Delivery {
 }
 
 /** The changes that a node's listener was told, as a Map for each owner. */
-export type Heard = Map<NodeId, Map<string, number>>
+export type ReportedTables = Map<NodeId, Map<string, number>>
 
 /** Many `Gossip` instances with one simulated clock. Links keep the order of frames; frames in transit are lost when a link breaks. */
 export class Mesh {
@@ -258,7 +258,7 @@ export class MeshNode implements Peers {
   /** Simulates a later release: it sends additional fields and unknown frames. */
   newer = false
   #life = 0
-  heard: Heard = new Map()
+  heard: ReportedTables = new Map()
   readonly taken: number[] = []
   onChange: ((node: NodeId, key: string, value: number) => void) | undefined
   readonly #writer = new RecordWriter(4096)

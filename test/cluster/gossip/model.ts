@@ -3,7 +3,7 @@ import type { SimulationRandom } from '../../sim/random.ts'
 import { Mesh, type MeshNode } from './mesh.ts'
 
 /** The keys of one node as a Map, and the hashes of all versions of its table, by incarnation and version. */
-interface Truth {
+interface ExpectedTable {
   keys: Map<string, number>
   /** The version in which each key got its value. */
   changed: Map<string, number>
@@ -15,11 +15,11 @@ interface Truth {
  * version of its owner's table, and listeners must have been told exactly its content. Finally, all replicas must equal the current tables.
  */
 export function runModel(seed: number): Outcome {
-  const world = new Model(seed)
-  world.live()
-  world.rest()
-  world.judge()
-  const { trace, nodes } = world.mesh
+  const model = new Model(seed)
+  model.live()
+  model.rest()
+  model.judge()
+  const { trace, nodes } = model.mesh
   return { trace, counts: nodes.map(({ gossip }) => gossip.counts) }
 }
 
@@ -33,7 +33,7 @@ export interface Outcome {
 class Model {
   readonly mesh: Mesh
   readonly #random: SimulationRandom
-  readonly #truths = new Map<MeshNode, Truth>()
+  readonly #expectedTables = new Map<MeshNode, ExpectedTable>()
   readonly #keys: number
 
   constructor(seed: number) {
@@ -59,14 +59,14 @@ class Model {
       ]),
     ).start(2 + random.below(4))
     for (const node of this.mesh.nodes) {
-      this.#truths.set(node, { keys: new Map(), changed: new Map(), hashes: new Map() })
+      this.#expectedTables.set(node, { keys: new Map(), changed: new Map(), hashes: new Map() })
       node.newer = random.chance(0.3)
     }
   }
 
   live(): void {
     const random = this.#random
-    for (let deeds = random.pick([20, 60]); deeds > 0; deeds--) {
+    for (let actions = random.pick([20, 60]); actions > 0; actions--) {
       const node = random.pick(this.mesh.nodes)
       random.weighted<() => void>([
         [8, () => this.#change(node, 1 + random.below(4))],
@@ -98,7 +98,7 @@ class Model {
     for (const node of nodes) {
       const { gossip, heard, name } = node
       for (const owner of nodes) {
-        const { keys } = this.#truths.get(owner)!
+        const { keys } = this.#expectedTables.get(owner)!
         same(`own table of ${owner.name}`, owner.gossip.own.entries(), keys)
         const replica = gossip.replica(owner.name)
         same(`${name} of ${owner.name}`, replica?.entries() ?? [], keys)
@@ -133,11 +133,11 @@ class Model {
   }
 
   #clear(node: MeshNode): void {
-    if (node.running) for (const key of [...this.#truths.get(node)!.keys.keys()]) this.#set(node, key, 0)
+    if (node.running) for (const key of [...this.#expectedTables.get(node)!.keys.keys()]) this.#set(node, key, 0)
   }
 
   #set(node: MeshNode, key: string, value: number): void {
-    const { keys, changed } = this.#truths.get(node)!
+    const { keys, changed } = this.#expectedTables.get(node)!
     const before = node.gossip.own.version
     node.gossip.own.set(key, value)
     if (node.gossip.own.version > before) changed.set(key, before + 1)
@@ -148,7 +148,7 @@ class Model {
 
   #remember(node: MeshNode): void {
     const { incarnation, version, hash } = node.gossip.own
-    this.#truths.get(node)!.hashes.set(`${incarnation}/${version}`, hash)
+    this.#expectedTables.get(node)!.hashes.set(`${incarnation}/${version}`, hash)
   }
 
   #relink(): void {
@@ -177,10 +177,10 @@ class Model {
 
   /** Restarts a node with some of its previous keys, before it has a link. */
   #revive(node: MeshNode): void {
-    const truth = this.#truths.get(node)!
-    const before = truth.keys
-    truth.keys = new Map()
-    truth.changed = new Map()
+    const expected = this.#expectedTables.get(node)!
+    const before = expected.keys
+    expected.keys = new Map()
+    expected.changed = new Map()
     node.start()
     const kept = this.#random.pick([0, 0.5, 1])
     for (const [key, value] of before) if (this.#random.chance(kept)) this.#set(node, key, value)
@@ -201,7 +201,7 @@ class Model {
     const names = others.map((other) => other.name)
     gossip.whenConfirmed(names, this.#random.pick([0, 10, 250]), (confirmed) => {
       if (!confirmed) return
-      const { keys, changed } = this.#truths.get(node)!
+      const { keys, changed } = this.#expectedTables.get(node)!
       for (const other of others)
         for (const [key, since] of changed) {
           if (since > version || !node.links.has(other.name) || node.incarnation !== incarnation) continue
@@ -221,9 +221,9 @@ class Model {
     const replica = node.gossip.replica(owner.name)
     if (replica === undefined || replica.version === 0) return
     const { incarnation, version, hash } = replica
-    const truth = this.#truths.get(owner)!.hashes.get(`${incarnation}/${version}`)
-    if (truth !== hash)
-      throw new Error(`${node.name} of ${owner.name} at ${incarnation}/${version}: ${hash}, the owner had ${truth}`)
+    const expected = this.#expectedTables.get(owner)!.hashes.get(`${incarnation}/${version}`)
+    if (expected !== hash)
+      throw new Error(`${node.name} of ${owner.name} at ${incarnation}/${version}: ${hash}, the owner had ${expected}`)
   }
 }
 

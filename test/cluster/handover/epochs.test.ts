@@ -57,8 +57,8 @@ describe('sessions that start on two nodes', () => {
   })
 
   test('get epochs in a cluster with more nodes than slots, too', () => {
-    const crowd = Array.from({ length: 5000 }, (_, number) => `node-${number}`)
-    const clean = new Epochs('a', new SimulationRandom(1), () => crowd).clean(earlier)
+    const manyNodes = Array.from({ length: 5000 }, (_, number) => `node-${number}`)
+    const clean = new Epochs('a', new SimulationRandom(1), () => manyNodes).clean(earlier)
     expect(hasEnded(clean, earlier)).toBe(true)
   })
 

@@ -126,10 +126,10 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     const cluster = new TestCluster(['a', 'b', 'c'], options)
     const watcher = cluster.client('c', 'watcher')
     cluster.subscribe(watcher, 'will')
-    const wish = { ...lasting, will: { topic: 'will', payload: 'gone', delaySeconds: 30 } }
-    cluster.client('a', 's', wish).drop()
+    const wanted = { ...lasting, will: { topic: 'will', payload: 'gone', delaySeconds: 30 } }
+    cluster.client('a', 's', wanted).drop()
     cluster.run(5000)
-    const back = cluster.client('b', 's', wish)
+    const back = cluster.client('b', 's', wanted)
     cluster.run(100_000)
     expect([back.present, watcher.texts]).toEqual([true, []])
     back.drop()

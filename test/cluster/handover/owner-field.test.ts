@@ -11,13 +11,13 @@ test.each([
   ['resumed', eve],
   ['clean', { username: 'eve', clean: true }],
   ['3.1.1', { ...eve, version: 4 as const }],
-])('abuse 11: refuses another user on another node, %s, and the session owner stays connected', (_, wish) => {
+])('abuse 11: refuses another user on another node, %s, and the session owner stays connected', (_, wanted) => {
   const cluster = new TestCluster(['a', 'b'], { logIns: true })
   const owner = cluster.client('a', 's', anna)
   cluster.subscribe(owner, 't')
-  const thief = cluster.dial('b', 's', wish)
-  cluster.until(() => thief.state === 'closed')
-  expect(thief.reason).toBe('version' in wish ? 2 : 0x85)
+  const otherUser = cluster.dial('b', 's', wanted)
+  cluster.until(() => otherUser.state === 'closed')
+  expect(otherUser.reason).toBe('version' in wanted ? 2 : 0x85)
   cluster.run(100)
   expect(owner.state).toBe('connected')
   const publisher = cluster.client('b', 'p', { username: 'eve' })
@@ -33,9 +33,9 @@ test('abuse 11: an offline session with a queue belongs to its user on all nodes
   owner.disconnect()
   const publisher = cluster.client('b', 'p', { username: 'eve' })
   cluster.publish(publisher, 't', ['hers'])
-  const thief = cluster.dial('b', 's', eve)
-  cluster.until(() => thief.state === 'closed')
-  expect([thief.reason, thief.came]).toEqual([0x85, []])
+  const otherUser = cluster.dial('b', 's', eve)
+  cluster.until(() => otherUser.state === 'closed')
+  expect([otherUser.reason, otherUser.came]).toEqual([0x85, []])
   const back = cluster.client('b', 's', anna)
   cluster.until(() => back.came.length === 1)
   expect([back.present, back.texts]).toEqual([true, ['hers']])

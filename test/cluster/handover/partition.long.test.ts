@@ -113,7 +113,7 @@ describe('messages for a node that the session has left', () => {
 
 describe('a session moves twice, while late messages reach its first node', () => {
   /** Connects the client to one node after the other, and acknowledges all messages. @returns the messages received on each node */
-  const nomad = (cluster: TestCluster, first = 'd') => {
+  const visitNodes = (cluster: TestCluster, first = 'd') => {
     const clients = [cluster.keeper(first, 's', 't')]
     return {
       goes: (node: string) => {
@@ -127,7 +127,7 @@ describe('a session moves twice, while late messages reach its first node', () =
 
   test('direct messages are not forwarded again, even if they were the first of that publisher', () => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd', 'e'])
-    const session = nomad(cluster)
+    const session = visitNodes(cluster)
     cluster.keeper('d', 'other', 't').disconnect()
     const publisher = cluster.client('c', 'p')
     cluster.crash('e')
@@ -149,7 +149,7 @@ describe('a session moves twice, while late messages reach its first node', () =
     ['had come to it', ['b', 'd']],
   ])('messages stored for its first node arrive, also if the session %s before', (_, nodes) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
-    const session = nomad(cluster, nodes[0])
+    const session = visitNodes(cluster, nodes[0])
     cluster.keeper('b', 'other', 'u')
     const publisher = cluster.client('c', 'p')
     cluster.publish(publisher, 'u', ['before'], 2)
@@ -168,7 +168,7 @@ describe('a session moves twice, while late messages reach its first node', () =
 
   test('its next node knows the messages that arrived on both ways from a publisher whose node was down', () => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
-    const session = nomad(cluster)
+    const session = visitNodes(cluster)
     const publisher = cluster.client('c', 'p')
     cluster.part(['c'], ['a', 'b', 'd'])
     cluster.run(10_000)
@@ -192,7 +192,7 @@ describe('a session moves twice, while late messages reach its first node', () =
     "direct messages are not repeated, wherever it moves while the publisher's node is down: %s",
     (nodes) => {
       const cluster = new TestCluster(['a', 'b', 'c', 'd', 'e'])
-      const session = nomad(cluster)
+      const session = visitNodes(cluster)
       cluster.keeper('d', 'other', 't').disconnect()
       const publisher = cluster.client('c', 'p')
       apart(cluster, 'c', 'd')

@@ -13,14 +13,14 @@ const sizes = [2, 3, 4, 7, 10]
 function worstDetection(
   size: number,
   loss: number,
-  strike: (simulation: MembershipSimulation, about: SimNode) => void,
+  injectFault: (simulation: MembershipSimulation, about: SimNode) => void,
 ): number {
   return Math.max(
     ...seeds.map((seed) => {
       const simulation = new MembershipSimulation(seed, { loss }).start(size)
       const about = simulation.nodes[seed % size]!
       simulation.run(simulation.random.between(0, 3000))
-      strike(simulation, about)
+      injectFault(simulation, about)
       const others = simulation.nodes.filter((node) => node !== about)
       return simulation.until(() => simulation.agree(about, ['dead'], others), 30_000)
     }),

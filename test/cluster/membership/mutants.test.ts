@@ -139,7 +139,7 @@ const mutants: readonly (readonly [what: string, holds: () => boolean, inject: (
         () =>
           function (this: RunningTime, clockMs) {
             this.nowMs = clockMs
-            return { late: false, judge: true }
+            return { late: false, checksTimeouts: true }
           },
       ),
   ],

@@ -18,7 +18,7 @@ export interface NetworkConditions {
   readonly breaksAfterMs: number
 }
 
-const fair: NetworkConditions = { loss: 0, latencyMs: [0.2, 2], breaksAfterMs: 15_000 }
+const defaultConditions: NetworkConditions = { loss: 0, latencyMs: [0.2, 2], breaksAfterMs: 15_000 }
 
 interface Event {
   readonly atMs: number
@@ -55,7 +55,7 @@ export class MembershipSimulation {
   ) {
     this.random = new SimulationRandom(seed)
     this.time = new SimulatedClock(this.random.fork(1))
-    this.networkConditions = { ...fair, ...networkConditions }
+    this.networkConditions = { ...defaultConditions, ...networkConditions }
     this.settings = { ...defaultMembershipSettings, ...settings }
   }
 

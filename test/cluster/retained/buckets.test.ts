@@ -32,9 +32,9 @@ test('after any changes, a bucket lists all topics with a stamp, and its hash ma
       message.stamp = stampOrNone()
       retained.set(message)
     }
-    for (let deed = 0; deed < 20; deed++) keep()
+    for (let action = 0; action < 20; action++) keep()
     retained.watch(buckets)
-    for (let deed = 0; deed < 300; deed++) {
+    for (let action = 0; action < 300; action++) {
       random.weighted<() => void>([
         [40, keep],
         [10, () => void retained.clear(random.pick(topics), stampOrNone())],
@@ -51,7 +51,7 @@ test('after any changes, a bucket lists all topics with a stamp, and its hash ma
       ])()
       const right = anew(retained)
       const told = [buckets.size, ...buckets.root].join()
-      expect(told, `seed ${seed}, deed ${deed}`).toBe([right.size, ...right.root].join())
+      expect(told, `seed ${seed}, deed ${action}`).toBe([right.size, ...right.root].join())
     }
     const right = anew(retained)
     expect([...buckets.hashes]).toEqual([...right.hashes])

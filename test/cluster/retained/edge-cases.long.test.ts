@@ -294,7 +294,7 @@ describe('an invalid frame closes the link', () => {
     const { cluster, a, b } = two()
     cluster.link(a, b)
     for (let i = 0; i < 2000; i++) a.publish(`t/${i}`, 'x'.repeat(2000), Infinity, () => true)
-    const ask = (): void => {
+    const wantsAnswer = (): void => {
       for (let bucket = 0; bucket < 1024; bucket++) {
         const writer = new RecordWriter()
         writer.u16(bucket)
@@ -302,7 +302,7 @@ describe('an invalid frame closes the link', () => {
         a.replication.frame('n1', FrameType.retainedBucket, new RecordReader().over(writer.view(), 0, writer.length))
       }
     }
-    expect(ask).toThrow(WireError)
+    expect(wantsAnswer).toThrow(WireError)
   })
 
   test('ignores frames of later versions, and of nodes without a link', () => {

@@ -32,8 +32,8 @@ function live(seed: number): string[] {
     const text = random.chance(0.3) ? '' : `${texts++}`
     if (replica.running) cluster.publish(replica, topic, text, random.chance(0.15) ? random.pick([1, 5, 20]) : Infinity)
   }
-  const deeds = 200
-  for (let deed = 0; deed < deeds; deed++)
+  const actions = 200
+  for (let action = 0; action < actions; action++)
     random.weighted<() => void>([
       [40, publish],
       [25, () => cluster.run(random.between(0, 30))],

@@ -13,13 +13,13 @@ import { Machine } from './machine.ts'
 
 // Clusters in one thread. Only clock, network and disks are simulated.
 
-type Keeping = NonNullable<BrokerCoreOptions['durabilityPolicy']>
+type DurabilityPolicy = NonNullable<BrokerCoreOptions['durabilityPolicy']>
 
 export interface TestClusterOptions {
   readonly stores?: 'disk' | 'memory'
   readonly settings?: Partial<ClusterSettings>
   readonly limits?: Partial<Limits>
-  readonly keeping?: Keeping
+  readonly keeping?: DurabilityPolicy
   /** Whether clients must log in. All log-ins succeed. */
   readonly logIns?: boolean
   readonly networkConditions?: NetworkConditions
@@ -51,7 +51,7 @@ export interface NetworkConditions {
   readonly spikeProbability: number
 }
 
-const calm: NetworkConditions = { latencyMs: [1, 1], syncMs: [1, 1], spikeProbability: 0 }
+const defaultConditions: NetworkConditions = { latencyMs: [1, 1], syncMs: [1, 1], spikeProbability: 0 }
 
 /** Machines and the network between them. */
 export class TestCluster {
@@ -64,7 +64,7 @@ export class TestCluster {
   readonly #cuts = new Set<string>()
   readonly #flaps = new Map<string, number>()
   readonly #networkConditions: NetworkConditions
-  readonly #weatherDice: SimulationRandom
+  readonly #networkRandom: SimulationRandom
   starts = 0
 
   constructor(
@@ -74,8 +74,8 @@ export class TestCluster {
   ) {
     this.random = new SimulationRandom(seed)
     this.time = new SimulatedClock(this.random.fork(1))
-    this.#networkConditions = options.networkConditions ?? calm
-    this.#weatherDice = this.random.fork(4)
+    this.#networkConditions = options.networkConditions ?? defaultConditions
+    this.#networkRandom = this.random.fork(4)
     this.crosses = options.crosses ?? (() => {})
     for (const name of names) this.add(name, options.joinsAll ? names.filter((other) => other !== name) : undefined)
     this.until(() => names.every((name) => [...this.node(name).reachable()].length === names.length - 1), 10_000)
@@ -98,17 +98,17 @@ export class TestCluster {
     return this.machine(name).cluster
   }
 
-  client(node: NodeId, id: string, wish?: SessionOptions): TestClient {
-    const client = this.dial(node, id, wish)
+  client(node: NodeId, id: string, wanted?: SessionOptions): TestClient {
+    const client = this.dial(node, id, wanted)
     this.until(() => client.state === 'connected')
     return client
   }
 
   /** Like `client`, but does not wait for CONNACK. */
-  dial(node: NodeId, id: string, wish?: SessionOptions): TestClient {
+  dial(node: NodeId, id: string, wanted?: SessionOptions): TestClient {
     const { broker, process } = this.machine(node)
     const lane = new OrderedChannel(this.time)
-    return new TestClient(id, broker, { later: (run) => lane.send(0, () => process.enter(run)) }, wish)
+    return new TestClient(id, broker, { later: (run) => lane.send(0, () => process.enter(run)) }, wanted)
   }
 
   keeper(node: NodeId, id: string, filter: string, qos: 0 | 1 | 2 = 2): TestClient {
@@ -140,7 +140,7 @@ export class TestCluster {
   }
 
   #lasts([least, most]: readonly [number, number]): number {
-    const random = this.#weatherDice
+    const random = this.#networkRandom
     return random.between(least, most) * (random.chance(this.#networkConditions.spikeProbability) ? 20 : 1)
   }
 

@@ -137,7 +137,7 @@ describe('refused links', () => {
       expect([a.recorder.lines, b.recorder.lines]).toEqual([[], []])
       expect(a.unexpectedWarnings).toContain(why)
       // Each may also receive the refusal of the other, if that arrives first.
-      for (const { unexpectedWarnings: complaints } of [a, b]) expect([1, 2]).toContain(new Set(complaints).size)
+      for (const { unexpectedWarnings: warnings } of [a, b]) expect([1, 2]).toContain(new Set(warnings).size)
       expect(net.ends.length).toBeLessThan(100)
       expect(a.links.endCounts.refused).toBeGreaterThan(3)
     })

@@ -41,11 +41,11 @@ describe('frames', () => {
     return Buffer.concat(chunks)
   }
 
-  function read(deframer: LinkFrameDecoder, chunks: Iterable<Uint8Array>): { sizes: number[]; filled: boolean } {
+  function read(decoder: LinkFrameDecoder, chunks: Iterable<Uint8Array>): { sizes: number[]; filled: boolean } {
     const sizes: number[] = []
     let filled = true
     for (const chunk of chunks)
-      deframer.decode(chunk, {
+      decoder.decode(chunk, {
         frame(bytes, start, end) {
           filled &&= bytes[start] === 0x31
           for (let at = start + 1; at < end; at++) filled &&= bytes[at] === (sizes.length & 0xff)
@@ -88,12 +88,12 @@ describe('frames', () => {
 
   test('allocate memory for received data, not for declared lengths', () => {
     const before = process.memoryUsage().arrayBuffers
-    const deframers = Array.from({ length: 1000 }, () => {
-      const deframer = new LinkFrameDecoder(1e9)
-      deframer.decode(Buffer.from('00ca9a3b31', 'hex'), { frame: () => true })
-      return deframer
+    const decoders = Array.from({ length: 1000 }, () => {
+      const decoder = new LinkFrameDecoder(1e9)
+      decoder.decode(Buffer.from('00ca9a3b31', 'hex'), { frame: () => true })
+      return decoder
     })
-    expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(deframers.length * 2000)
+    expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(decoders.length * 2000)
   })
 
   test('with an invalid length', () => {
@@ -109,9 +109,9 @@ describe('frames', () => {
     new LinkFrameDecoder(100).decode(Buffer.from('0100000031'.repeat(5), 'hex'), sink)
     expect(count).toBe(2)
     count = 0
-    const deframer = new LinkFrameDecoder(100)
-    deframer.decode(Buffer.from('0100', 'hex'), sink)
-    deframer.decode(Buffer.from(`000031${'0100000031'.repeat(5)}`, 'hex'), sink)
+    const decoder = new LinkFrameDecoder(100)
+    decoder.decode(Buffer.from('0100', 'hex'), sink)
+    decoder.decode(Buffer.from(`000031${'0100000031'.repeat(5)}`, 'hex'), sink)
     expect(count).toBe(2)
   })
 })

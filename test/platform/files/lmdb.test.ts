@@ -29,7 +29,7 @@ test('is read in key order, and not changed', () => {
   expect(keys(false)).toEqual(all)
 })
 
-test.each<[what: string, harm: (file: Buffer) => Buffer]>([
+test.each<[what: string, damage: (file: Buffer) => Buffer]>([
   ['empty', () => Buffer.alloc(0)],
   ['zeros', (file) => Buffer.alloc(file.length)],
   ['text', (file) => Buffer.alloc(file.length, 'text')],
@@ -39,8 +39,8 @@ test.each<[what: string, harm: (file: Buffer) => Buffer]>([
   ['without its first head', (file) => Buffer.from(file).fill(0, 0, 4096)],
   ['without its second head', (file) => Buffer.from(file).fill(0, 4096, 8192)],
   ['of another kind', (file) => Buffer.from(file).fill(1, 24, 28)],
-])('that is %s is refused without a crash', (_what, harm) => {
+])('that is %s is refused without a crash', (_what, damage) => {
   const file = join(index, 'data.mdb')
-  writeFileSync(file, harm(readFileSync(file)))
+  writeFileSync(file, damage(readFileSync(file)))
   expect(() => keys(true)).toThrow(DamagedIndexError)
 })

@@ -98,7 +98,7 @@ describe('reports an invalid response', () => {
 
 describe('a server that closes persistent connections', () => {
   /** Answers the first request of each connection, and closes the connection at the next one. Counts all requests. */
-  function impatient(answers = Infinity): { server: Server; asked: () => number } {
+  function closingServer(answers = Infinity): { server: Server; asked: () => number } {
     const known = new Set<unknown>()
     let asked = 0
     const server = createHttp((request, response) => {
@@ -110,7 +110,7 @@ describe('a server that closes persistent connections', () => {
   }
 
   test('answers each request', async () => {
-    const { server, asked } = impatient()
+    const { server, asked } = closingServer()
     const client = clientOf(await serve(server))
     for (let i = 0; i < 6; i++) expect((await client.post('{}')).status).toBe(200)
     await Promise.all([client.post('{}'), client.post('{}'), client.post('{}')])
@@ -118,7 +118,7 @@ describe('a server that closes persistent connections', () => {
   })
 
   test('gets a failed request a second time, and no more', async () => {
-    const { server, asked } = impatient(1)
+    const { server, asked } = closingServer(1)
     const client = clientOf(await serve(server))
     await client.post('{}')
     await expect(client.post('{}')).rejects.toThrow('socket hang up')
@@ -165,14 +165,14 @@ test('https: requires TLS 1.2, whatever the settings of the process', async () =
   try {
     // A client without a minimum TLS version can connect.
     const port = Number(new URL(url).port)
-    const spoken = await new Promise<string | null>((resolve, reject) => {
+    const protocol = await new Promise<string | null>((resolve, reject) => {
       const socket = tls.connect({ port, host: '127.0.0.1', ca: cert }, () => {
         resolve(socket.getProtocol())
         socket.destroy()
       })
       socket.once('error', reject)
     })
-    expect(spoken).toBe('TLSv1.1')
+    expect(protocol).toBe('TLSv1.1')
     await expect(clientOf(url, { ca: cert }).post('{}')).rejects.toThrow(/protocol version|unsupported protocol/)
   } finally {
     Object.assign(tls, { DEFAULT_MIN_VERSION, DEFAULT_CIPHERS })

@@ -38,7 +38,7 @@ export function publicKey(pem = newKey()): KeyObject {
 /** A log that records its lines. */
 export class RecordedLog implements Log {
   readonly all: { level: string; message: string; [field: string]: unknown }[] = []
-  readonly bell = new Condition()
+  readonly changed = new Condition()
   debug = this.#writer('debug')
   info = this.#writer('info')
   warn = this.#writer('warn')
@@ -47,12 +47,12 @@ export class RecordedLog implements Log {
   #writer(level: string) {
     return (fields: object, message: string): void => {
       this.all.push({ level, message, ...fields })
-      this.bell.notifyAll()
+      this.changed.notifyAll()
     }
   }
 
   async until(message: string): Promise<void> {
-    await this.bell.until(
+    await this.changed.until(
       () => this.all.some((line) => line.message.includes(message)),
       () => `a line with "${message}" among ${JSON.stringify(this.all)}`,
     )
@@ -68,7 +68,7 @@ export function identity(options: Partial<IdentityOptions>): Promise<NodeIdentit
 export class StreamRecorder implements StreamEvents {
   bytes = ''
   over = false
-  readonly bell = new Condition()
+  readonly changed = new Condition()
 
   constructor(
     readonly stream: Stream,
@@ -77,12 +77,12 @@ export class StreamRecorder implements StreamEvents {
 
   data(chunk: Uint8Array): void {
     this.bytes += Buffer.from(chunk).toString()
-    this.bell.notifyAll()
+    this.changed.notifyAll()
   }
 
   closed(): void {
     this.over = true
-    this.bell.notifyAll()
+    this.changed.notifyAll()
   }
 
   say(text: string): void {
@@ -90,14 +90,14 @@ export class StreamRecorder implements StreamEvents {
   }
 
   async heard(text: string): Promise<void> {
-    await this.bell.until(
+    await this.changed.until(
       () => this.bytes === text,
       () => `"${text}", and not "${this.bytes}"`,
     )
   }
 
   async gone(): Promise<void> {
-    await this.bell.until(
+    await this.changed.until(
       () => this.over,
       () => 'the end of a stream',
     )
@@ -107,7 +107,7 @@ export class StreamRecorder implements StreamEvents {
 /** A node that listens on a free port. */
 export class TestNode {
   readonly accepted: StreamRecorder[] = []
-  readonly bell = new Condition()
+  readonly changed = new Condition()
   readonly log = new RecordedLog()
   readonly net: TlsNet
   port = 0
@@ -121,7 +121,7 @@ export class TestNode {
     this.port = await this.net.listen({ host: '127.0.0.1', port: 0 }, (stream, peer) => {
       const recorder = new StreamRecorder(stream, peer)
       this.accepted.push(recorder)
-      this.bell.notifyAll()
+      this.changed.notifyAll()
       return recorder
     })
     return this
@@ -147,7 +147,7 @@ export class TestNode {
 
   /** Waits for `count` streams. @returns the last one */
   async came(count = 1): Promise<StreamRecorder> {
-    await this.bell.until(
+    await this.changed.until(
       () => this.accepted.length >= count,
       () => `${count} streams`,
     )

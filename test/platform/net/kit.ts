@@ -29,7 +29,7 @@ export function gone(socket: Socket): Promise<void> {
   })
 }
 
-interface Said {
+interface Preamble {
   /** Bytes to send first. */
   readonly first?: Uint8Array | string
   /** Headers of the WebSocket request. */
@@ -43,7 +43,7 @@ interface Said {
 export async function greeted(
   broker: TestBroker,
   transport: Transport,
-  said: Said = {},
+  said: Preamble = {},
 ): Promise<(() => void) | undefined> {
   return introduced(await dialed(broker, transport), transport, said)
 }
@@ -52,7 +52,7 @@ export async function greeted(
 export async function introduced(
   plain: Socket,
   transport: Transport,
-  { first, headers = {} }: Said = {},
+  { first, headers = {} }: Preamble = {},
 ): Promise<(() => void) | undefined> {
   if (first !== undefined) plain.write(first)
   const isSecure = transport === 'tls' || transport === 'wss'

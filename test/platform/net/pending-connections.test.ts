@@ -115,7 +115,7 @@ test('closes connections without CONNECT after the timeout, at each stage of the
   const ours = await makeCertificates()
   const broker = await startBroker({ tls: listenerTls(ours), limits: { connectSeconds: 1 } })
   const silent = await Promise.all(transports.map((transport) => dialed(broker, transport)))
-  const shaken = (await Promise.all([dialed(broker, 'tls'), dialed(broker, 'wss')])).map((socket) =>
+  const secured = (await Promise.all([dialed(broker, 'tls'), dialed(broker, 'wss')])).map((socket) =>
     connectTls({ socket, rejectUnauthorized: false }).on('error', () => {}),
   )
   const slow = await dialed(broker, 'ws')
@@ -125,7 +125,7 @@ test('closes connections without CONNECT after the timeout, at each stage of the
   const upgraded = await RawClient.open(broker, 5, 'ws')
   const half = await dialed(broker, 'tcp')
   half.write(connectBytes.subarray(0, 5))
-  await Promise.all([...silent, ...shaken, slow, posting, half].map(gone))
+  await Promise.all([...silent, ...secured, slow, posting, half].map(gone))
   await upgraded.expectClosed()
   for (const transport of transports) (await greeted(broker, transport))!()
 })

@@ -256,9 +256,9 @@ describe('joining with a token', () => {
     const { directory, a } = await issuer()
     const plain = await new TestNode(await identity({ node: 'c', directory })).listen()
     const server = createTcpServer()
-    const nobody = await serve(server)
+    const foreignServer = await serve(server)
     server.close()
-    const got = await join_('', directory.token(inAnHour()), { join: [nobody, plain.address, a.address] })
+    const got = await join_('', directory.token(inAnHour()), { join: [foreignServer, plain.address, a.address] })
     expect(got.node).toBe('d')
   })
 

@@ -82,14 +82,14 @@ for (const transport of ['tls', 'wss'] as const)
   describe(`abuse 17: client certificates over ${transport}`, () => {
     test('refuses certificates that are revoked, expired, not yet valid or from another authority', async () => {
       const hourMs = 3_600_000
-      const [revoked, expired, early, stranger] = await Promise.all([
+      const [revoked, expired, early, unknown] = await Promise.all([
         ours.issue('CN=revoked'),
         ours.issue('CN=expired', { fromMs: Date.now() - 2 * hourMs, toMs: Date.now() - hourMs }),
         ours.issue('CN=early', { fromMs: Date.now() + hourMs, toMs: Date.now() + 2 * hourMs }),
         theirs.issue('CN=device'),
       ])
       const broker = await startBroker({ tls: asking([await ours.revoke([revoked])]) })
-      for (const bad of [revoked, expired, early, stranger])
+      for (const bad of [revoked, expired, early, unknown])
         expect([bad.cert.file, await isWelcome(broker, transport, bad)]).toEqual([bad.cert.file, false])
       expect(broker.node.broker.connections).toBe(0)
       expect(await isWelcome(broker, transport, device)).toBe(true)
@@ -136,10 +136,10 @@ listeners: [{ url: '${transport}://127.0.0.1:0', tls: { cert: cert, key: key, ca
       const old = await ours.revoke([], Date.now() - 1000)
       const broker = await startBroker({ tls: asking([old]) })
       expect(await isWelcome(broker, transport, device)).toBe(false)
-      const worries = broker.log.filter(({ level }) => level === 'error')
+      const errors = broker.log.filter(({ level }) => level === 'error')
       // For both listeners.
-      expect(worries).toHaveLength(2)
-      expect(worries[0]!.message).toMatch(/^ours.crl: the revocation list of CN=ours has expired \(20/)
+      expect(errors).toHaveLength(2)
+      expect(errors[0]!.message).toMatch(/^ours.crl: the revocation list of CN=ours has expired \(20/)
       await broker.reload(asking([await ours.revoke([])]))
       expect(await isWelcome(broker, transport, device)).toBe(true)
       await broker.reload(asking([old]))

@@ -23,7 +23,7 @@ interface Lost {
   readonly groups: readonly string[]
 }
 
-const stragglerPrefix = '\0moved/'
+const relayPrefix = '\0moved/'
 
 /**
  * Messages that were lost with a disk or discarded with an evicted node, recorded for each copy in a queue. The checker
@@ -71,7 +71,7 @@ export class AllowedLosses {
       const node = clientId.startsWith(outPrefix)
         ? clientId.slice(outPrefix.length, clientId.lastIndexOf('/'))
         : undefined
-      const client = clientId.startsWith(stragglerPrefix) ? clientId.slice(stragglerPrefix.length) : clientId
+      const client = clientId.startsWith(relayPrefix) ? clientId.slice(relayPrefix.length) : clientId
       for (const copy of this.#copiesOf(session, store)) this.#lose(copy, node, client)
       if (clientId.startsWith('\0')) continue
       clients.add(clientId)

@@ -20,7 +20,7 @@ export class Checker {
     const { sessions, publications } = this.#simulation.history
     for (const session of sessions) {
       this.#explained(session)
-      if (session.shaky) continue
+      if (session.isUncertain) continue
       this.#once(session)
       this.#inOrder(session)
     }
@@ -28,7 +28,7 @@ export class Checker {
       if (isShared(publication.topic)) this.#reachedGroups(publication)
       else this.#reached(publication)
     }
-    this.#retainedRight()
+    this.#checkRetained()
   }
 
   /** No client may receive a message without a subscription, or a discarded will. */
@@ -40,7 +40,7 @@ export class Checker {
       if (publication?.expirySeconds !== undefined && !dup)
         if (
           ms > publication.lastMs + publication.expirySeconds * 1000 + slackMs &&
-          !this.#simulation.stoodStill(publication.lastMs, ms)
+          !this.#simulation.wasPaused(publication.lastMs, ms)
         )
           this.#fail(
             'expired',
@@ -53,10 +53,10 @@ export class Checker {
       const asked = (one: SessionHistory) =>
         one.subscriptions.some(
           ({ filter, maybeFrom, overFrom }) =>
-            maybeFrom <= seq && (session.shaky || sentSeq < overFrom) && matches(filter, topic),
+            maybeFrom <= seq && (session.isUncertain || sentSeq < overFrom) && matches(filter, topic),
         )
       const others = session.client.simulation.history.sessions.filter(({ client }) => client === session.client)
-      if (!asked(session) && !(session.shaky && others.some(asked)) && !isLate(session.before, publication))
+      if (!asked(session) && !(session.isUncertain && others.some(asked)) && !isLate(session.before, publication))
         this.#fail('not subscribed', `something on ${topic} came to ${nameOf(session)}`)
     }
   }
@@ -77,12 +77,14 @@ export class Checker {
     for (const [publication, all] of copies) {
       const exact = all.filter(({ qos }) => qos === 2).length
       const { losses } = this.#simulation
-      const isTwofold =
+      const isDuplicate =
         wentToBoth(publication) || !this.#simulation.survives(publication) || losses.broughtBack.has(publication)
-      if (exact > 1 && !isTwofold) this.#fail('exactly once', `${about(session, publication)} came ${exact} times`)
+      if (exact > 1 && !isDuplicate) this.#fail('exactly once', `${about(session, publication)} came ${exact} times`)
       const fresh = all.filter(({ dup, qos }) => !dup && qos === 1).length
       const isExcused =
-        isTwofold || this.#simulation.crashes > 0 || this.#movedWhileApart(session, publication.sentMs, all.at(-1)!.ms)
+        isDuplicate ||
+        this.#simulation.crashes > 0 ||
+        this.#movedWhileApart(session, publication.sentMs, all.at(-1)!.ms)
       if (!isExcused && fresh > (publication.qos === 1 ? publication.sends : 1))
         this.#fail('MQTT-3.3.1-1', `${about(session, publication)} came ${fresh} times without DUP`)
     }
@@ -140,7 +142,7 @@ export class Checker {
     if (publication.qos < 2 || wentToBoth(publication)) return
     for (const group of ['g', 'h']) {
       const members = got.filter(
-        ({ shaky, subscriptions }) => !shaky && subscriptions.every((one) => one.group === group),
+        ({ isUncertain, subscriptions }) => !isUncertain && subscriptions.every((one) => one.group === group),
       )
       const copies = members.flatMap(({ deliveries }) =>
         deliveries.filter((copy) => copy.publication === publication && !copy.repeated),
@@ -154,7 +156,7 @@ export class Checker {
   #isPromised(publication: Publication): boolean {
     if (publication.isEmpty || publication.refused || !this.#simulation.survives(publication)) return false
     // With two sessions of its publisher, one of them may treat the packet id as a duplicate.
-    if (publication.qos === 2 && !publication.isWill && publication.session.shaky) return false
+    if (publication.qos === 2 && !publication.isWill && publication.session.isUncertain) return false
     if (publication.expirySeconds !== undefined && publication.expirySeconds < lasting) return false
     return publication.isWill
       ? publication.isDue && !publication.isWithdrawn && !this.#simulation.losses.wills.has(publication)
@@ -162,7 +164,7 @@ export class Checker {
   }
 
   /** A retained message must not be one that was certainly replaced. */
-  #retainedRight(): void {
+  #checkRetained(): void {
     const { history, hasSkew, losses, present } = this.#simulation
     if (hasSkew) return
     const [node] = present
@@ -201,21 +203,21 @@ export class Checker {
 
 /** Two independent sessions of its publisher may each have published it. */
 function wentToBoth({ session, sends }: Publication): boolean {
-  return session.shaky && sends > 1
+  return session.isUncertain && sends > 1
 }
 
 /** Messages for an unreachable node are only for subscribers that still exist when it returns. */
 function holds({ session, certainTo }: SubscriptionHistory): boolean {
-  if (certainTo !== Infinity || session.shaky) return false
-  return session.alive || session.heir !== undefined
+  if (certainTo !== Infinity || session.isUncertain) return false
+  return session.alive || session.successor !== undefined
 }
 
 /** Whether this session, or one that replaced it, received the message. */
 function cameTo(session: SessionHistory, publication: Publication): boolean {
-  for (let one: SessionHistory | undefined = session; one; one = one.heir) {
+  for (let one: SessionHistory | undefined = session; one; one = one.successor) {
     if (one.deliveries.some((copy) => copy.publication === publication)) return true
     // The client has ended the session.
-    if (!one.alive && one.heir === undefined) return true
+    if (!one.alive && one.successor === undefined) return true
   }
   return false
 }

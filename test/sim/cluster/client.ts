@@ -28,14 +28,14 @@ interface Request {
   readonly cmd: 'suback' | 'unsuback'
   readonly subscriptions: readonly SubscriptionHistory[]
   readonly sentMs: number
-  readonly witnesses: Witnesses
+  readonly reachedNodes: ReachedNodes
 }
 
 /** The nodes that can learn of a change at a node, with the number of link failures so far. */
-type Witnesses = ReadonlyMap<NodeId, number>
+type ReachedNodes = ReadonlyMap<NodeId, number>
 
 /** An earlier connection. Session expiry and will delay count from its end. */
-interface Former {
+interface EarlierConnection {
   readonly wire: Wire
   /** A will with a delay that was not discarded. */
   readonly will: Publication | undefined
@@ -44,9 +44,9 @@ interface Former {
 
 const windowMessages = 20
 /** After this time all nodes know of a new session. */
-const rumourMs = 200
+const claimSpreadMs = 200
 /** The tolerance for anything that happens after a timeout. */
-const tardyMs = 2500
+const toleranceMs = 2500
 
 /**
  * A client that follows the MQTT standard and connects to different nodes. Its callers decide which packets it sends.
@@ -74,11 +74,11 @@ export class SimulatedClient implements WireEvents {
   #mayBeLeft = false
   #will: Publication | undefined
   #willDelayMs = 0
-  #former: Former | undefined
+  #earlier: EarlierConnection | undefined
   #enteredMs = 0
   /** When it was last accepted. */
-  #letInMs = -Infinity
-  #witnesses: Witnesses = new Map()
+  #acceptedMs = -Infinity
+  #reachedNodes: ReachedNodes = new Map()
   readonly #outbound = new Map<number, Flight>()
   readonly #unreleased = new Map<number, Publication | undefined>()
   readonly #requests = new Map<number, Request>()
@@ -111,12 +111,12 @@ export class SimulatedClient implements WireEvents {
 
   // ── actions ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Connects to a running node. @param ghostly abandons the current connection without closing it */
-  connect(node: NodeId, { clean, will }: ConnectOptions, ghostly = false): void {
+  /** Connects to a running node. @param abandons abandons the current connection without closing it */
+  connect(node: NodeId, { clean, will }: ConnectOptions, abandons = false): void {
     const { simulation, options } = this
     const { id, version, expirySeconds } = options
-    if (this.wire?.accepted) this.#formerly(this.wire)
-    this.abandon(ghostly)
+    if (this.wire?.accepted) this.#rememberConnection(this.wire)
+    this.abandon(abandons)
     this.#wantsClean ||= clean || expirySeconds === 0
     this.#mayBeCleaned ||= this.#cleans
     this.#leaving = false
@@ -130,11 +130,11 @@ export class SimulatedClient implements WireEvents {
     this.#passes = false
     this.#cleans ||= this.#wantsClean
     // An abandoned CONNECT may arrive late and end the newer session.
-    this.session.shaky ||= this.#mayBeCleaned
+    this.session.isUncertain ||= this.#mayBeCleaned
     this.#will = will && simulation.history.publication(this, will, true)
     this.#willDelayMs = version === 5 ? (will?.delaySeconds ?? 0) * 1000 : 0
     if (this.#will) this.#addressed(this.#will)
-    this.#witnesses = this.#whoHears()
+    this.#reachedNodes = this.#reachableNodes()
     wire.send({
       cmd: 'connect',
       clientId: id,
@@ -152,11 +152,11 @@ export class SimulatedClient implements WireEvents {
     })
   }
 
-  publish(wish: PublicationOptions): void {
+  publish(wanted: PublicationOptions): void {
     const { wire } = this
-    if (!this.online || (wish.qos > 0 && this.#outbound.size >= windowMessages)) return
-    const publication = this.simulation.history.publication(this, wish)
-    if (wish.qos === 0) return this.#send(wire!, publication, 0, false)
+    if (!this.online || (wanted.qos > 0 && this.#outbound.size >= windowMessages)) return
+    const publication = this.simulation.history.publication(this, wanted)
+    if (wanted.qos === 0) return this.#send(wire!, publication, 0, false)
     do this.#lastId = (this.#lastId % 40) + 1
     while (this.#outbound.has(this.#lastId))
     this.#outbound.set(this.#lastId, { packetId: this.#lastId, publication, released: false })
@@ -208,14 +208,14 @@ export class SimulatedClient implements WireEvents {
   }
 
   /** Abandons the current connection: it breaks, disappears without a notice, or stays open without a client. */
-  abandon(ghostly = false): void {
+  abandon(abandons = false): void {
     const { wire, simulation } = this
     if (!wire || wire.isClosed) return
     if (!wire.isIgnored) this.#leaving = false
     if (!wire.accepted) this.#mayHaveMoved()
     const wasOpen = !wire.isIgnored
     wire.isIgnored = true
-    if (ghostly) simulation.time.after(simulation.random.between(0, 3000), () => wire.link.cut(false, true), true)
+    if (abandons) simulation.time.after(simulation.random.between(0, 3000), () => wire.link.cut(false, true), true)
     else if (this.#cleans || !wire.accepted || simulation.random.chance(0.6))
       wire.link.cut(simulation.random.chance(0.5), simulation.random.chance(0.5))
     else wire.link.vanish()
@@ -226,7 +226,7 @@ export class SimulatedClient implements WireEvents {
   #mayHaveMoved(): void {
     this.#mayHaveBegun = true
     this.session.homes.add(this.node)
-    const informed = this.#stillHear(this.#witnesses)
+    const informed = this.#stillReachable(this.#reachedNodes)
     for (const subscription of this.session.subscriptions)
       subscription.informed = new Set([...subscription.informed].filter((node) => informed.has(node)))
   }
@@ -240,16 +240,16 @@ export class SimulatedClient implements WireEvents {
     const isKnown = session.subscriptions.some(({ informed }) => informed.has(node))
     // With `absentOwner: fresh`, it may create one even though it knows of the other.
     const isSecond = isElsewhere && (session.subscriptions.length === 0 || simulation.mayBeginAfresh)
-    if (isSecond || (session.subscriptions.length > 0 && !isKnown)) session.shaky = true
+    if (isSecond || (session.subscriptions.length > 0 && !isKnown)) session.isUncertain = true
   }
 
   /** The session was lost with its disk. */
-  bereft(): void {
+  sessionLost(): void {
     const { session } = this
     this.#begin()
     this.session.before = session
     // There may be an older session, from concurrent connections or a partition.
-    this.session.shaky = session.shaky
+    this.session.isUncertain = session.isUncertain
     this.#known = false
     this.#mayHaveBegun = true
   }
@@ -329,24 +329,24 @@ export class SimulatedClient implements WireEvents {
     if (present && !this.#known && this.#attempts === 1 && !this.#mayHaveBegun)
       this.fail('MQTT-3.2.2-2', 'a session is present for a new client')
     const isNew = !present || !this.#known
-    if (present && this.#isOlder()) this.session.shaky = true
+    if (present && this.#isOlder()) this.session.isUncertain = true
     this.session.homes.add(this.node)
-    const informed = this.#stillHear(this.#witnesses)
+    const informed = this.#stillReachable(this.#reachedNodes)
     // A node that was down or has just started may have an earlier session, which a clean start did not end.
     const isAlone = informed.size < this.simulation.nodes.length
-    if (!present && isAlone && (this.#known || this.#attempts > 1)) this.session.shaky = true
-    if (present && this.#isOutdated(informed)) this.session.shaky = true
+    if (!present && isAlone && (this.#known || this.#attempts > 1)) this.session.isUncertain = true
+    if (present && this.#isOutdated(informed)) this.session.isUncertain = true
     // Messages of the earlier session move to the one that starts after the clean one.
-    if (isNew && !this.#wantsClean && this.#mayBeLeft) this.session.shaky = true
+    if (isNew && !this.#wantsClean && this.#mayBeLeft) this.session.isUncertain = true
     const nowMs = this.simulation.time.now()
-    if (this.#wantsClean) this.#mayBeLeft = isAlone || nowMs - this.#letInMs < rumourMs
+    if (this.#wantsClean) this.#mayBeLeft = isAlone || nowMs - this.#acceptedMs < claimSpreadMs
     if (this.#wantsClean && this.#mayBeLeft) this.#mayHaveBegun = true
-    this.#letInMs = nowMs
-    if (present && this.#attempts > 1 && this.simulation.mayBeginAfresh) this.session.shaky = true
+    this.#acceptedMs = nowMs
+    if (present && this.#attempts > 1 && this.simulation.mayBeginAfresh) this.session.isUncertain = true
     // The previous session may have expired, and an abandoned CONNECT may have created this one.
-    if (present && this.#attempts > 1 && this.#mayHaveExpired()) this.session.shaky = true
-    if (this.#former && this.#attempts === 1) this.#inTime(this.#former, present)
-    this.#former = undefined
+    if (present && this.#attempts > 1 && this.#mayHaveExpired()) this.session.isUncertain = true
+    if (this.#earlier && this.#attempts === 1) this.#inTime(this.#earlier, present)
+    this.#earlier = undefined
     this.#passes = this.#isBrief
     this.#known = !this.#passes
     this.#cleans = false
@@ -367,33 +367,33 @@ export class SimulatedClient implements WireEvents {
     }
   }
 
-  #formerly(wire: Wire): void {
+  #rememberConnection(wire: Wire): void {
     const isDelayed = this.#willDelayMs > 0 && !this.#leaving
     const will = isDelayed ? this.#will : undefined
-    this.#former = { wire, will, willDelayMs: this.#willDelayMs }
+    this.#earlier = { wire, will, willDelayMs: this.#willDelayMs }
   }
 
   /** A session ends at its expiry, and a delayed will is published in time or not at all [MQTT-3.1.3-9]. */
-  #inTime({ wire, will, willDelayMs }: Former, present: boolean): void {
+  #inTime({ wire, will, willDelayMs }: EarlierConnection, present: boolean): void {
     const { simulation, options, session } = this
     // A node that was stopped, cut off or restarted may have noticed the end of the connection late.
     const nowMs = simulation.time.now()
     const { brokenSeq, brokenMs, overMs } = wire.link
-    if (simulation.stoodStill(brokenMs, nowMs) || simulation.crashSeq >= brokenSeq || this.#mayHaveBegun) return
+    if (simulation.wasPaused(brokenMs, nowMs) || simulation.crashSeq >= brokenSeq || this.#mayHaveBegun) return
     const awayMs = this.#enteredMs - overMs
     const { expirySeconds, version } = options
-    if (present && version === 5 && awayMs > expirySeconds * 1000 + tardyMs)
+    if (present && version === 5 && awayMs > expirySeconds * 1000 + toleranceMs)
       this.fail('session expired', `it was there ${Math.round(awayMs)} ms after its connection`)
     if (will === undefined) return
     if (present && nowMs - overMs < willDelayMs - 10) will.isWithdrawn = true
-    else if (awayMs > willDelayMs + tardyMs && session.lasting) will.isDue = true
+    else if (awayMs > willDelayMs + toleranceMs && session.lasting) will.isDue = true
   }
 
   /** Whether it was offline for longer than its session expiry. Unknown if it was never accepted. */
   #mayHaveExpired(): boolean {
     const { expirySeconds, version } = this.options
     if (this.isLasting || version !== 5) return false
-    const former = this.#former
+    const former = this.#earlier
     return former === undefined || this.simulation.time.now() - former.wire.link.brokenMs >= expirySeconds * 1000
   }
 
@@ -423,15 +423,15 @@ export class SimulatedClient implements WireEvents {
     const { session, simulation } = this
     if (!this.#known) {
       // An earlier CONNECT may have created one elsewhere.
-      if (this.#attempts > 1) session.shaky = true
+      if (this.#attempts > 1) session.isUncertain = true
       return
     }
     const sure =
-      session.lasting && !session.shaky && session.subscriptions.some(({ informed }) => informed.has(this.node))
+      session.lasting && !session.isUncertain && session.subscriptions.some(({ informed }) => informed.has(this.node))
     if (sure && !simulation.mayBeginAfresh) this.fail('session lost', `life ${session.number}`)
     this.#begin()
-    session.heir = this.session
-    this.session.shaky = true
+    session.successor = this.session
+    this.session.isUncertain = true
   }
 
   #delivery(wire: Wire, packet: Received): void {
@@ -492,20 +492,20 @@ export class SimulatedClient implements WireEvents {
         continue
       }
       subscription.certainFrom = time.seq
-      subscription.informed = inTime ? this.#stillHear(request.witnesses) : new Set([this.node])
+      subscription.informed = inTime ? this.#stillReachable(request.reachedNodes) : new Set([this.node])
     }
   }
 
   // ── expected state ─────────────────────────────────────────────────────────────────────────────────────────────
 
-  #whoHears(): Witnesses {
+  #reachableNodes(): ReachedNodes {
     const { simulation, node } = this
     const heard = [...simulation.live(node)].filter((other) => !simulation.cluster.apart(node, other))
     return new Map(heard.map((other) => [other, simulation.cluster.flaps(node, other)]))
   }
 
-  #stillHear(before: Witnesses): Set<NodeId> {
-    const now = this.#whoHears()
+  #stillReachable(before: ReachedNodes): Set<NodeId> {
+    const now = this.#reachableNodes()
     const all = [...before].filter(([other, flaps]) => now.get(other) === flaps)
     return new Set([this.node, ...all.map(([other]) => other)])
   }
@@ -543,8 +543,8 @@ export class SimulatedClient implements WireEvents {
   #request(cmd: 'suback' | 'unsuback', subscriptions: readonly SubscriptionHistory[]): number {
     do this.#lastRequest = this.#lastRequest === 160 ? 101 : this.#lastRequest + 1
     while (this.#requests.has(this.#lastRequest))
-    const witnesses = this.#whoHears()
-    this.#requests.set(this.#lastRequest, { cmd, subscriptions, sentMs: this.simulation.time.now(), witnesses })
+    const reachedNodes = this.#reachableNodes()
+    this.#requests.set(this.#lastRequest, { cmd, subscriptions, sentMs: this.simulation.time.now(), reachedNodes })
     this.wire!.expectAck(cmd, this.#lastRequest)
     return this.#lastRequest
   }

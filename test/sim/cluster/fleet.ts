@@ -116,9 +116,9 @@ export class ClientFleet {
         entering.set(client, simulation.time.now())
         this.#enter(client)
       }
-      const unrest = simulation.unrest()
-      if (unrest === undefined) return
-      if (slices > 600) simulation.fail('rest', unrest)
+      const activity = simulation.activity()
+      if (activity === undefined) return
+      if (slices > 600) simulation.fail('rest', activity)
     }
   }
 
@@ -183,16 +183,16 @@ export class ClientFleet {
   #publish(client: SimulatedClient): void {
     if (!client.online && !client.isEntering) return this.#enter(client)
     for (let count = this.#random.pick([1, 1, 3, 12]); count > 0; count--)
-      client.publish(this.#expiring(client, this.#wish()))
+      client.publish(this.#expiring(client, this.#publicationOptions()))
   }
 
-  #expiring({ options }: SimulatedClient, wish: PublicationOptions): PublicationOptions {
+  #expiring({ options }: SimulatedClient, wanted: PublicationOptions): PublicationOptions {
     const { expires } = this.#profile
-    if (expires === 0 || wish.retain || options.version < 5 || this.#random.below(100) >= expires) return wish
-    return { ...wish, expirySeconds: this.#random.pick([1, 3, lasting]) }
+    if (expires === 0 || wanted.retain || options.version < 5 || this.#random.below(100) >= expires) return wanted
+    return { ...wanted, expirySeconds: this.#random.pick([1, 3, lasting]) }
   }
 
-  #wish(): PublicationOptions {
+  #publicationOptions(): PublicationOptions {
     const random = this.#random
     const { retains, sharedSubscriptions } = this.#profile
     const retain = random.below(100) < retains
@@ -211,17 +211,17 @@ export class ClientFleet {
     else client.subscribe(random.pick(filters), random.pick([0, 1, 1, 2, 2, 2]), random.chance(0.5))
   }
 
-  #enter(client: SimulatedClient, ghostly = false, clean = false): void {
+  #enter(client: SimulatedClient, abandons = false, clean = false): void {
     const simulation = this.#simulation
     const random = this.#random
     const home = simulation.nodes[simulation.clients.indexOf(client) % simulation.nodes.length]
     const open = simulation.nodes.filter((node) => simulation.isOpen(node) && (this.#profile.move > 0 || node === home))
     if (open.length === 0) return
-    const hasWill = !ghostly && !simulation.isQuiet && random.below(100) < this.#profile.wills
+    const hasWill = !abandons && !simulation.isQuiet && random.below(100) < this.#profile.wills
     const topic = random.pick(topics)
     const will = { topic, qos: random.pick([1, 2] as const), retain: random.chance(0.2), isEmpty: false }
     const delaySeconds = random.pick([0, 0, 1, 3])
-    client.connect(random.pick(open), { clean, ...(hasWill && { will: { ...will, delaySeconds } }) }, ghostly)
+    client.connect(random.pick(open), { clean, ...(hasWill && { will: { ...will, delaySeconds } }) }, abandons)
   }
 
   #leave(client: SimulatedClient): void {
@@ -257,7 +257,7 @@ export class ClientFleet {
     if (isCut) simulation.run(random.pick([0, 500, 3000]))
     for (let at = 0; at < messages; at++) {
       const publisher = random.pick(simulation.clients)
-      if (publisher.online) publisher.publish(this.#expiring(publisher, this.#wish()))
+      if (publisher.online) publisher.publish(this.#expiring(publisher, this.#publicationOptions()))
       if (at === killedAt) simulation.crash(victim, 'kill', random.chance(0.3))
       if (move > 0 && random.chance(0.05)) this.#enter(random.pick(simulation.clients))
       simulation.run(random.between(0, 2))

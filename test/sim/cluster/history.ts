@@ -48,9 +48,9 @@ export interface SessionHistory {
   /** The client expects the session to exist. */
   alive: boolean
   /** The client may have two sessions, so deliveries to this one are not guaranteed. */
-  shaky: boolean
+  isUncertain: boolean
   /** The session that replaced this one while the cluster could not reach it; it receives the queued messages. */
-  heir: SessionHistory | undefined
+  successor: SessionHistory | undefined
   /** The previous session, which was lost with its disk; messages still in transit arrive here. */
   before: SessionHistory | undefined
   /** The nodes that have owned it. */
@@ -105,10 +105,10 @@ export class ClusterHistory {
     this.#time = time
   }
 
-  publication(by: SimulatedClient, wish: PublicationOptions, isWill = false): Publication {
+  publication(by: SimulatedClient, wanted: PublicationOptions, isWill = false): Publication {
     const number = this.publications.length
     const id = `m${number}`
-    const { topic, qos, retain, isEmpty, expirySeconds } = wish
+    const { topic, qos, retain, isEmpty, expirySeconds } = wanted
     const publication: Publication = {
       ...{ id, number, by, session: by.session, topic, qos, retain, isEmpty, isWill },
       payload: isEmpty ? Buffer.alloc(0) : payloadOf(id, 1 + ((number * 7) % 60)),
@@ -151,8 +151,8 @@ export class ClusterHistory {
       number,
       lasting,
       alive: true,
-      shaky: false,
-      heir: undefined,
+      isUncertain: false,
+      successor: undefined,
       before: undefined,
       homes,
       subscriptions: [],

@@ -336,7 +336,7 @@ const mutants: readonly Mutant[] = [
         (evict) =>
           function (this: Forwarding, node) {
             for (const other of this.nodes())
-              if (other.node !== node) for (const stream of other.streams) stream.giveUp()
+              if (other.node !== node) for (const stream of other.streams) stream.dropAll()
             return evict.call(this, node)
           },
       ),

@@ -30,7 +30,7 @@ export class Operator {
     simulation.print(`the disk of ${node} is lost`)
     simulation.inspect(node, (found, store) => {
       const clients = simulation.losses.disk(found, store)
-      const others = this.#living.map((other) => simulation.machine(other).broker)
+      const others = this.#runningNodes.map((other) => simulation.machine(other).broker)
       for (const message of unpacked(found.retained))
         simulation.losses.onlyRetained(
           node,
@@ -39,7 +39,7 @@ export class Operator {
         )
       for (const client of simulation.clients) {
         const { id } = client.options
-        if (clients.has(id) && !others.some(({ sessions }) => sessions.get(id))) client.bereft()
+        if (clients.has(id) && !others.some(({ sessions }) => sessions.get(id))) client.sessionLost()
       }
     })
     simulation.machine(node).replaceDisk()
@@ -49,7 +49,7 @@ export class Operator {
   /** Asks one node after the other to evict a node, until one accepts. */
   evict(node: NodeId): void {
     const simulation = this.#simulation
-    for (const other of this.#living) {
+    for (const other of this.#runningNodes) {
       if (other === node) continue
       const control = this.#controls.get(other)!
       const before = this.#evictions.get(control)!
@@ -82,7 +82,7 @@ export class Operator {
 
   /** Whether all running nodes have evicted the node. */
   isForgotten(node: NodeId): boolean {
-    const living = this.#living.filter((other) => other !== node)
+    const living = this.#runningNodes.filter((other) => other !== node)
     const knows = (other: NodeId) =>
       this.#simulation
         .machine(other)
@@ -119,7 +119,7 @@ export class Operator {
     forwarding.evict = (other) => {
       // Messages for a node that has left by itself may not be discarded, so they do not count as allowed losses.
       const isEvicted = cluster.membership.state(other) !== 'left'
-      const held = isEvicted ? losses.givesUp(forwarding.known(other), store) : 0
+      const held = isEvicted ? losses.givesUp(forwarding.findQueue(other), store) : 0
       if (isEvicted) {
         this.#givenUp.set(other, (this.#givenUp.get(other) ?? new Set()).add(node))
         losses.forgets(node, other, this.#simulation.time.seq)
@@ -138,7 +138,7 @@ export class Operator {
     }
   }
 
-  get #living(): readonly NodeId[] {
+  get #runningNodes(): readonly NodeId[] {
     return this.#simulation.nodes.filter((node) => this.#simulation.machine(node).isUp)
   }
 }

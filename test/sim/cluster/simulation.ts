@@ -33,7 +33,7 @@ const clientLatencyMs = 2
 /** How long a node may wait for the session of a client, plus a tolerance. */
 const patienceMs = 9000
 /** The time that delayed traffic needs after a pause. */
-const thawMs = 1000
+const catchUpMs = 1000
 
 interface Period {
   readonly fromMs: number
@@ -60,12 +60,12 @@ export class ClusterSimulation {
   /** The number of crashed machines. */
   crashes = 0
   /** The event numbers of the last crash and the last power failure. */
-  fellSeq = -1
+  crashedSeq = -1
   powerSeq = -1
   /** The event number of the last crash of a machine with data. */
   crashSeq = -1
   /** Periods in which a node was stopped or a link was down, so that traffic may have been delayed. */
-  readonly #standstills: Period[] = []
+  readonly #pauses: Period[] = []
   readonly #outages: (Period & { readonly node: NodeId })[] = []
   /** In the fault-free phase no message may be lost. */
   isQuiet = false
@@ -166,7 +166,7 @@ export class ClusterSimulation {
     this.print(`${node} crashes: ${how}`)
     this.#outages.push({ node, fromMs: this.time.now(), toMs: Infinity })
     this.crashes++
-    this.fellSeq = this.time.seq
+    this.crashedSeq = this.time.seq
     if (!isEmpty) this.crashSeq = this.time.seq
     if (how === 'power') {
       this.powerSeq = this.time.seq
@@ -235,7 +235,7 @@ export class ClusterSimulation {
   survives({ topic, sentSeq }: Publication): boolean {
     const rule = this.#classes.find(({ filter }) => matches(filter, topic))
     if (rule === undefined || rule.durability === 'fsync') return true
-    return sentSeq > (rule.durability === 'os' ? this.powerSeq : this.fellSeq)
+    return sentSeq > (rule.durability === 'os' ? this.powerSeq : this.crashedSeq)
   }
 
   stop(node: NodeId): void {
@@ -272,22 +272,22 @@ export class ClusterSimulation {
   }
 
   /** Whether any node was stopped during this period. */
-  stoodStill(fromMs: number, toMs: number): boolean {
-    return this.#standstills.some((still) => still.fromMs <= toMs && fromMs <= still.toMs + thawMs)
+  wasPaused(fromMs: number, toMs: number): boolean {
+    return this.#pauses.some((still) => still.fromMs <= toMs && fromMs <= still.toMs + catchUpMs)
   }
 
   /** Whether a node had no link to another one during this period. */
   wasApart(fromMs: number, toMs: number): boolean {
-    const overlaps = (outage: Period): boolean => outage.fromMs <= toMs && fromMs <= outage.toMs + thawMs
-    return this.stoodStill(fromMs, toMs) || this.#outages.some(overlaps)
+    const overlaps = (outage: Period): boolean => outage.fromMs <= toMs && fromMs <= outage.toMs + catchUpMs
+    return this.wasPaused(fromMs, toMs) || this.#outages.some(overlaps)
   }
 
   #stands(): void {
-    if (this.#standstills.at(-1)?.toMs !== Infinity) this.#standstills.push({ fromMs: this.time.now(), toMs: Infinity })
+    if (this.#pauses.at(-1)?.toMs !== Infinity) this.#pauses.push({ fromMs: this.time.now(), toMs: Infinity })
   }
 
   #goesOn(): void {
-    const last = this.#standstills.at(-1)
+    const last = this.#pauses.at(-1)
     const stands = this.cluster.isCut || this.nodes.some((node) => this.machine(node).process.isStopped)
     if (last && !stands) last.toMs = Math.min(last.toMs, this.time.now())
   }
@@ -319,7 +319,7 @@ export class ClusterSimulation {
     if (publication.qos === 0) return []
     const must: SubscriptionHistory[] = []
     for (const { session } of this.clients) {
-      if (!session.lasting || session.shaky || !session.alive) continue
+      if (!session.lasting || session.isUncertain || !session.alive) continue
       for (const subscription of session.subscriptions)
         if (
           subscription.qos > 0 &&
@@ -350,7 +350,7 @@ export class ClusterSimulation {
   // ── final checks ───────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Describes pending activity and differences between nodes; undefined if there are none. */
-  unrest(): string | undefined {
+  activity(): string | undefined {
     const waiting = this.clients.filter(({ settled }) => !settled).map(({ options }) => options.id)
     if (waiting.length > 0) return `not settled: ${waiting.join()}`
     // An abandoned CONNECT may still create a session.
@@ -358,7 +358,7 @@ export class ClusterSimulation {
     this.#connecting = this.#connecting.filter(({ wire, sinceMs }) => !wire.accepted && nowMs - sinceMs < patienceMs)
     if (this.#connecting.some(({ wire }) => wire.isIgnored)) return 'a CONNECT that was given up is under way'
     for (const node of this.present) {
-      const why = this.#unrestOf(node)
+      const why = this.#activityOf(node)
       if (why !== undefined) return `${node}: ${why}`
     }
     for (const { options, node } of this.clients) {
@@ -368,7 +368,7 @@ export class ClusterSimulation {
     return undefined
   }
 
-  #unrestOf(node: NodeId): string | undefined {
+  #activityOf(node: NodeId): string | undefined {
     const { broker, cluster } = this.machine(node)
     if (this.operator.evicted.has(node)) return 'was given up, and has to be started again'
     if ([...cluster.reachable()].length < this.present.length - 1) return `sees only ${[...cluster.reachable()].join()}`
@@ -378,7 +378,7 @@ export class ClusterSimulation {
     }
     for (const to of cluster.forwarding.nodes()) {
       if (to.messages > 0 || to.pending > 0) return `${to.messages} messages wait for ${to.node}`
-      if (to.storing && !to.gone) return `writes down what is for ${to.node}`
+      if (to.storing && !to.isEvicted) return `writes down what is for ${to.node}`
     }
     for (const other of this.operator.lost) {
       const known = cluster.status().find((status) => status.node === other)
