@@ -75,7 +75,7 @@ function patternLine(rest: string, place: Statement['place'], text: string): Sta
 
 function accessOf(rest: string): { allows: boolean; actions: number; topic: string } {
   const [word, more] = firstWord(rest)
-  if (word === '') throw new Error('which topic?')
+  if (word === '') throw new Error('the topic is missing')
   // A single word is the topic, even "read".
   const access = more === '' ? 'readwrite' : word
   const actions = accesses.get(access)
@@ -90,7 +90,7 @@ function accessOf(rest: string): { allows: boolean; actions: number; topic: stri
 
 function userOf(rest: string): string {
   const name = rest.replace(/^ +/, '')
-  if (name === '') throw new Error('which user?')
+  if (name === '') throw new Error('the user name is missing')
   return name
 }
 

@@ -36,7 +36,7 @@ export class Chain {
       return 'identity' in answer ? answer : { ...answer, by: authenticator.source }
     }
     const { username, password } = credentials
-    if (username === undefined) return { denied: 'nothing to say who it is', by: undefined }
+    if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
     if (password === undefined) return { denied: 'no password', by: undefined }
     const busy = await answerOf(() => this.#decoy(username, password))
     return typeof busy === 'object' && 'denied' in busy

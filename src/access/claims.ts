@@ -20,11 +20,11 @@ const maxRules = 200
 /** @param place names the source of the rules in explanations. @returns a description of the first error, as text */
 export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, place: string): Identity | string {
   const { user, tenant, groups, permissions, expiresAt } = claimed
-  if (!isName(user)) return 'the user is no name'
-  if (tenant !== undefined && !isTenantName(tenant)) return `the tenant is no name: ${tenantNameRule}`
-  if (groups !== undefined && !isList(groups, maxGroups, isName)) return 'the groups are no list of names'
+  if (!isName(user)) return 'the user name is invalid'
+  if (tenant !== undefined && !isTenantName(tenant)) return `the tenant name is invalid: ${tenantNameRule}`
+  if (groups !== undefined && !isList(groups, maxGroups, isName)) return 'the groups are not a list of names'
   if (expiresAt !== undefined && !(typeof expiresAt === 'number' && Number.isFinite(expiresAt)))
-    return 'the end is no time in seconds'
+    return 'the expiry is not a time in seconds'
   const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
   if (typeof rules === 'string') return rules
   return {
@@ -39,11 +39,12 @@ export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, p
 
 /** Parses `[{ effect: 'allow', actions: ['publish'], topics: ['a/%c/#'] }]`. The rules apply to this user only. */
 function rulesOf(value: unknown, source: string): readonly Rule[] | string {
-  if (!Array.isArray(value) || value.length > maxRules) return `the permissions are no list of up to ${maxRules} rules`
+  if (!Array.isArray(value) || value.length > maxRules)
+    return `the permissions are not a list of up to ${maxRules} rules`
   const rules: Rule[] = []
   for (const [at, given] of value.entries()) {
     const rule = ruleOf(given, `${source}, rule ${at + 1}`)
-    if (!rule) return `rule ${at + 1} of the permissions is none`
+    if (!rule) return `rule ${at + 1} of the permissions is invalid`
     rules.push(rule)
   }
   return rules

@@ -64,7 +64,7 @@ export class HttpHook implements Authenticator {
 
   authenticate(credentials: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     const json = requestBodyOf(credentials)
-    if (json === undefined) return { denied: 'http: a password that is no text' }
+    if (json === undefined) return { denied: 'http: the password is not UTF-8' }
     const key = this.#keyOf(json)
     const known = this.#cached(key)
     if (known) return { identity: known }
@@ -73,7 +73,7 @@ export class HttpHook implements Authenticator {
     const { concurrency, waiting } = this.#settings
     if (this.#running >= concurrency && this.#queue.length >= waiting) {
       this.#refused++
-      return { denied: 'http: too many questions wait', busy: true }
+      return { denied: 'http: too many requests are waiting', busy: true }
     }
     const answer = this.#request(credentials, json, key).finally(() => this.#open.delete(key))
     this.#open.set(key, answer)
@@ -97,7 +97,7 @@ export class HttpHook implements Authenticator {
 
   #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
     const leftMs = identity.expiresAt === undefined ? Infinity : identity.expiresAt * 1000 - this.#clock.wall()
-    if (leftMs <= 0) return { denied: 'http: what it allows is over already' }
+    if (leftMs <= 0) return { denied: 'http: expiresAt is in the past' }
     const { cacheSeconds, cacheEntries } = this.#settings
     // A client id that the broker has generated will not be used again, so caching it would waste an entry.
     if (cacheSeconds === 0 || cacheEntries === 0 || idIsOurs) return { identity }
@@ -142,7 +142,7 @@ function answerOf({ status, body }: { status: number; body: Bytes }, { username 
   try {
     answer = JSON.parse(utf8.decode(body))
   } catch {
-    return { denied: 'http: the answer is no JSON' }
+    return { denied: 'http: the answer is not JSON' }
   }
   const { result, ...claimed } = (answer ?? {}) as Partial<ClaimedIdentity> & { readonly result?: unknown }
   if (result === 'ignore') return 'not-mine'

@@ -25,13 +25,13 @@ const curves = new Map([
 export function jwtKey(jwk: Jwk): JwtKey | string | undefined {
   const { kty, crv, kid, alg, use, d } = jwk
   if (use !== undefined && use !== 'sig') return undefined
-  if (d !== undefined) return 'is a private key: whoever checks tokens needs the public one only'
+  if (d !== undefined) return 'is a private key: use the public key'
   const possible = algorithmsOf(jwk)
   if (typeof possible === 'string') return possible
   const algorithms = alg === undefined ? possible : possible.filter((name) => name === alg)
   if (algorithms.length === 0) return undefined
   const members = kty === 'RSA' ? ['n', 'e'] : kty === 'EC' ? ['x', 'y'] : kty === 'OKP' ? ['x'] : ['k']
-  if (!members.every((name) => typeof jwk[name] === 'string')) return `is no key of the type ${String(kty)}`
+  if (!members.every((name) => typeof jwk[name] === 'string')) return `is not a key of the type ${String(kty)}`
   const used = Object.fromEntries(members.map((name) => [name, jwk[name]]))
   return {
     kid: typeof kid === 'string' ? kid : undefined,
@@ -69,13 +69,13 @@ export function parseJwks(text: string): readonly JwtKey[] | string {
   try {
     keys = (JSON.parse(text) as { keys?: unknown } | null)?.keys
   } catch {
-    return 'is no JSON'
+    return 'is not JSON'
   }
-  if (!Array.isArray(keys)) return 'is no JWKS: an object with a list named keys'
+  if (!Array.isArray(keys)) return 'is not a JWKS: an object with a list named keys'
   if (keys.length > maxKeys) return `has more than ${maxKeys} keys`
   const usable: JwtKey[] = []
   for (const [at, jwk] of keys.entries()) {
-    const key = typeof jwk === 'object' && jwk !== null ? jwtKey(jwk as Jwk) : 'is none'
+    const key = typeof jwk === 'object' && jwk !== null ? jwtKey(jwk as Jwk) : 'is not an object'
     if (typeof key === 'string') return `key ${at + 1} ${key}`
     if (key) usable.push(key)
   }
@@ -86,8 +86,9 @@ export function parseJwks(text: string): readonly JwtKey[] | string {
 export function secretKey(text: string): JwtKey | string {
   const secret = text.replace(/\r?\n$/, '')
   // Refuse every format of public keys, so that none is used as a secret.
-  if (/-----BEGIN|ssh-|ecdsa-|\{|"|[^\x20-\x7e]/.test(secret)) return 'is no secret of printable characters in one line'
+  if (/-----BEGIN|ssh-|ecdsa-|\{|"|[^\x20-\x7e]/.test(secret))
+    return 'is not a secret of printable characters in one line'
   const k = Buffer.from(secret).toString('base64url')
   const key = jwtKey({ kty: 'oct', k })
-  return key ?? 'is no secret'
+  return key ?? 'is not a secret'
 }

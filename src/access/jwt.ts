@@ -52,7 +52,7 @@ export class JwtAuthenticator implements Authenticator {
   authenticate({ password }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     const token = password && tokenIn(password)
     if (token === undefined) return 'not-mine'
-    return password!.length > maxTokenBytes ? { denied: 'a token that is too long' } : this.#check(token)
+    return password!.length > maxTokenBytes ? { denied: 'token: it is too long' } : this.#check(token)
   }
 
   /** @throws NoTokenLibraryError */
@@ -92,7 +92,7 @@ export class JwtAuthenticator implements Authenticator {
         if (!(fault instanceof errors.JWSSignatureVerificationFailed)) throw fault
       }
     }
-    return possible.length === 0 ? 'token: no key of ours is for it' : 'token: the signature is wrong'
+    return possible.length === 0 ? 'token: no configured key matches it' : 'token: the signature is wrong'
   }
 
   #import(load: Jose['importJWK'], key: JwtKey, alg: string): Promise<Imported> {

@@ -79,5 +79,5 @@ function parseLine(whole: string): (PasswordUser & { readonly name: string }) | 
   const name = whole.slice(0, colon).trim()
   if (!isName(name)) return 'no name before ":", or one that MQTT does not allow'
   const password = parseHash(whole.slice(colon + 1).trim())
-  return typeof password === 'string' ? `what "${name}" has ${password}` : { name, password }
+  return typeof password === 'string' ? `the value for "${name}" ${password}` : { name, password }
 }

@@ -21,9 +21,9 @@ export interface PasswordHash {
 /** @returns an error text that does not contain the hash, if its format is not supported */
 export function parseHash(text: string): PasswordHash | string {
   const fields = text.split('$')
-  if (fields[0] !== '' || fields.length < 4) return 'is no hash of a password'
+  if (fields[0] !== '' || fields.length < 4) return 'is not a password hash'
   const kind = kinds.get(fields[1]!)
-  if (!kind) return 'is a hash of a kind that is not known here: $argon2id$, $7$ and $6$ are'
+  if (!kind) return 'is a hash of an unsupported kind: use $argon2id$, $7$ or $6$'
   return kind.fault(fields) ?? new TextHash(text, kind)
 }
 
@@ -94,8 +94,8 @@ const argon2id: Kind = {
   fault(fields) {
     const [, , version, costs, salt, expected] = fields
     if (fields.length !== 6 || version !== 'v=19' || !costPattern.test(costs!))
-      return 'is no argon2id hash of version 19'
-    if (!isBase64(salt!, 8, 64) || !isBase64(expected!, 16, 128)) return 'is no argon2id hash of version 19'
+      return 'is not an argon2id hash of version 19'
+    if (!isBase64(salt!, 8, 64) || !isBase64(expected!, 16, 128)) return 'is not an argon2id hash of version 19'
     const { memoryKiB, passes, lanes } = costOf(costs!)
     // Higher values are a mistake, or an attempt to exhaust the memory.
     const fits =
@@ -135,8 +135,8 @@ const pbkdf2: Kind = {
   weak: true,
   fault(fields) {
     const [, , iterations, salt, expected] = fields
-    if (fields.length !== 5 || !/^[1-9][0-9]{0,7}$/.test(iterations!)) return 'is no hash of the kind $7$'
-    if (!isBase64(salt!, 1, 64) || !isBase64(expected!, 64, 64)) return 'is no hash of the kind $7$'
+    if (fields.length !== 5 || !/^[1-9][0-9]{0,7}$/.test(iterations!)) return 'is not a hash of the kind $7$'
+    if (!isBase64(salt!, 1, 64) || !isBase64(expected!, 64, 64)) return 'is not a hash of the kind $7$'
     return Number(iterations) > 10_000_000 ? 'is a $7$ hash with more than 10,000,000 iterations' : undefined
   },
   open: (text, fields) => pbkdf2Hash(text, Number(fields[2]), fromBase64(fields[3]!), fromBase64(fields[4]!)),
@@ -161,7 +161,7 @@ const sha512: Kind = {
   fault: (fields) =>
     fields.length === 4 && isBase64(fields[2]!, 1, 64) && isBase64(fields[3]!, 64, 64)
       ? undefined
-      : 'is no hash of the kind $6$',
+      : 'is not a hash of the kind $6$',
   open: (text, fields) => sha512Hash(text, fromBase64(fields[2]!), fromBase64(fields[3]!)),
 }
 

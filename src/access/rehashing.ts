@@ -47,7 +47,10 @@ export class Rehashing {
       await (this.#saving ??= this.#saveAll())
     } catch (fault) {
       if (!(fault instanceof BusyError))
-        this.#host.log.warn({ user: username, fault: (fault as Error).message }, 'a weak hash of a password stays')
+        this.#host.log.warn(
+          { user: username, fault: (fault as Error).message },
+          'a weak password hash could not be replaced',
+        )
     } finally {
       this.#begun.delete(username)
     }

@@ -39,7 +39,7 @@ export function parseVerifier(text: string): ScramVerifier | string {
     /^SCRAM-SHA-256\$([0-9]{4,7}):([A-Za-z0-9+/=]+)\$([A-Za-z0-9+/=]+):([A-Za-z0-9+/=]+)$/.exec(text) ?? []
   const [salt, storedKey, serverKey] = keys.map((key) => Buffer.from(key, 'base64'))
   if (!salt || storedKey?.length !== keyBytes || serverKey?.length !== keyBytes || salt.length < 8)
-    return 'is no SCRAM verifier: SCRAM-SHA-256$iterations:salt$stored:server'
+    return 'is not a SCRAM verifier: SCRAM-SHA-256$iterations:salt$stored:server'
   if (Number(iterations) < defaultIterations || Number(iterations) > 1_000_000)
     return `is a SCRAM verifier with iterations that are not from ${defaultIterations} to 1000000`
   return { iterations: Number(iterations), salt, storedKey, serverKey }
@@ -143,7 +143,7 @@ export class ScramExchange {
   final(message: Bytes): { readonly identity: Identity; readonly data: Bytes } | Denial {
     const state = this.#state
     this.#state = undefined
-    if (!state) return { denied: 'SCRAM: nothing has begun' }
+    if (!state) return { denied: 'SCRAM: client-final came before client-first' }
     const parsed = parseFinal(message)
     if (typeof parsed === 'string') return { denied: `SCRAM: ${parsed}` }
     const { user, verifier, fullNonce, header, firstMessages } = state
@@ -188,15 +188,15 @@ interface ClientFirst {
 
 function parseFirst(message: Bytes): ClientFirst | string {
   const text = textOf(message)
-  if (text === undefined) return 'client-first is no text, or too long'
+  if (text === undefined) return 'client-first is not UTF-8, or is too long'
   const [binding, authzid, name, nonce] = text.split(',')
-  if (binding?.startsWith('p=')) return 'channel binding is not known here'
+  if (binding?.startsWith('p=')) return 'channel binding is not supported'
   if ((binding !== 'n' && binding !== 'y') || authzid === undefined) return 'client-first has no header'
   // Acting on behalf of another user is not supported.
-  if (authzid !== '') return 'an authorization identity is not known here'
-  if (!name?.startsWith('n=')) return 'client-first has no user name, or an extension that we must know'
+  if (authzid !== '') return 'an authorization identity is not supported'
+  if (!name?.startsWith('n=')) return 'client-first has no user name, or has a mandatory extension'
   const user = nameOf(name.slice(2))
-  if (user === undefined) return 'the user name is none'
+  if (user === undefined) return 'the user name is invalid'
   if (!nonce?.startsWith('r=') || !nonceShape.test(nonce.slice(2))) return 'client-first has no nonce'
   const header = `${binding},,`
   return { user, bare: text.slice(header.length), header, nonce: nonce.slice(2) }
@@ -211,7 +211,7 @@ interface ClientFinal {
 
 function parseFinal(message: Bytes): ClientFinal | string {
   const text = textOf(message)
-  if (text === undefined) return 'client-final is no text, or too long'
+  if (text === undefined) return 'client-final is not UTF-8, or is too long'
   // The proof comes last. Extensions before it can be ignored.
   const end = text.lastIndexOf(',p=')
   const proofText = text.slice(end + 3)

@@ -222,7 +222,7 @@ function readUsers(document: Document, fault: ReportFault): ReadonlyMap<string, 
   }
   const seen = new Set<unknown>()
   for (const { key, value } of top.items) {
-    if (!isScalar(key) || key.value !== 'users') fault(offsetOf(key), 'unknown key: only "users" stands here')
+    if (!isScalar(key) || key.value !== 'users') fault(offsetOf(key), 'unknown key: only "users" is allowed here')
     else if (seen.size === seen.add(key.value).size) fault(offsetOf(key), listedTwice('users'))
     else if (isMap(value)) readUserMaps(document, value, users, fault)
     else if (jsOf(value, document) !== null) fault(offsetOf(value), 'users: must be a map of users')

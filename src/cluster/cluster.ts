@@ -452,10 +452,7 @@ export class ClusterNode implements Cluster {
   #evicted(node: NodeId, incarnation: number): void {
     if (node !== this.node) this.#forget(node, incarnation)
     else
-      this.#options.host.log.error(
-        { node },
-        'the cluster has given this node up: start it again, and it comes back as a new one',
-      )
+      this.#options.host.log.error({ node }, 'this node was evicted from the cluster: restart it to join as a new node')
   }
 
   /** Discards everything that is kept for or known of a node that will not return. */
@@ -501,7 +498,7 @@ export class ClusterNode implements Cluster {
   }
 }
 
-const drainingText = 'this node is being emptied'
+const drainingText = 'this node is being drained'
 
 function useAnotherServer(serverReference: string | undefined): SessionDecision {
   return { refused: Reason.serverMoved, why: drainingText, serverReference }

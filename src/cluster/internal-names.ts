@@ -38,10 +38,10 @@ const kinds = [
   [outPrefix, 'queue to node'],
   [inPrefix, 'received from node'],
   [serialPrefix, 'last message of node'],
-  [tablePrefix, 'wishes of node'],
+  [tablePrefix, 'table of node'],
   [arrivingPrefix, 'arriving session'],
-  [seenPrefix, 'what has come to'],
-  [givenPrefix, 'nodes that were given'],
+  [seenPrefix, 'messages received by'],
+  [givenPrefix, 'export of session'],
 ] as const
 /** These end with a client id, the others with a number. */
 const isOfClient = new Set<string>([arrivingPrefix, seenPrefix, givenPrefix])

@@ -62,7 +62,7 @@ const certificate = object(
       .enum(certificateNames, `must be ${certificateNames.join(', ')}`)
       .describe('Field with the user name: the common name, or a subject alternative name of this type.'),
   },
-  'a map with user: where its name stands',
+  'a map with user: the field with the user name',
 )
 
 const http = object(

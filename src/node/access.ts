@@ -92,11 +92,14 @@ export class NodeAccess {
   #reopen({ audit }: Config): void {
     const { log } = this.#host
     if (audit?.file !== this.#auditFile)
-      return log.warn({ audit }, 'the audit log has another place; that takes effect at the next start')
+      return log.warn({ audit }, 'the path of the audit log has changed; that takes effect at the next start')
     try {
       this.#file?.reopen()
     } catch (fault) {
-      log.error({ err: (fault as Error).message }, 'the audit log cannot be opened again; the old file is written on')
+      log.error(
+        { err: (fault as Error).message },
+        'the audit log cannot be opened again; writing continues in the old file',
+      )
     }
   }
 

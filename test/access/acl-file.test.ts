@@ -41,8 +41,8 @@ describe('reports each error with its line', () => {
     expect(problems).toEqual([
       { line: 1, message: 'a line begins with topic, pattern or user, not with "topc"' },
       { line: 2, message: '"raed" is none of read, write, readwrite and deny, which a topic with spaces needs' },
-      { line: 3, message: 'which user?' },
-      { line: 4, message: 'which topic?' },
+      { line: 3, message: 'the user name is missing' },
+      { line: 4, message: 'the topic is missing' },
       { line: 5, message: '"#" must be the whole last level in "a/#/b"' },
     ])
   })

@@ -91,48 +91,43 @@ describe('the response', () => {
     ],
     ['ignore', { result: 'ignore' }, 200, 'not-mine'],
     ['deny', { result: 'deny' }, 200, { denied: 'http: denied' }],
-    ['nothing', '', 200, { denied: 'http: the answer is no JSON' }],
+    ['nothing', '', 200, { denied: 'http: the answer is not JSON' }],
     ['null', 'null', 200, { denied: 'http: the answer has no result: allow, deny or ignore' }],
     ['true', 'true', 200, { denied: 'http: the answer has no result: allow, deny or ignore' }],
     ['Allow', { result: 'Allow' }, 200, { denied: 'http: the answer has no result: allow, deny or ignore' }],
-    ['a page', '<html>allow</html>', 200, { denied: 'http: the answer is no JSON' }],
+    ['a page', '<html>allow</html>', 200, { denied: 'http: the answer is not JSON' }],
     ['201', allow, 201, { denied: 'http: the answer has the status 201' }],
     ['302', allow, 302, { denied: 'http: the answer has the status 302' }],
     ['403', allow, 403, { denied: 'http: the answer has the status 403' }],
     ['500', allow, 500, { denied: 'http: the answer has the status 500', busy: true }],
     ['503', allow, 503, { denied: 'http: the answer has the status 503', busy: true }],
-    ['a user that is none', { ...allow, user: 7 }, 200, { denied: 'http: the user is no name' }],
+    ['an invalid user', { ...allow, user: 7 }, 200, { denied: 'http: the user name is invalid' }],
     [
-      'a tenant that is none',
+      'an invalid tenant',
       { ...allow, tenant: '' },
       200,
-      { denied: 'http: the tenant is no name: 1 to 64 letters, digits, ".", "_" and "-"' },
+      { denied: 'http: the tenant name is invalid: 1 to 64 letters, digits, ".", "_" and "-"' },
     ],
     [
       'rules that are none',
       { ...allow, permissions: [{}] },
       200,
-      { denied: 'http: rule 1 of the permissions is none' },
+      { denied: 'http: rule 1 of the permissions is invalid' },
     ],
-    ['an end that is none', { ...allow, expiresAt: 'never' }, 200, { denied: 'http: the end is no time in seconds' }],
-    [
-      'an end that has been',
-      { ...allow, expiresAt: 1_800_000_000 },
-      200,
-      { denied: 'http: what it allows is over already' },
-    ],
+    ['an invalid end', { ...allow, expiresAt: 'never' }, 200, { denied: 'http: the expiry is not a time in seconds' }],
+    ['an end that has been', { ...allow, expiresAt: 1_800_000_000 }, 200, { denied: 'http: expiresAt is in the past' }],
   ] as const)
     test(name, async () =>
       expect(await new FakeService().ask(credentialsOf('anna', 'x'), body, status)).toEqual(wanted),
     )
 
   test('allows a client without a user name in the answer', async () => {
-    expect(await new FakeService().ask(credentialsOf(), allow)).toEqual({ denied: 'http: the user is no name' })
+    expect(await new FakeService().ask(credentialsOf(), allow)).toEqual({ denied: 'http: the user name is invalid' })
   })
   test('a password that is not UTF-8 text is refused without a request', async () => {
     const service = new FakeService()
     expect(await service.ask(credentialsOf('a', undefined, { password: Uint8Array.of(255) }))).toEqual({
-      denied: 'http: a password that is no text',
+      denied: 'http: the password is not UTF-8',
     })
     expect(service.posted).toEqual([])
   })
@@ -224,7 +219,7 @@ test('limits concurrent and waiting requests, and refuses further ones as busy',
   const names = ['a', 'b', 'c', 'd', 'e']
   const answers = names.map((name) => Promise.resolve(service.hook.authenticate(credentialsOf(name, 'x'))))
   expect(service.posted.length).toBe(2)
-  expect(await answers[4]).toEqual({ denied: 'http: too many questions wait', busy: true })
+  expect(await answers[4]).toEqual({ denied: 'http: too many requests are waiting', busy: true })
   expect(service.hook.refused).toBe(1)
   // An identical request does not count again.
   const same = Promise.resolve(service.hook.authenticate(credentialsOf('d', 'x')))

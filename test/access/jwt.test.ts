@@ -98,7 +98,7 @@ describe('a valid token', () => {
       'token: the signature is wrong',
     )
     expect(await check(await sign(pairs.ed.privateKey, 'EdDSA', good, { kid: 'e' }), given)).toBe(
-      'token: no key of ours is for it',
+      'token: no configured key matches it',
     )
   })
 
@@ -120,36 +120,40 @@ describe('an invalid token', () => {
     ['of another issuer', { ...good, iss: 'https://id.example/' }, 'token: the claim "iss" is missing or wrong'],
     ['without an audience', without('aud'), 'token: the claim "aud" is missing or wrong'],
     ['for another audience', { ...good, aud: ['mqtt2'] }, 'token: the claim "aud" is missing or wrong'],
-    ['of nobody', without('sub'), 'token: the user is no name'],
-    ['of an empty name', { ...good, sub: '' }, 'token: the user is no name'],
-    ['of a number', { ...good, sub: 1 }, 'token: the user is no name'],
-    ['of two lines', { ...good, sub: 'a\nb' }, 'token: the user is no name'],
-    ['with groups that are none', { ...good, groups: 'g' }, 'token: the groups are no list of names'],
+    ['without a user', without('sub'), 'token: the user name is invalid'],
+    ['of an empty name', { ...good, sub: '' }, 'token: the user name is invalid'],
+    ['of a number', { ...good, sub: 1 }, 'token: the user name is invalid'],
+    ['of two lines', { ...good, sub: 'a\nb' }, 'token: the user name is invalid'],
+    ['with groups that are none', { ...good, groups: 'g' }, 'token: the groups are not a list of names'],
     [
-      'with a tenant that is none',
+      'with an invalid tenant',
       { ...good, org: null },
-      'token: the tenant is no name: 1 to 64 letters, digits, ".", "_" and "-"',
+      'token: the tenant name is invalid: 1 to 64 letters, digits, ".", "_" and "-"',
     ],
-    ['with permissions that are none', { ...good, mqtt: {} }, 'token: the permissions are no list of up to 200 rules'],
     [
-      'with an effect that is none',
+      'with permissions that are none',
+      { ...good, mqtt: {} },
+      'token: the permissions are not a list of up to 200 rules',
+    ],
+    [
+      'with an invalid effect',
       { ...good, mqtt: [{ effect: 'Allow', actions: ['publish'], topics: ['#'] }] },
-      'token: rule 1 of the permissions is none',
+      'token: rule 1 of the permissions is invalid',
     ],
     [
-      'with an action that is none',
+      'with an invalid action',
       { ...good, mqtt: [{ effect: 'allow', actions: ['pub'], topics: ['#'] }] },
-      'token: rule 1 of the permissions is none',
+      'token: rule 1 of the permissions is invalid',
     ],
     [
-      'with a topic that is none',
+      'with an invalid topic',
       { ...good, mqtt: [{ effect: 'deny', actions: ['publish'], topics: ['a#'] }] },
-      'token: rule 1 of the permissions is none',
+      'token: rule 1 of the permissions is invalid',
     ],
     [
-      'with a rule that says more',
+      'with an unknown key in a rule',
       { ...good, mqtt: [{ effect: 'allow', actions: ['publish'], topics: ['#'], qos: 0 }] },
-      'token: rule 1 of the permissions is none',
+      'token: rule 1 of the permissions is invalid',
     ],
   ] as const)
     test(name, async () => {
@@ -164,7 +168,7 @@ describe('an invalid token', () => {
     expect(await check(`${header}.${other}.${signature}`, given)).toBe('token: the signature is wrong')
     expect(await check(`${header}.${payload}.`, given)).toBe('token: the signature is wrong')
     expect(await check(`${header}..${signature}`, given)).toMatch(/^token: /)
-    expect(await check(`${token}x${'x'.repeat(20_000)}`, given)).toBe('a token that is too long')
+    expect(await check(`${token}x${'x'.repeat(20_000)}`, given)).toBe('token: it is too long')
   })
 
   test('with an unknown critical extension', async () => {
@@ -190,18 +194,18 @@ describe('an invalid token', () => {
     const text = pem(pairs.rsa.publicKey)
     for (const secret of [text, text.trim(), text.replaceAll('\n', '')])
       for (const key of [keyOf('rsa'), keyOf('ed')])
-        expect(await check(raw({ alg: 'HS256' }, secret), settings([key]))).toBe('token: no key of ours is for it')
+        expect(await check(raw({ alg: 'HS256' }, secret), settings([key]))).toBe('token: no configured key matches it')
   })
 
   test('with an algorithm that does not belong to the key', async () => {
     const token = await sign(pairs.p256.privateKey, 'ES256')
     expect(await check(token, settings([keyOf('p384'), keyOf('rsa'), secretOf()]))).toBe(
-      'token: no key of ours is for it',
+      'token: no configured key matches it',
     )
     const pinned = settings([keyOf('rsa', { alg: 'RS512' })])
-    expect(await check(await sign(pairs.rsa.privateKey, 'RS256'), pinned)).toBe('token: no key of ours is for it')
+    expect(await check(await sign(pairs.rsa.privateKey, 'RS256'), pinned)).toBe('token: no configured key matches it')
     expect(await check(await sign(pairs.rsa.privateKey, 'PS256'), settings([keyOf('rsa')]))).toBe(
-      'token: no key of ours is for it',
+      'token: no configured key matches it',
     )
   })
 
@@ -265,14 +269,14 @@ describe('keys', () => {
 
   const small = generateKeyPairSync('rsa', { modulusLength: 1024 }).publicKey
   for (const [name, text, wanted] of [
-    ['no JSON', 'planted', 'is no JSON'],
-    ['null', 'null', 'is no JWKS: an object with a list named keys'],
-    ['one key', JSON.stringify(ed), 'is no JWKS: an object with a list named keys'],
+    ['no JSON', 'planted', 'is not JSON'],
+    ['null', 'null', 'is not a JWKS: an object with a list named keys'],
+    ['one key', JSON.stringify(ed), 'is not a JWKS: an object with a list named keys'],
     ['nothing usable', '{"keys":[]}', 'has no key that tokens can be checked with'],
     [
       'a private key',
       JSON.stringify({ keys: [ed, pairs.ed.privateKey.export({ format: 'jwk' })] }),
-      'key 2 is a private key: whoever checks tokens needs the public one only',
+      'key 2 is a private key: use the public key',
     ],
     [
       'a small key',
@@ -284,8 +288,8 @@ describe('keys', () => {
       JSON.stringify({ keys: [{ kty: 'oct', k: 'cGxhbnRlZA' }] }),
       'key 1 is a secret of less than 32 bytes',
     ],
-    ['half a key', '{"keys":[{"kty":"EC","crv":"P-256","x":"a"}]}', 'key 1 is no key of the type EC'],
-    ['no key', '{"keys":[1]}', 'key 1 is none'],
+    ['half a key', '{"keys":[{"kty":"EC","crv":"P-256","x":"a"}]}', 'key 1 is not a key of the type EC'],
+    ['no key', '{"keys":[1]}', 'key 1 is not an object'],
     ['too many', JSON.stringify({ keys: Array.from({ length: 65 }, () => ed) }), 'has more than 64 keys'],
   ] as const)
     test(name, () => expect(parseJwks(text)).toBe(wanted))
@@ -300,7 +304,7 @@ describe('keys', () => {
       der,
       `\ufeff${pem(pairs.ed.publicKey)}`,
     ])
-      expect(secretKey(text)).toBe('is no secret of printable characters in one line')
+      expect(secretKey(text)).toBe('is not a secret of printable characters in one line')
     expect(secretKey('planted')).toBe('is a secret of less than 32 bytes')
     expect(usable(secretKey('x'.repeat(32))).algorithms).toEqual(['HS256'])
     expect(usable(secretKey('x'.repeat(48))).algorithms).toEqual(['HS256', 'HS384'])

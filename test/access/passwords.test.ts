@@ -62,29 +62,29 @@ describe('argon2id', () => {
 const hash64 = Buffer.alloc(64, 7).toString('base64')
 describe('refuses invalid hashes without showing them', () => {
   for (const [text, why] of [
-    ['', 'no hash of a password'],
-    ['secret', 'no hash of a password'],
-    ['pbkdf2$secret$1$2', 'no hash of a password'],
-    ['$9$secret$1', 'a kind that is not known'],
-    ['$2b$12$secretsecretsecret', 'a kind that is not known'],
-    ['$argon2i$v=19$m=256,t=2,p=1$secret$secret', 'a kind that is not known'],
-    [argon2id.replace('v=19', 'v=16'), 'no argon2id'],
+    ['', 'not a password hash'],
+    ['secret', 'not a password hash'],
+    ['pbkdf2$secret$1$2', 'not a password hash'],
+    ['$9$secret$1', 'an unsupported kind'],
+    ['$2b$12$secretsecretsecret', 'an unsupported kind'],
+    ['$argon2i$v=19$m=256,t=2,p=1$secret$secret', 'an unsupported kind'],
+    [argon2id.replace('v=19', 'v=16'), 'not an argon2id'],
     [argon2id.replace('m=256', 'm=7'), 'out of range'],
     [argon2id.replace('m=256', 'm=9999999'), 'out of range'],
     [argon2id.replace('p=1', 'p=0'), 'out of range'],
     [argon2id.replace('t=2', 't=101'), 'out of range'],
-    [argon2id.replace(salt, 'c2FsdA'), 'no argon2id'],
-    [argon2id.replace(salt, '!secret!'), 'no argon2id'],
-    [`${argon2id}$x`, 'no argon2id'],
-    [argon2id.slice(0, 50), 'no argon2id'],
-    [`$7$0$c2FsdA==$${hash64}`, 'no hash of the kind $7$'],
-    [`$7$1e3$c2FsdA==$${hash64}`, 'no hash of the kind $7$'],
+    [argon2id.replace(salt, 'c2FsdA'), 'not an argon2id'],
+    [argon2id.replace(salt, '!secret!'), 'not an argon2id'],
+    [`${argon2id}$x`, 'not an argon2id'],
+    [argon2id.slice(0, 50), 'not an argon2id'],
+    [`$7$0$c2FsdA==$${hash64}`, 'not a hash of the kind $7$'],
+    [`$7$1e3$c2FsdA==$${hash64}`, 'not a hash of the kind $7$'],
     [`$7$99999999$c2FsdA==$${hash64}`, 'more than'],
-    [`$7$101$c2FsdA==$c2VjcmV0`, 'no hash of the kind $7$'],
-    [`$7$101$c2Fs!A==$${hash64}`, 'no hash of the kind $7$'],
-    [`$7$101$$${hash64}`, 'no hash of the kind $7$'],
-    [`$6$c2FsdA==$c2VjcmV0`, 'no hash of the kind $6$'],
-    [`$6$c2FsdB==$${hash64}`, 'no hash of the kind $6$'],
+    [`$7$101$c2FsdA==$c2VjcmV0`, 'not a hash of the kind $7$'],
+    [`$7$101$c2Fs!A==$${hash64}`, 'not a hash of the kind $7$'],
+    [`$7$101$$${hash64}`, 'not a hash of the kind $7$'],
+    [`$6$c2FsdA==$c2VjcmV0`, 'not a hash of the kind $6$'],
+    [`$6$c2FsdB==$${hash64}`, 'not a hash of the kind $6$'],
   ] as const)
     test(text.slice(0, 60), () => {
       const fault = parseHash(text)
@@ -116,10 +116,10 @@ test('reads a password_file like Mosquitto, and reports the lines that Mosquitto
   for (const { password } of users.values()) expect(password.text).toBe(hash)
   expect(faults).toEqual([
     { line: 6, message: 'no ":" between a name and a hash' },
-    { line: 7, message: 'what "bob" has is no hash of a password' },
+    { line: 7, message: 'the value for "bob" is not a password hash' },
     { line: 9, message: 'no name before ":", or one that MQTT does not allow' },
     { line: 10, message: 'no name before ":", or one that MQTT does not allow' },
-    { line: 12, message: 'what "empty" has is no hash of a password' },
+    { line: 12, message: 'the value for "empty" is not a password hash' },
   ])
   expect(warnings).toEqual([
     { line: 8, message: 'user "plain" is listed on lines 3, 8; the password on line 8 counts' },
@@ -206,8 +206,8 @@ describe('the chain of authentication methods', () => {
     ['a wrong password', credentialsOf('anna', 'X'), { denied: 'wrong password', by: 'users' }],
     ['nobody', credentialsOf('berta', 'x'), { denied: 'unknown user', by: undefined }],
     ['no password', credentialsOf('anna'), { denied: 'no password', by: undefined }],
-    ['no name', credentialsOf(), { denied: 'nothing to say who it is', by: undefined }],
-    ['a password alone', credentialsOf(undefined, 'x'), { denied: 'nothing to say who it is', by: undefined }],
+    ['no name', credentialsOf(), { denied: 'no user name or other credentials', by: undefined }],
+    ['a password alone', credentialsOf(undefined, 'x'), { denied: 'no user name or other credentials', by: undefined }],
     ['__proto__', credentialsOf('__proto__', 'x'), { denied: 'unknown user', by: undefined }],
     ['constructor', credentialsOf('constructor', 'x'), { denied: 'unknown user', by: undefined }],
     ['an empty name', credentialsOf('', 'x'), { denied: 'unknown user', by: undefined }],
@@ -255,7 +255,7 @@ describe('the chain of authentication methods', () => {
     })
   })
 
-  test('without any method nobody is accepted', async () => {
+  test('without any method, no client is accepted', async () => {
     const chain = new Chain([], checkOf(new CountingHasher()))
     expect(await chain.authenticate(credentialsOf('anna', 'x'))).toEqual({ denied: 'unknown user', by: undefined })
   })

@@ -44,8 +44,8 @@ describe('selects clients by user, group and client id', () => {
   for (const [name, who, holder, wanted] of [
     ['everybody, anonymous too', everybody, undefined, true],
     ['anonymous', { anonymous: true }, undefined, true],
-    ['anonymous: an empty name is none', { anonymous: true }, { user: '' }, true],
-    ['anonymous is nobody who has logged in', { anonymous: true }, ann, false],
+    ['anonymous: an empty name counts as no name', { anonymous: true }, { user: '' }, true],
+    ['anonymous: not a client that has logged in', { anonymous: true }, ann, false],
     ['a user', { users: ['bob', 'ann'] }, ann, true],
     ['another user', { users: ['bob'] }, ann, false],
     ['a name in other letters', { users: ['Ann'] }, ann, false],

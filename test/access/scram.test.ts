@@ -55,7 +55,7 @@ test('repeats the exchange of RFC 7677', () => {
   expect(text(final.data)).toBe(rfc.serverFinal)
   expect(final.identity).toEqual({ user: 'user', source: 'scram', tenant: 't', groups: ['g'] })
   // Once is enough.
-  expect(scram.final(bytes(rfc.clientFinal))).toEqual({ denied: 'SCRAM: nothing has begun' })
+  expect(scram.final(bytes(rfc.clientFinal))).toEqual({ denied: 'SCRAM: client-final came before client-first' })
 })
 
 /** A client that follows RFC 5802. */
@@ -86,7 +86,7 @@ describe('refuses a client that', () => {
     ['that could bind a channel', { header: 'y,,' }, 'welcome user'],
     ['with a name that is escaped', { name: 'a=2Cb=3Dc' }, 'welcome a,b=c'],
     ['with a wrong password', { password: 'Pencil' }, 'wrong password'],
-    ['that nobody knows', { name: 'nobody' }, 'unknown user'],
+    ['that is unknown', { name: 'nobody' }, 'unknown user'],
     ['__proto__', { name: '__proto__' }, 'unknown user'],
     [
       'with another nonce',
@@ -114,14 +114,14 @@ describe('refuses a client that', () => {
       { change: (final: string) => final.replace(',p=', ',x=1,p=') },
       'wrong password',
     ],
-    ['that wants its channel bound', { header: 'p=tls-exporter,,' }, 'SCRAM: channel binding is not known here'],
-    ['that acts for another', { header: 'n,a=admin,' }, 'SCRAM: an authorization identity is not known here'],
+    ['that requires channel binding', { header: 'p=tls-exporter,,' }, 'SCRAM: channel binding is not supported'],
+    ['that acts for another', { header: 'n,a=admin,' }, 'SCRAM: an authorization identity is not supported'],
     ['without a header', { header: '' }, 'SCRAM: client-first has no header'],
-    ['with a bad escape', { name: 'a=b' }, 'SCRAM: the user name is none'],
-    ['with a bad escape at the end', { name: 'a=2' }, 'SCRAM: the user name is none'],
-    ['without a name', { name: '' }, 'SCRAM: the user name is none'],
-    ['with a line in its name', { name: 'a\nb' }, 'SCRAM: the user name is none'],
-    ['with a name that is very long', { name: 'a'.repeat(3000) }, 'SCRAM: client-first is no text, or too long'],
+    ['with a bad escape', { name: 'a=b' }, 'SCRAM: the user name is invalid'],
+    ['with a bad escape at the end', { name: 'a=2' }, 'SCRAM: the user name is invalid'],
+    ['without a name', { name: '' }, 'SCRAM: the user name is invalid'],
+    ['with a line in its name', { name: 'a\nb' }, 'SCRAM: the user name is invalid'],
+    ['with a name that is very long', { name: 'a'.repeat(3000) }, 'SCRAM: client-first is not UTF-8, or is too long'],
   ] as const)
     test(name, () => expect(logIn(exchange('servernonce'), given)).toBe(wanted))
 
@@ -224,7 +224,7 @@ describe('the stored verifier', () => {
     `SCRAM-SHA-256$4096:${rfc.salt}$${key}:${key}:${key}`,
   ])
     test(`refuses the verifier ${wrong.slice(0, 40)}`, () => {
-      expect(parseVerifier(wrong)).toMatch(/^is (no|a) SCRAM verifier/)
+      expect(parseVerifier(wrong)).toMatch(/^is (not )?a SCRAM verifier/)
       expect(parseVerifier(wrong)).not.toMatch(/planted|AQEB/)
     })
 })

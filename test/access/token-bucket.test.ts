@@ -15,7 +15,7 @@ test('stops reading until the debt is paid, to the millisecond', () => {
   expect([bucket.waitMs(wait - 1), bucket.waitMs(wait)]).toEqual([1, 0])
 })
 
-test('nobody exceeds the rate in the long run', () => {
+test('the rate is not exceeded in the long run', () => {
   const bucket = new TokenBucket({ perSecond: 100, burst: 20 }, 0)
   let sent = 0
   for (let now = 0, wait = 0; now < 60_000; now += Math.max(1, wait)) {

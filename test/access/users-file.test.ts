@@ -93,11 +93,11 @@ describe('reports each error with its place', () => {
       'a field',
       `users:\n${good}  bob:\n    password: x\n    pw: y\n`,
       [
-        '5:15 users.bob.password: is no hash of a password',
+        '5:15 users.bob.password: is not a password hash',
         '6:5 users.bob: unknown key: password, scram, tenant and groups are known',
       ],
     ],
-    ['another key below', `users:\n${good}user: {}\n`, ['4:1 unknown key: only "users" stands here']],
+    ['another key below', `users:\n${good}user: {}\n`, ['4:1 unknown key: only "users" is allowed here']],
     ['users twice', `users:\n${good}users:\n  bob:\n    password: "${one}"\n`, ['4:1 "users" is listed twice']],
     ['a quote that does not end', `users:\n${good}  bob:\n    password: "x\n  carl: {}\n`, ['7:1 YAML: missing char']],
   ] as const)

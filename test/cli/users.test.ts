@@ -289,7 +289,7 @@ describe('users import', () => {
     expect(await users(['import', bad])).toEqual({
       code: 3,
       out: '',
-      err: `${bad}:1:1: what "a" has is no hash of a password\nerror: a mistake in the configuration\n`,
+      err: `${bad}:1:1: the value for "a" is not a password hash\nerror: a mistake in the configuration\n`,
     })
     expect(text()).toBe(before)
     expect((await users(['import', 'test/access/mosquitto-pbkdf2.txt', '--replace'])).code).toBe(0)
@@ -301,14 +301,14 @@ describe('reports each error of an invalid users file without its values, and ch
   const hash = '"$6$c2FsdA==$' + Buffer.alloc(64).toString('base64') + '"'
   for (const [wrong, problems] of [
     ['users: [', ['1:9: YAML: ']],
-    ['user: {}', ['1:1: unknown key: only "users" stands here']],
+    ['user: {}', ['1:1: unknown key: only "users" is allowed here']],
     ['[]', ['1:1: must be a map with users']],
     ['users: 1', ['1:8: users: must be a map of users']],
     ['users:\n  anna: planted', ['2:9: users.anna: must be a map, written out']],
     ['users:\n  anna: {}', ['2:9: users.anna: has neither password nor scram']],
-    ['users:\n  anna: { password: planted }', ['2:21: users.anna.password: is no hash of a password']],
+    ['users:\n  anna: { password: planted }', ['2:21: users.anna.password: is not a password hash']],
     ['users:\n  anna: { password: 17 }', ['2:21: users.anna.password: must be text']],
-    [`users:\n  anna: { scram: planted, password: ${hash} }`, ['2:18: users.anna.scram: is no SCRAM verifier']],
+    [`users:\n  anna: { scram: planted, password: ${hash} }`, ['2:18: users.anna.scram: is not a SCRAM verifier']],
     [
       `users:\n  anna: { password: ${hash}, groups: g, tenant: [] }`,
       ['.groups: must be a list of names', '.tenant: must be 1 to 64 letters'],

@@ -147,7 +147,7 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ['auth: { users: nowhere }', '1:16: auth.users: cannot read etc/nowhere: no such file'],
     [
       'auth: { users: bad-users.yaml }',
-      '/bad-users.yaml:2:21: users.anna.password: is no hash of a password',
+      '/bad-users.yaml:2:21: users.anna.password: is not a password hash',
       '/bad-users.yaml:3:10: users.berta: has neither password nor scram',
     ],
     ['auth: { mosquitto: {} }', '1:20: auth.mosquitto: must name a password_file or an acl_file'],
@@ -159,7 +159,10 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
       'auth: { mosquitto: { password_file: nowhere } }',
       '1:37: auth.mosquitto.password_file: cannot read etc/nowhere: no such file',
     ],
-    ['auth: { mosquitto: { password_file: bad-passwd } }', '/bad-passwd:2:1: what "anna" has is no hash of a password'],
+    [
+      'auth: { mosquitto: { password_file: bad-passwd } }',
+      '/bad-passwd:2:1: the value for "anna" is not a password hash',
+    ],
     [
       'auth: { mosquitto: { acl_file: nowhere } }',
       '1:32: auth.mosquitto.acl_file: cannot read etc/nowhere: no such file',
@@ -188,14 +191,14 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     [`auth: { jwt: { ${jwt}, key: short-secret } }`, '1:45: auth.jwt.key: etc/short-secret contains no public key'],
     [
       `auth: { jwt: { ${jwt}, secretFile: key.pem } }`,
-      '1:52: auth.jwt.secretFile: etc/key.pem is no secret of printable characters in one line',
+      '1:52: auth.jwt.secretFile: etc/key.pem is not a secret of printable characters in one line',
     ],
     [
       `auth: { jwt: { ${jwt}, secretFile: short-secret } }`,
       '1:52: auth.jwt.secretFile: etc/short-secret is a secret of less than 32 bytes',
     ],
     [`auth: { jwt: { ${jwt}, jwks: bad-jwks.json } }`, '1:46: auth.jwt.jwks: etc/bad-jwks.json key 1 is a private key'],
-    [`auth: { jwt: { ${jwt}, jwks: secret } }`, '1:46: auth.jwt.jwks: etc/secret is no JSON'],
+    [`auth: { jwt: { ${jwt}, jwks: secret } }`, '1:46: auth.jwt.jwks: etc/secret is not JSON'],
     [
       `auth: { jwt: { ${jwt}, key: key.pem, claims: { usr: x } } }`,
       '1:64: auth.jwt.claims.usr: unknown key, did you mean "user"?',

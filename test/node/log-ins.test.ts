@@ -128,12 +128,12 @@ test('each credential has its method, and gives the reason of a refusal', async 
     [credentialsOf(undefined, undefined, { certificate }), 'device of certificate'],
     [
       credentialsOf(undefined, undefined, { certificate: { ...certificate, authorized: false } }),
-      'denied by certificate: certificate: TLS has not found it good',
+      'denied by certificate: certificate: TLS verification has failed',
     ],
     [credentialsOf('scram', 'planted-scram'), 'denied by undefined: unknown user'],
     [credentialsOf('nobody', 'planted-wrong'), 'denied by undefined: unknown user'],
     [credentialsOf('nobody'), 'denied by undefined: no password'],
-    [credentialsOf(), 'denied by undefined: nothing to say who it is'],
+    [credentialsOf(), 'denied by undefined: no user name or other credentials'],
   ] as const)
     expect(await enter(credentials)).toBe(wanted)
 })
@@ -145,7 +145,7 @@ test('the HTTP hook is asked last, for users that no other method knows', async 
   for (const [status, body, wanted] of [
     [200, '{"result":"deny"}', 'http: denied'],
     [500, '{"result":"allow"}', 'http: the answer has the status 500'],
-    [200, '', 'http: the answer is no JSON'],
+    [200, '', 'http: the answer is not JSON'],
   ] as const) {
     answer = { status, body }
     expect(await enter(credentialsOf('nobody', 'planted-y'))).toBe(`denied by http: ${wanted}`)

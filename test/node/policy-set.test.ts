@@ -20,8 +20,8 @@ const authenticate = () => true
 const exchange = () => ({ done: true })
 
 const cases: readonly [what: string, text: string, hooks: Hooks, user: string, wanted: object | undefined][] = [
-  ['nobody has rules', '', {}, 'ann', { user: 'ann' }],
-  ['rules, and a name that nobody had to prove', rules, {}, 'ann', undefined],
+  ['no rules', '', {}, 'ann', { user: 'ann' }],
+  ['rules, and a name that was not verified', rules, {}, 'ann', undefined],
   ['a name that a host program has let in', rules, { authenticate }, 'ann', { user: 'ann' }],
   ['one that may have come without an exchange', rules, { exchange }, 'ann', undefined],
   ['one of the users file', 'auth: { users: users.yaml }', {}, 'ann', { user: 'ann', groups: ['ops'] }],
@@ -33,7 +33,7 @@ const cases: readonly [what: string, text: string, hooks: Hooks, user: string, w
     { user: 'ann', groups: ['ops'] },
   ],
   ['one of a password_file', `auth: { mosquitto: { password_file: passwd }, ${jwt} }`, {}, 'u1', { user: 'u1' }],
-  ['one of a token: what else it said is gone', `auth: { users: users.yaml, ${jwt} }`, {}, 'thing', undefined],
+  ['a user of a token, whose claims are not stored', `auth: { users: users.yaml, ${jwt} }`, {}, 'thing', undefined],
   ['one of an HTTP hook', "auth: { http: { url: 'http://127.0.0.1:1/' } }", {}, 'thing', undefined],
 ]
 

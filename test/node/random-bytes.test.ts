@@ -25,7 +25,7 @@ const garbage: Record<string, Buffer> = {
   zeros: Buffer.alloc(100_000),
   'all ones': Buffer.alloc(100_000, 0xff),
   'a line without an end': Buffer.alloc(100_000, 0x41),
-  'TLS that lies about its length': Buffer.from(hello, 'hex'),
+  'TLS with a wrong length': Buffer.from(hello, 'hex'),
   'TLS records without an end': Buffer.concat(new Array<Buffer>(2000).fill(Buffer.from('160301000101', 'hex'))),
   'half of HTTP': Buffer.from('GET / HTTP/1.1\r\nhost'),
   'HTTP with two lengths': Buffer.from(

@@ -451,7 +451,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   #onFenced(from: NodeId, id: number, serial: number): void {
     const fence = this.#fences.get(id)
-    if (fence?.node !== from) throw new WireError('an answer to a fence that was not asked')
+    if (fence?.node !== from) throw new WireError('an answer to an unknown fence')
     this.#fences.delete(id)
     this.#receiverOf(from).receivedUpTo(serial)
     fence.then(true, serial)

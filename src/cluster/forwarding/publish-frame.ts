@@ -33,7 +33,7 @@ export function classOf(durability: Durability): number {
 
 export function durabilityOf(bits: number): Durability {
   const durability = durabilities[bits & More.durability]
-  if (durability === undefined) throw new WireError('a class of durability that is none')
+  if (durability === undefined) throw new WireError('an unknown durability class')
   return durability
 }
 
@@ -172,7 +172,7 @@ export class PublishReader implements PublishRecipients {
       this.stream = reader.varint()
       this.seq = reader.varint()
       this.resendFrom = this.seq - reader.varint()
-      if (this.resendFrom < 0) throw new WireError('a stream whose past lies before its beginning')
+      if (this.resendFrom < 0) throw new WireError('a negative resendFrom')
     }
     const serial = reader.varint()
     const topic = this.#topic(reader)
@@ -204,7 +204,7 @@ export class PublishReader implements PublishRecipients {
   #topic(reader: RecordReader): Topic {
     const number = this.isEntry ? 0 : reader.varint()
     if (number > 0 && number <= this.#topics.length) return this.#topics[number - 1]!
-    if (number > this.#topics.length + 1) throw new WireError('the number of a topic that was never named')
+    if (number > this.#topics.length + 1) throw new WireError('an unknown topic number')
     const start = skipBlock(reader)
     const topic = topicAt(this.#table, reader.buffer, start, reader.at)
     if (number > 0) this.#topics.push(topic)
@@ -224,7 +224,7 @@ function topicAt(table: TopicTable, bytes: Uint8Array, start: number, end: numbe
 /** Skips a block without creating a view. Returns where its content begins. @throws WireError */
 function skipBlock(reader: RecordReader): number {
   const length = reader.varint()
-  if (length > reader.left) throw new WireError('a message that is shorter than it says')
+  if (length > reader.left) throw new WireError('a block is longer than its frame')
   reader.at += length
   return reader.at - length
 }

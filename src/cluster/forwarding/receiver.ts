@@ -222,7 +222,7 @@ export class StreamReceiver {
     if (message.qos === 0) return void broker.deliverForwarded(forwarded, ignore)
     const { seq } = reader
     const stream = this.#listed[reader.stream]
-    if (stream === undefined) throw new WireError('a message of a stream that was never named')
+    if (stream === undefined) throw new WireError('a message of an unknown stream')
     stream.forgetBefore(reader.resendFrom)
     if (!stream.has(seq)) this.#deliver(stream, reader, forwarded)
     else {

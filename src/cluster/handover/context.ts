@@ -80,7 +80,7 @@ export const refusedTakenOver: SessionDecision = {
 
 export const refusedTimeout: SessionDecision = {
   refused: Reason.serverUnavailable,
-  why: 'the session could not be brought here in time',
+  why: 'the session could not be moved to this node in time',
 }
 
 export const refusedUnknownOwner: SessionDecision = {

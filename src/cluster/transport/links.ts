@@ -252,7 +252,7 @@ export class Links implements Peers, LinkOwner {
     this.#open.delete(link)
     const wasUp = this.#links.get(node) === link
     if (wasUp) this.#links.delete(node)
-    this.#logEnd({ node, remote, end, why }, wasUp ? 'a link has ended' : 'a link did not come about')
+    this.#logEnd({ node, remote, end, why }, wasUp ? 'a link has ended' : 'a link could not be established')
     if (end === 'itself' && target) this.#dialer.removeSeed(target)
     if (!this.#isStopped) this.#redial(node, target, end === 'refused')
     if (wasUp) for (const module of this.#options.modules) module.unlinked?.(node)

@@ -45,7 +45,7 @@ const streams: Write = (writer) => {
 const cases: readonly (readonly [what: string, type: FrameType, write: Write])[] = [
   ['an empty message', FrameType.publish, () => {}],
   ['QoS 3', FrameType.publish, publish({ flags: 3 | 16 })],
-  ['a class of durability that is none', FrameType.publish, publish({ more: 3 })],
+  ['an unknown durability class', FrameType.publish, publish({ more: 3 })],
   ['a stream that was never named', FrameType.publish, publish({ place: [7, 0, 0] })],
   ['a past before the beginning', FrameType.publish, publish({ place: [0, 3, 4] })],
   ['a topic with a number that was never given', FrameType.publish, publish({ topic: (writer) => writer.varint(9) })],

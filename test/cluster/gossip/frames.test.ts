@@ -35,7 +35,7 @@ const isFaultOfPeer = (fault: unknown) => fault instanceof WireError || fault in
 // ── malformed frames ──────────────────────────────────────────────────────────────────────────────────────────
 
 for (const [what, frame] of [
-  ['operations of nobody', frameOf(tableChanges, '', 1, 0, 1, 'fa', 1)],
+  ['changes without an owner', frameOf(tableChanges, '', 1, 0, 1, 'fa', 1)],
   ['operations without an incarnation', frameOf(tableChanges, 'n1', 0, 0, 1, 'fa', 1)],
   ['an incarnation that nothing can follow', frameOf(tableChanges, 'n1', most, 0, 1, 'fa', 1)],
   ['more changes than there are bytes', frameOf(tableChanges, 'n1', 1, 0, 2 ** 52, 'fa', 1)],
@@ -49,7 +49,7 @@ for (const [what, frame] of [
   ['a digest with more owners than bytes', frameOf(tableDigest, 1, 0, 0, most, 2 ** 52, 9, 1, 1, hashOf())],
   ['news of an incarnation that nothing can follow', frameOf(tableDigest, 2, 1, nameOf('n0'), most, 1, hashOf())],
   ['news of more owners than bytes', frameOf(tableDigest, 2, 2 ** 52)],
-  ['a wish for an incarnation that nothing can follow', frameOf(tableRequest, nameOf('n0'), most, 1, hashOf(), 0, 0)],
+  ['a request with the highest incarnation', frameOf(tableRequest, nameOf('n0'), most, 1, hashOf(), 0, 0)],
   ['a word of an incarnation that nothing can follow', frameOf(tableConfirmation, nameOf('n0'), most, 1, 1)],
 ] as const)
   test(`refuses a frame without changes: ${what}`, () => {
@@ -87,7 +87,7 @@ test('frames of other nodes do not change the local table', () => {
 for (const [what, frame] of [
   ['a table', frameOf(tableChanges, 'n0', 9, 0, 1, 'fstrange', 1)],
   ['a digest', frameOf(tableDigest, 2, 1, nameOf('n0'), 9, 0, hashOf())],
-  ['a wish', frameOf(tableRequest, nameOf('n0'), 9, 0, hashOf(), 0, 0)],
+  ['a request', frameOf(tableRequest, nameOf('n0'), 9, 0, hashOf(), 0, 0)],
 ] as const)
   test(`${what} of the local node with a newer incarnation: takes a higher incarnation, with its own keys`, () => {
     const single = fresh()

@@ -76,7 +76,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'a start so soon that nobody has missed it',
+      'a restart before the failure is detected',
       5,
       (simulation) => {
         simulation.nodes[2]!.kill()
@@ -100,7 +100,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'who leaves has left, and is not dead',
+      'a node that leaves has the state left, not dead',
       5,
       (simulation) => {
         const node = simulation.nodes[1]!
@@ -116,7 +116,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'an evicted node is on nobody’s list, until it starts again',
+      'an evicted node is on no list until it starts again',
       7,
       (simulation) => {
         const [asked, node, away] = simulation.nodes as [SimNode, SimNode, SimNode]
@@ -141,7 +141,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'a node that runs learns that it was evicted, and what it says counts no more',
+      'a running node learns of its eviction, and its updates are ignored',
       5,
       (simulation) => {
         const node = simulation.nodes[3]!
@@ -157,7 +157,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'what was evicted is forgotten after its time',
+      'an evicted node is forgotten after its time',
       3,
       (simulation) => {
         simulation.nodes[2]!.kill()
@@ -167,7 +167,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'two seconds of standing still are forgiven',
+      'a pause of two seconds is tolerated',
       10,
       (simulation) => {
         for (const node of simulation.nodes) {
@@ -180,7 +180,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'who stood still for long judges nobody, and is alive again itself',
+      'after a long pause, a node suspects no other and is alive again',
       5,
       (simulation) => {
         const node = simulation.nodes[2]!
@@ -228,7 +228,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'a node that hears, and is not heard',
+      'a node that receives but cannot send',
       5,
       (simulation) => {
         simulation.passes = (from) => from.index !== 1
@@ -240,7 +240,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
       },
     ],
     [
-      'a node that is heard, and does not hear',
+      'a node that sends but cannot receive',
       5,
       (simulation) => {
         simulation.passes = (_, to) => to.index !== 1

@@ -259,7 +259,7 @@ describe('an invalid frame closes the link', () => {
       },
     ],
     ['half a digest', FrameType.retainedDigest, (writer) => writer.u8(8)],
-    ['a bucket that is none', FrameType.retainedBucket, (writer) => writer.u16(1024)],
+    ['an invalid bucket', FrameType.retainedBucket, (writer) => writer.u16(1024)],
     [
       'half a list',
       FrameType.retainedBucket,
@@ -269,7 +269,7 @@ describe('an invalid frame closes the link', () => {
         writer.text('t')
       },
     ],
-    ['wishes of no bucket', FrameType.retainedRequest, (writer) => writer.u16(5000)],
+    ['a request for an invalid bucket', FrameType.retainedRequest, (writer) => writer.u16(5000)],
     ['more handled than sent', FrameType.retainedApplied, (writer) => writer.varint(1)],
     ['nothing handled', FrameType.retainedApplied, () => {}],
   ]

@@ -45,7 +45,7 @@ const up = [hello(), welcome]
 /** A module that checks all frames strictly. */
 class StrictModule extends RecordingModule {
   override frame(...args: Parameters<RecordingModule['frame']>): void {
-    if (args[1] === FrameType.fence) throw new WireError('a fence that nobody wants')
+    if (args[1] === FrameType.fence) throw new WireError('an unexpected fence')
     if (args[1] === FrameType.fenced) throw new CorruptRecordError('half a fence')
     super.frame(...args)
   }
@@ -123,7 +123,7 @@ const cases: readonly Case[] = [
   malformed('something before it was welcomed', /^a frame of type 49 before/, hello(), publish(0)),
   malformed('two hellos', /^a frame of type \d+ before/, hello(), hello()),
   malformed('half a goodbye', /shorter than its fields/, hello(), goodbye('closed')),
-  malformed('half a frame of ours', /shorter than its fields/, ...up, frame(FrameType.credit)),
+  malformed('half a credit frame', /shorter than its fields/, ...up, frame(FrameType.credit)),
   malformed(
     'a number without an end',
     /53 bits/,
@@ -133,7 +133,7 @@ const cases: readonly Case[] = [
   malformed('credit for what was never sent', /^credit for bytes/, ...up, credit(1)),
   malformed('no length, later', 'a frame without a type', ...up, publish(0), framed(Buffer.alloc(0))),
   malformed('a frame that is too long', /^a frame of 100001 bytes/, ...up, framed(Buffer.alloc(1), 100_001)),
-  malformed('what a part takes for none', 'a fence that nobody wants', ...up, frame(FrameType.fence)),
+  malformed('a frame that a module rejects', 'an unexpected fence', ...up, frame(FrameType.fence)),
   malformed('half a frame of a part', 'half a fence', ...up, frame(FrameType.fenced)),
   refused('another cluster', 'it is of cluster x, and not of cluster', { clusterId: 'x' }),
   refused('older versions', 'b speaks wire version 0, and a speaks versions 1 to 2', { oldest: 0, newest: 0 }),

@@ -98,7 +98,7 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
       },
     ],
     [
-      'with a certificate that nobody has signed',
+      'with a certificate that no authority has signed',
       async () => {
         const { cert, key } = await makeCertificates()
         return { cert, key, ALPNProtocols: ['godwit/1'] }
@@ -263,7 +263,7 @@ describe('joining with a token', () => {
   })
 
   const refusals: [string, (context: Awaited<ReturnType<typeof issuer>>) => Promise<string>, RegExp][] = [
-    ['that is none', () => Promise.resolve('hello'), /^the join token is invalid/],
+    ['that is invalid', () => Promise.resolve('hello'), /^the join token is invalid/],
     [
       'that was cut short',
       ({ directory }) => Promise.resolve(directory.token(inAnHour()).slice(0, -1)),

@@ -484,7 +484,7 @@ export class ClusterSimulation {
     if (message === 'connected' && present === false)
       this.clients.find(({ options }) => options.id === client)?.began(name)
     // A power failure may leave anything in place of a pending write.
-    const isEvicted = message.startsWith('the cluster has given this node up') && this.operator.told(name)
+    const isEvicted = message.startsWith('this node was evicted from the cluster') && this.operator.told(name)
     if (level === 'error' && !isEvicted && !(this.#torn.has(name) && this.#starting === name))
       this.fail('error log', `${name}: ${message} ${JSON.stringify(fields)}`)
   }
