@@ -8,7 +8,7 @@ import { Action, TransactionOutcome, readRequest, type TransactionRequest, write
 type OutcomeCallback = (outcome: TransactionOutcome) => void
 
 /** What the nodes know of a transaction. */
-interface ClusterStatus {
+interface ClusterTransactionStatus {
   /** Nodes that know it. More than one: the producer continued on a node that could not reach the first. */
   readonly holders: readonly { readonly node: string; readonly status: number }[]
   /** All nodes have answered. */
@@ -88,7 +88,11 @@ export class ClusterTransactions {
     return this.#calls.channel.self
   }
 
-  #abortParts([first, ...others]: ClusterStatus['holders'], abort: TransactionRequest, then: OutcomeCallback): void {
+  #abortParts(
+    [first, ...others]: ClusterTransactionStatus['holders'],
+    abort: TransactionRequest,
+    then: OutcomeCallback,
+  ): void {
     if (first === undefined) return then(TransactionOutcome.aborted)
     this.send(first.node, abort, (outcome) => {
       if (outcome === TransactionOutcome.aborted) this.#abortParts(others, abort, then)
@@ -96,7 +100,7 @@ export class ClusterTransactions {
     })
   }
 
-  #askNodes(request: TransactionRequest, then: (status: ClusterStatus) => void): void {
+  #askNodes(request: TransactionRequest, then: (status: ClusterTransactionStatus) => void): void {
     const nodes = this.#calls.channel.nodes()
     const asksAll = [...this.#members].every((node) => nodes.includes(node))
     this.#calls.callAll(nodes, statusMs, this.#writer({ ...request, action: Action.status }), (codes) => {
