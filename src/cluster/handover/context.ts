@@ -51,8 +51,6 @@ export interface HandoverParts {
   readonly published: () => number
 }
 
-/** Sessions that may be imported at the same time, and exported. */
-export const maxTransfers = 64
 /** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */
 export const progressTimeoutMs = 8000
 export const confirmTimeoutMs = 5000

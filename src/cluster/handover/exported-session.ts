@@ -3,6 +3,7 @@ import type { TopicTable } from '../../mqtt/topic.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, type Lsn, type Store } from '../../store/port.ts'
 import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
+import type { ExportWindow } from './export-window.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -14,6 +15,7 @@ export interface ExportedSessionContext {
   readonly peers: Peers
   readonly store: Store
   readonly topics: TopicTable
+  readonly window: ExportWindow
   readonly now: () => number
   /** Nodes that cannot be reached now, and may hold messages for this node. */
   readonly unreachable: () => readonly NodeId[]
@@ -84,7 +86,7 @@ export class ExportedSession {
 
   progress(entries: number, bytes: number): void {
     this.#receivedEntries = entries
-    this.#receivedBytes = bytes
+    this.#setReceivedBytes(bytes)
     this.progressMs = this.#context.now()
     this.pump()
   }
@@ -98,14 +100,23 @@ export class ExportedSession {
 
   stop(): void {
     this.#isStopped = true
+    this.#setReceivedBytes(this.#sentBytes)
+    this.#context.window.waiting.delete(this)
+  }
+
+  #setReceivedBytes(bytes: number): void {
+    this.#context.window.bytes -= bytes - this.#receivedBytes
+    this.#receivedBytes = bytes
   }
 
   /** Sends entries up to the window, and `complete` after the last one. */
   pump(): void {
     if (this.#isStopped || this.isComplete) return
     const { outbox } = this.session
+    const { window } = this.#context
     while (outbox !== undefined && this.#next < outbox.next) {
       if (this.#isWindowFull) return
+      if (window.isFull) return void window.waiting.add(this)
       if (this.#next < outbox.head) this.#next = outbox.head
       else if (!this.#send(this.#next)) return
       else this.#next++
@@ -135,7 +146,7 @@ export class ExportedSession {
 
   /** False if the entry cannot be sent now. */
   #send(seq: number): boolean {
-    const { peers, store, now, topics } = this.#context
+    const { peers, store, now, topics, window } = this.#context
     const outbox = this.session.outbox!
     const entry = outbox.entryOf(seq)
     if ((entry & Entry.stateBits) === Entry.gone) return true
@@ -157,6 +168,7 @@ export class ExportedSession {
     peers.end()
     this.#sentEntries++
     this.#sentBytes += message.bytes
+    window.bytes += message.bytes
     return true
   }
 

@@ -3,14 +3,8 @@ import { type Lsn, skipsWaiting } from '../../store/port.ts'
 import { resumedEpoch } from './epochs.ts'
 import type { SessionNotes } from './session-notes.ts'
 import { type FenceExtent, type LastReceived, writeSessionSnapshot } from './snapshot-frame.ts'
-import {
-  confirmTimeoutMs,
-  type HandoverContext,
-  HandoverRefusal,
-  maxTransfers,
-  progressTimeoutMs,
-  transferKey,
-} from './context.ts'
+import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
+import { ExportWindow } from './export-window.ts'
 import { ExportedSession, type ExportedSessionContext, type ExportProgress } from './exported-session.ts'
 import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
 import { givenPrefix } from '../internal-names.ts'
@@ -54,6 +48,8 @@ interface StoredExport {
   readonly heard: readonly LastReceived[]
 }
 
+/** Two nodes can import at their full rate. `ExportWindow` limits the memory. */
+const maxExports = 1024
 const invitationMs = 2000
 const heldClaimMs = 2 * confirmTimeoutMs
 
@@ -67,6 +63,7 @@ export class SessionExporter {
   readonly #effects: ExporterEffects
   readonly #exports = new Map<string, ExportedSession>()
   readonly #bySession = new Map<Session, ExportedSession>()
+  readonly #window = new ExportWindow()
   readonly #invitations = new Map<Session, PendingInvitation>()
   /** Nodes that were sent all of a session and have not confirmed that they own it. */
   readonly #results = new Map<Session, Map<NodeId, ExportResult>>()
@@ -133,7 +130,7 @@ export class SessionExporter {
   }
 
   get #isFull(): boolean {
-    return this.#exports.size >= maxTransfers
+    return this.#exports.size >= maxExports
   }
 
   find(to: NodeId, id: number): ExportedSession | undefined {
@@ -229,6 +226,7 @@ export class SessionExporter {
   onProgress(exported: ExportedSession, { entries, bytes, confirmed, uninformed }: ExportProgress): void {
     this.progressMs = this.#context.now
     exported.progress(entries, bytes)
+    this.#window.resume()
     if (confirmed && !exported.isFenced) this.fence(exported, 'sent', uninformed)
   }
 
@@ -385,6 +383,7 @@ export class SessionExporter {
       if (exported.progressMs < now - progressTimeoutMs) this.cancel(exported)
     for (const [session, { deadlineMs }] of this.#invitations) if (deadlineMs < now) this.#invitations.delete(session)
     for (const [key, { deadlineMs }] of this.#heldClaims) if (deadlineMs < now) this.#releaseClaim(key)
+    this.#window.resume()
   }
 
   get #exportContext(): ExportedSessionContext {
@@ -393,6 +392,7 @@ export class SessionExporter {
       peers,
       store,
       topics,
+      window: this.#window,
       now: () => this.#context.now,
       unreachable: () => this.#context.unreachable(),
       completed: (exported) => this.#storeResult(exported),

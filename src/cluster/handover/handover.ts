@@ -15,7 +15,6 @@ import {
   progressTimeoutMs,
   refusedOtherUser,
   refusedTakenOver,
-  refusedTimeout,
   refusedUnknownOwner,
   type WaitingClient,
 } from './context.ts'
@@ -23,6 +22,7 @@ import type { ExportProgress } from './exported-session.ts'
 import { SessionMerger } from './merger.ts'
 import { readOwner } from './owner-field.ts'
 import { LateMessageRelay } from './late-messages.ts'
+import { WaitingClients } from './waiting-clients.ts'
 import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -126,8 +126,7 @@ export class Handover implements ClusterModule {
   readonly #relay: LateMessageRelay
   /** The client whose empty session is being opened while its old one is unreachable. */
   readonly #replacing = new Set<string>()
-  /** Clients whose request is tried again, by client id. */
-  readonly #waiting = new Map<string, WaitingClient>()
+  readonly #waiting = new WaitingClients()
 
   constructor(parts: HandoverParts) {
     this.#parts = parts
@@ -137,7 +136,7 @@ export class Handover implements ClusterModule {
       admit: (waiting) => this.#decide(waiting),
       adopted: (session, received) => this.#relay.sessionReturned(session, received),
       durable: (session) => this.#merger.claim(session),
-      hasRoom: () => this.#retryFirst(),
+      hasRoom: () => this.#dequeue(),
     })
     this.#exporter = new SessionExporter(this.#context, {
       isBusy: (session) => this.#isBusy(session),
@@ -234,7 +233,8 @@ export class Handover implements ClusterModule {
     }
     if (best === undefined) return this.#decideWithoutClaim(waiting)
     if (!this.#context.isLive(best.node)) return this.#decideWithoutOwner(waiting, best)
-    if (!this.#importer.request(request.clientId, best, waiting)) this.#retryLater(waiting)
+    if (this.#importer.full) this.#waiting.enqueue(waiting)
+    else if (!this.#importer.request(request.clientId, best, waiting)) this.#retryLater(waiting)
   }
 
   #decideWithoutClaim(waiting: WaitingClient): void {
@@ -272,17 +272,15 @@ export class Handover implements ClusterModule {
     this.#replacing.delete(request.clientId)
   }
 
-  /** There is room for another import. */
-  #retryFirst(): void {
-    const [waiting] = this.#waiting.values()
-    if (waiting === undefined) return
-    this.#waiting.delete(waiting.request.clientId)
-    this.#waitOrDecide(waiting)
+  /** Decides about the first client of the queue. False if there is none, or no room for its import. */
+  #dequeue(): boolean {
+    const first = this.#importer.full ? undefined : this.#waiting.dequeue()
+    if (first) this.#waitOrDecide(first)
+    return first !== undefined
   }
 
   #retryLater(waiting: WaitingClient): void {
-    if (this.#context.now < waiting.deadlineMs) this.#waiting.set(waiting.request.clientId, waiting)
-    else waiting.decide(refusedTimeout)
+    this.#waiting.retryLater(waiting, this.#context.now)
   }
 
   // ── other nodes ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -396,9 +394,9 @@ export class Handover implements ClusterModule {
   tick(): void {
     this.#importer.tick()
     this.#exporter.tick()
-    const waiting = [...this.#waiting.values()]
-    this.#waiting.clear()
-    for (const client of waiting) this.#waitOrDecide(client)
+    for (const client of this.#waiting.takeRetries()) this.#waitOrDecide(client)
+    this.#waiting.expire(this.#context.now)
+    while (this.#dequeue());
     this.#context.notes.deleteUnused()
     this.#merger.tick()
     this.#relay.tick()

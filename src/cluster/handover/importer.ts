@@ -9,11 +9,11 @@ import {
   confirmTimeoutMs,
   type HandoverContext,
   HandoverRefusal,
-  maxTransfers,
   progressTimeoutMs,
   refusedOtherUser,
   refusedTakenOver,
   refusedTimeout,
+  transferKey,
   type WaitingClient,
 } from './context.ts'
 import { writeOwner } from './owner-field.ts'
@@ -21,6 +21,9 @@ import { TransferProgress } from './transfer-progress.ts'
 import { arrivingPrefix } from '../internal-names.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
+
+/** An import waits for about six commits, one after the other. Imports that run at the same time share them. */
+const maxImports = 512
 
 /** States, see `handover.ts`: requested, until `imported` is set; receiving, until `session` is set; then adopted. */
 interface PendingImport {
@@ -59,7 +62,9 @@ interface ImporterEffects {
 export class SessionImporter {
   readonly #context: HandoverContext
   readonly #effects: ImporterEffects
+  /** By client id, and by `transferKey`. */
   readonly #imports = new Map<string, PendingImport>()
+  readonly #transfers = new Map<string, PendingImport>()
   /** Adopted sessions that are not durable yet. They are claimed afterwards. */
   readonly #undurable = new Set<Session>()
 
@@ -82,6 +87,10 @@ export class SessionImporter {
       queue.release()
       store.ended(number)
     }
+  }
+
+  get full(): boolean {
+    return this.#imports.size >= maxImports
   }
 
   has(clientId: string): boolean {
@@ -108,13 +117,13 @@ export class SessionImporter {
     this.#undurable.delete(session)
     const pending = this.#imports.get(session.clientId)
     if (pending?.session !== session) return
-    this.#imports.delete(session.clientId)
+    this.#remove(pending)
     if (pending.waiting) this.#effects.retryLater(pending.waiting)
   }
 
   /** Asks the owner for a session. False if that is not possible now. */
   request(clientId: string, { node, epoch }: SessionClaim, waiting: WaitingClient | undefined): boolean {
-    if (this.#imports.size >= maxTransfers) return false
+    if (this.full) return false
     const id = this.#context.nextId(node)
     const isSent = this.#context.send(node, FrameType.take, id, (writer) => {
       writer.text(clientId)
@@ -134,12 +143,12 @@ export class SessionImporter {
       isConfirmed: false,
     }
     this.#imports.set(clientId, pending)
+    this.#transfers.set(transferKey(node, id), pending)
     return true
   }
 
   find(from: NodeId, id: number): PendingImport | undefined {
-    for (const pending of this.#imports.values()) if (pending.from === from && pending.id === id) return pending
-    return undefined
+    return this.#transfers.get(transferKey(from, id))
   }
 
   onGiven(pending: PendingImport, snapshot: SessionSnapshot): void {
@@ -187,7 +196,7 @@ export class SessionImporter {
     pending.awaitsRelease = awaitsRelease
     // The owner had no session to continue, or has ended it for a clean start.
     if (pending.imported === undefined) {
-      this.#imports.delete(pending.clientId)
+      this.#remove(pending)
       return pending.waiting?.decide({ epoch: this.#context.parts.epochs.clean(pending.epoch) })
     }
     // Only its answer to the fence shows that the owner has stored the messages whose packet ids the session brings.
@@ -264,7 +273,7 @@ export class SessionImporter {
 
   #finish(pending: PendingImport): void {
     if (!this.#isPending(pending)) return
-    this.#imports.delete(pending.clientId)
+    this.#remove(pending)
     if (pending.waiting) this.#effects.admit(pending.waiting)
     this.#effects.hasRoom()
   }
@@ -299,9 +308,10 @@ export class SessionImporter {
     if (pending.waiting) this.#effects.retryLater(pending.waiting)
   }
 
-  #abandon({ clientId, imported }: PendingImport): void {
+  #abandon(pending: PendingImport): void {
     const { internalSessions, store } = this.#context.parts
-    this.#imports.delete(clientId)
+    const { imported } = pending
+    this.#remove(pending)
     if (imported === undefined) return
     imported.abandon()
     internalSessions.remove(imported.partial)
@@ -329,6 +339,11 @@ export class SessionImporter {
         pending.waiting = undefined
       }
     }
+  }
+
+  #remove({ clientId, from, id }: PendingImport): void {
+    this.#imports.delete(clientId)
+    this.#transfers.delete(transferKey(from, id))
   }
 
   #isPending(pending: PendingImport): boolean {
