@@ -72,7 +72,7 @@ export class Replication {
 
   /** The node serves clients. @param open undefined: it takes over no other nodes */
   start(open: OpenCluster | undefined, host: Host, start: StartStandIn): void {
-    this.replicator.leaseMs = leaseMs.serving
+    this.replicator.renewLease(leaseMs.serving)
     if (open?.tunnels === undefined) return
     const { node: cluster, address, tunnels, clusterId } = open
     const startStandIn = (request: StandInRequest): void => {
@@ -84,7 +84,8 @@ export class Replication {
         })
       this.#ends.add(end)
     }
-    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database: this.database })
+    const { database, replicator } = this
+    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database, replicator })
   }
 
   async reload(next: Config): Promise<void> {

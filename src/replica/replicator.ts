@@ -72,7 +72,6 @@ const behindBytes = 32 * 1024 * 1024
  * A failed commit is repeated unchanged. The first copy and the catching up after an outage are just larger snapshots.
  */
 export class Replicator implements StoreReplica {
-  leaseMs: number = leaseMs.starting
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
   readonly #snapshots: Snapshots
@@ -84,6 +83,7 @@ export class Replicator implements StoreReplica {
   #position: { readonly epoch: number; commit: number } | undefined = undefined
   /** The last one that this process has had. */
   #epoch: number | undefined = undefined
+  #leaseMs: number = leaseMs.starting
   #copied: Lsn = 0
   /** Acknowledgements do not wait for the database. */
   #isLagging = true
@@ -163,6 +163,12 @@ export class Replicator implements StoreReplica {
     })
   }
 
+  /** Commits a lease of this length now, and with each later commit. */
+  renewLease(ms: number): void {
+    this.#leaseMs = ms
+    this.#wake()
+  }
+
   /** Copies all files again. The old copy stays until the new one is complete. */
   rebuild(): void {
     this.#rebuilds = true
@@ -172,9 +178,8 @@ export class Replicator implements StoreReplica {
   /** Copies what the closed store has written last, unless the database fails or the copy is far behind. */
   stop(then: () => void): void {
     if (!this.#isRunning) return then()
-    this.leaseMs = this.#owner.standIn === undefined ? leaseMs.stopped : 0
     this.#stopped = then
-    this.#wake()
+    this.renewLease(this.#owner.standIn === undefined ? leaseMs.stopped : 0)
   }
 
   *#replicate(): Procedure<void> {
@@ -233,7 +238,7 @@ export class Replicator implements StoreReplica {
     const { database, node, host } = this.#context
     const position = this.#position!
     const { holder } = this.#owner
-    const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.leaseMs, ...change }
+    const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.#leaseMs, ...change }
     const startMs = host.clock.now()
     if (!(yield* this.#ask<boolean>((done) => database.commit(commit, done)))) {
       this.#position = undefined
@@ -260,7 +265,7 @@ export class Replicator implements StoreReplica {
       const by = found?.standIn === undefined ? 'another process' : `node ${found.standIn}`
       throw new ReplicaError(`${by} has taken over the replica of "${node}"`)
     }
-    const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.leaseMs }
+    const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.#leaseMs }
     const copy = yield* this.#ask<Copy | undefined>((done) => database.claim(claim, done))
     // A stand-in has to wait for the end of its own lease.
     if (copy === undefined) return yield* pause(host.clock, retryMs)

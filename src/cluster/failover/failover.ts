@@ -1,6 +1,6 @@
 import type { Host, Net } from '../../host.ts'
 import type { CopyState, ReplicaDatabase } from '../../replica/database.ts'
-import { leaseMs } from '../../replica/replicator.ts'
+import { leaseMs, type Replicator } from '../../replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { Tunnels } from './tunnels.ts'
@@ -24,6 +24,8 @@ export interface FailoverParts {
   readonly address: string
   readonly tunnels: Tunnels
   readonly database: ReplicaDatabase
+  /** Of this node. */
+  readonly replicator: Pick<Replicator, 'renewLease'>
   /** Claims the copy, restores it, and starts a broker without listeners on it. */
   readonly startStandIn: (request: StandInRequest) => void
 }
@@ -46,11 +48,11 @@ const renewalMs = 5000
 export class Failover {
   /** The nodes for which this one runs a stand-in. */
   readonly standIns = new Map<NodeId, { cluster: ClusterNode | undefined; isDraining: boolean }>()
-  readonly stop: () => void
   readonly #parts: FailoverParts
   /** When each node may be taken over; for others `#unseenMs`. */
   readonly #earliestMs = new Map<NodeId, number>()
   readonly #unseenMs: number
+  readonly #stopTicking: () => void
   /** An ended lease means nothing before this time. */
   #trustedMs = 0
   #isAsking = false
@@ -60,12 +62,13 @@ export class Failover {
     const { clock } = parts.host
     this.#parts = parts
     this.#unseenMs = clock.now() + startMs
-    const stopTicking = clock.every(tickMs, () => this.#tick())
-    this.stop = () => {
-      this.#isStopped = true
-      stopTicking()
-    }
+    this.#stopTicking = clock.every(tickMs, () => this.#tick())
     this.#tick()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#stopTicking()
   }
 
   #tick(): void {
@@ -112,6 +115,7 @@ export class Failover {
     const { host, tunnels, cluster, address: own } = this.#parts
     const standIn = { cluster: undefined as ClusterNode | undefined, isDraining: false }
     this.standIns.set(node, standIn)
+    this.#renewLease()
     this.#parts.startStandIn({
       node,
       address: [...cluster.membership.all()].find((member) => member.node === node)?.address ?? address,
@@ -119,13 +123,21 @@ export class Failover {
       net: tunnels.netFor(node, own),
       started: (started) => {
         standIn.cluster = started
+        this.#renewLease()
         host.log.warn({ node }, 'a node has failed: this one has taken over its replica')
       },
       ended: (why) => {
         this.standIns.delete(node)
+        this.#renewLease()
         this.#earliestMs.set(node, host.clock.now() + retryMs)
         host.log.info({ node, why }, 'this node does not stand in for another one')
       },
     })
+  }
+
+  /** A stand-in blocks this process while it reads its store. With a short lease, the next node would take over both, and block, too. */
+  #renewLease(): void {
+    const isStarting = [...this.standIns.values()].some(({ cluster }) => cluster === undefined)
+    this.#parts.replicator.renewLease(isStarting ? leaseMs.starting : leaseMs.serving)
   }
 }

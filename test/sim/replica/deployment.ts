@@ -18,6 +18,8 @@ export class Deployment extends TestCluster {
   readonly database = new SimulatedDatabase(this.time, this.random.fork(5))
   readonly devices = [new Device('x', 't/#', 2), new Device('y', 't/+', 2), new Device('z', '$queue/q', 1)]
   settings: ReplicaSettings = { whenUnreachable: 'reject', timeoutSeconds: 2 }
+  /** How long a process is blocked while its stand-in reads the store. */
+  standInReadMs = 0
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {

@@ -74,6 +74,15 @@ test('the last node takes over both when the node with the stand-in fails', () =
   expectService(site)
 })
 
+test('a node is not taken over while its stand-in reads a large store', () => {
+  const { site, name, others } = loaded()
+  site.standInReadMs = 20_000
+  site.destroy(name)
+  site.run(30_000)
+  expect(others.map((node) => site.database.rows.get(node)!.epoch)).toEqual([1, 1])
+  expectService(site)
+})
+
 test('a stand-in copies again what the database has lost', () => {
   const { site, name } = loaded()
   site.destroy(name)

@@ -81,7 +81,8 @@ export class ReplicatedMachine extends Machine {
       Object.assign(this, { broker, store, cluster, replicator, isUp: true })
       const database = deployment.database.connect(this.name, process)
       const startStandIn = (request: StandInRequest) => this.#startStandIn(request)
-      cluster?.whenReady(() => new Failover({ host, cluster, address, database, startStandIn, tunnels: tunnels! }))
+      const parts = { host, address, database, replicator, startStandIn, tunnels: tunnels! }
+      cluster?.whenReady(() => new Failover({ ...parts, cluster }))
     })
   }
 
@@ -129,7 +130,14 @@ export class ReplicatedMachine extends Machine {
     this.#standIns.add(process)
     this.#open(instance, (replicator) => {
       cluster = this.#serve(instance, replicator, () => request.started(cluster!)).cluster
+      this.#block([this.process, process], this.deployment.standInReadMs)
     })
+  }
+
+  #block(processes: readonly Process[], ms: number): void {
+    if (ms === 0) return
+    for (const process of processes) process.stop()
+    this.deployment.time.after(ms, () => processes.forEach((process) => process.resume(true)))
   }
 
   #host(clock: Process) {
@@ -156,7 +164,7 @@ export class ReplicatedMachine extends Machine {
     const tunnels = cluster && new Tunnels(cluster, host.clock)
     const broker = this.createBroker(cluster ?? alone, store, topics, host.clock)
     const serve = () => {
-      replica.leaseMs = leaseMs.serving
+      replica.renewLease(leaseMs.serving)
       ready()
     }
     broker.restore(recovered)
