@@ -1,5 +1,9 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import type { Clock, Host, Log, Random } from '../host.ts'
+import { Turns } from './turns.ts'
+
+/** All brokers of a process share its event loop. */
+export const turns = new Turns(() => performance.now())
 
 export const clock: Clock = {
   now: () => performance.now(),
@@ -8,9 +12,7 @@ export const clock: Clock = {
     const timer = setInterval(tick, periodMs)
     return () => clearInterval(timer)
   },
-  endOfTurn(run) {
-    setImmediate(run)
-  },
+  endOfTurn: (run) => turns.atEnd(run),
 }
 
 export const random: Random = {

@@ -3,6 +3,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import type { Duplex } from 'node:stream'
 import { createServer as createTlsServer, type Server as TlsServer, type TlsOptions, type TLSSocket } from 'node:tls'
 import type { Log, Stream, StreamEvents } from '../../host.ts'
+import { turns } from '../host.ts'
 import type { EndedSockets } from './ended-sockets.ts'
 import { type PendingConnection, type PendingConnections, plainBytes, tlsBytes } from './pending-connections.ts'
 import { listening } from './sockets.ts'
@@ -60,9 +61,10 @@ export async function openListener(options: ListenOptions): Promise<OpenListener
     options,
     isHttp ? (await import('./websocket-upgrade.ts')).upgradeServer : undefined,
   )
-  const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }, (socket) =>
-    acceptor.accept(socket),
-  )
+  const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }, (socket) => {
+    turns.accepted()
+    acceptor.accept(socket)
+  })
   await listening(server, { host, port, backlog: 4096 })
   // For example EMFILE: one connection is refused, and the listener continues.
   const throttle = new LogThrottle(pending.clock)

@@ -92,9 +92,10 @@ describe('abuse 18: PROXY and X-Forwarded-For', () => {
       a!()
       b!()
     }
-    const first = line('2001:db8:0:0:ffff::1')
+    // Another network: the broker may not have noticed yet that the connections above have ended.
+    const first = line('2001:db8:0:2:ffff::1')
     const open = [await greeted(broker, 'tcp', { first }), await greeted(broker, 'ws', { first })]
-    expect(await greeted(broker, 'tcp', { first: line('2001:db8::abcd') })).toBeUndefined()
+    expect(await greeted(broker, 'tcp', { first: line('2001:db8:0:2::abcd') })).toBeUndefined()
     ;(await greeted(broker, 'tcp', { first: line('2001:db8:0:1::1') }))!()
     for (const close of open) close!()
     expect(new Set(refusals(broker))).toEqual(new Set(['too-many-at-once']))
@@ -105,7 +106,7 @@ describe('abuse 18: PROXY and X-Forwarded-For', () => {
   test('a reload applies other proxies and rates to new connections', async () => {
     const { broker, remotes } = await start(['127.0.0.1'])
     const first = line('192.0.2.1')
-    ;(await greeted(broker, 'tcp', { first }))!()
+    ;(await greeted(broker, 'tcp', { first: line('192.0.2.2') }))!()
     await broker.reload(undefined, { connectionRates: { atOnce: 1, perSecond: 1000, neighbours: 100 } })
     const one = await greeted(broker, 'tcp', { first })
     expect(await greeted(broker, 'tcp', { first })).toBeUndefined()
@@ -114,7 +115,7 @@ describe('abuse 18: PROXY and X-Forwarded-For', () => {
     await broker.reload(undefined, { listeners })
     expect(await greeted(broker, 'tcp', { first })).toBeUndefined()
     ;(await greeted(broker, 'tcp'))!()
-    expect(remotes.map((remote) => remote.replace(/:.*/, ''))).toEqual(['192.0.2.1', '192.0.2.1', '127.0.0.1'])
+    expect(remotes.map((remote) => remote.replace(/:.*/, ''))).toEqual(['192.0.2.2', '192.0.2.1', '127.0.0.1'])
   })
 
   test('closes the connection if a header stays incomplete', async () => {
