@@ -345,7 +345,6 @@ class BrokerNode implements RunningNode {
 
   readonly reload = async (next: Config): Promise<void> => {
     const { broker } = this
-    this.#warnAboutRestart(next)
     // Reads all files first: on an error nothing has changed.
     const changeListeners = await this.#clientListeners.prepareReload(next)
     changeListeners()
@@ -376,20 +375,6 @@ class BrokerNode implements RunningNode {
     const judge = this.#parts.access.judge(next)
     const access = { requiresLogIn: auth !== undefined, judge, policySet, tenants }
     return inSlices(reloadEffects(this.broker.parts, access), this.#host.clock)
-  }
-
-  #warnAboutRestart(next: Config): void {
-    const config = this.#config
-    const { log } = this.#host
-    const urlsOf = ({ listeners }: Config) => listeners.map(({ url }) => url).join(' ')
-    if (urlsOf(next) !== urlsOf(config))
-      log.warn({ wanted: urlsOf(next) }, 'listeners have changed; that takes effect at the next start')
-    if (next.data !== config.data || JSON.stringify(next.store) !== JSON.stringify(config.store))
-      log.warn({ data: next.data, store: next.store }, 'the store has changed; that takes effect at the next start')
-    if (JSON.stringify([next.cluster, next.admin]) !== JSON.stringify([config.cluster, config.admin]))
-      log.warn({}, 'the cluster or the admin listener has changed; that takes effect at the next start')
-    if (JSON.stringify(next.tracing) !== JSON.stringify(config.tracing))
-      log.warn({}, 'the settings of tracing have changed; that takes effect at the next start')
   }
 
   readonly drain = (graceMs = 5000): Promise<void> => (this.#drained ??= this.#drain(graceMs))

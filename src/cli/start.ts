@@ -52,9 +52,12 @@ async function start(flags: Flags, io: Io): Promise<void> {
 
 async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; config: Config; log: Log }> {
   // The broker takes 0.1 s to load, so other commands do not load it.
-  const [{ loadConfig, readConfig }, { settingsOf }, { createLog, createLogLevels }, { startNode }] = await Promise.all(
-    [import('../config/config.ts'), import('../config/settings.ts'), import('./logger.ts'), import('../node.ts')],
-  )
+  const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { startNode }] = await Promise.all([
+    import('../config/config.ts'),
+    import('../config/settings.ts'),
+    import('./logger.ts'),
+    import('../node.ts'),
+  ])
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
   const config = loadConfig(sources)
@@ -62,7 +65,8 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
   const logLevels = createLogLevels(log, config.logLevel)
   const configuration: ConfigurationSource = {
     read: (running) => inSlices(readConfig({ ...sources, running }), clock),
-    settings: (loaded, withLines) => settingsOf(loaded, sources, withLines),
+    settings: (loaded, withLines) => settings.settingsOf(loaded, sources, withLines),
+    restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),
     applied: ({ logLevel }) => logLevels.configure(logLevel),
   }
   const options = { restored: growYoungGeneration(), configuration, logLevels }

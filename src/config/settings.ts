@@ -6,6 +6,8 @@ import { hostPortText } from './host-port.ts'
 import { type ConfigKey, flagFor, keysOf } from './keys.ts'
 import { splitPassword } from './replica-url.ts'
 
+type GivenSources = Pick<ConfigSources, 'flags' | 'env'>
+
 /** Text in place of a secret. */
 const hidden = '(hidden)'
 
@@ -15,11 +17,22 @@ const hidden = '(hidden)'
  * @param given the flags and variables that it was loaded with
  * @param withLines names the line of each setting in the file, which takes as long as loading it
  */
-export function settingsOf(
-  config: Config,
-  given: Pick<ConfigSources, 'flags' | 'env'>,
-  withLines = true,
-): readonly Setting[] {
+export function settingsOf(config: Config, given: GivenSources, withLines = true): readonly Setting[] {
+  return settingsWithSecrets(config, given, withLines).map(withoutSecret)
+}
+
+/** The keys that differ between two configurations and need a restart. The other sections may be long, and are not read. */
+export function restartKeysOf(before: Config, after: Config, given: GivenSources): readonly string[] {
+  const settings = ({ file, ...config }: Config): readonly Setting[] => {
+    const written = Object.fromEntries(Object.entries(file?.written ?? {}).filter(([key]) => needsRestart(key)))
+    return settingsWithSecrets({ ...config, file: file && { ...file, written } }, given, false)
+  }
+  return changesOf(settings(before), settings(after))
+    .map(({ key }) => key)
+    .filter(needsRestart)
+}
+
+function settingsWithSecrets(config: Config, given: GivenSources, withLines: boolean): readonly Setting[] {
   const { file } = config
   const parsed = file && withLines ? parseFile(file.name, file.text, []) : undefined
   const sourceOf = (path: readonly string[]): string => {
@@ -36,7 +49,7 @@ export function settingsOf(
     else bySection.set(section, [setting])
   }
   const inUse = valuesInUse(config)
-  const all = [...keysOf()].flatMap((key): readonly Setting[] => {
+  return [...keysOf()].flatMap((key): readonly Setting[] => {
     if (key.key.includes('[]') || key.key.includes('NAME')) return []
     const written = bySection.get(sectionOf(key.key)) ?? []
     const override = overrideOf(key, given)
@@ -46,10 +59,9 @@ export function settingsOf(
     const value = defaultOf(key, inUse, written)
     return value === undefined ? [] : [{ key: key.key, value, source: 'default' }]
   })
-  return all.map(withoutSecret)
 }
 
-/** What differs between two configurations, by key. The secrets are not compared. */
+/** What differs between two configurations, by key. */
 export function changesOf(before: readonly Setting[], after: readonly Setting[]): readonly ConfigChange[] {
   const was = new Map(before.map((setting) => [setting.key, setting.value]))
   const is = new Map(after.map((setting) => [setting.key, setting.value]))
@@ -106,7 +118,7 @@ function isWithin(key: string, parent: string): boolean {
   return key === parent || key.startsWith(`${parent}.`)
 }
 
-function overrideOf({ key, schema, flag, variable }: ConfigKey, given: Pick<ConfigSources, 'flags' | 'env'>) {
+function overrideOf({ key, schema, flag, variable }: ConfigKey, given: GivenSources) {
   const name = flagFor(key)
   const byFlag = name && given.flags[name]
   if (byFlag !== undefined) return { key, value: byFlag, source: flag! }

@@ -35,7 +35,6 @@ export class NodeAccess {
   readonly #host: LogInHost
   readonly #hasher: OpenHasher
   readonly #file: AuditFile | undefined
-  readonly #auditFile: string | undefined
   readonly #stopFlushing: () => void
   #auth: AuthConfig | undefined
   #logIns: LogIns | undefined
@@ -54,7 +53,6 @@ export class NodeAccess {
         return (key ??= data === undefined ? host.random.bytes(32) : openDecoyKey(data, host.random))
       },
     }
-    this.#auditFile = config.audit?.file
     this.#file = config.audit && openAuditFile(config.audit, data, host.log)
     this.access.audit = this.#file && new Audit(this.#file, () => dateOf(host.clock.wall()).toISOString())
     this.#stopFlushing = host.clock.every(flushMs, () => this.access.audit?.flush())
@@ -68,7 +66,7 @@ export class NodeAccess {
 
   /** Applies the new log-in sources. @returns gives the current identity of a connected client, see `reviewOf` */
   reload(next: Config): (identity: Identity) => Identity | undefined {
-    this.#reopen(next)
+    this.#reopen()
     const judge = this.judge(next)
     const old = this.#logIns
     this.#use(next)
@@ -89,10 +87,8 @@ export class NodeAccess {
     await this.#hasher.close()
   }
 
-  #reopen({ audit }: Config): void {
+  #reopen(): void {
     const { log } = this.#host
-    if (audit?.file !== this.#auditFile)
-      return log.warn({ audit }, 'the path of the audit log has changed; that takes effect at the next start')
     try {
       this.#file?.reopen()
     } catch (fault) {

@@ -13,6 +13,8 @@ export interface ConfigurationSource {
   read(running: Running): Promise<Config>
   /** @param withLines slow for long files */
   settings(config: Config, withLines: boolean): readonly Setting[]
+  /** The changed settings that need a restart. */
+  restartKeys(before: Config, after: Config): readonly string[]
   /** The new configuration is in use. */
   applied(config: Config): void
 }
@@ -41,8 +43,13 @@ export class Reloads implements ConfigurationControl {
     this.#log = log
   }
 
+  /** Those that are in effect: a setting that needs a restart has its value of the start. */
   settings(): readonly Setting[] {
-    return this.#source.settings(this.#current, true)
+    const current = this.#source.settings(this.#current, true)
+    const pending = new Set(this.#source.restartKeys(this.#first, this.#current))
+    if (pending.size === 0) return current
+    const kept = this.#source.settings(this.#first, true).filter(({ key }) => pending.has(key))
+    return [...current.filter(({ key }) => !pending.has(key)), ...kept]
   }
 
   reload(dryRun: boolean): Promise<ReloadReport> {
@@ -69,8 +76,8 @@ export class Reloads implements ConfigurationControl {
       const next = await this.#read()
       const report = await reportOf(next)
       await this.#node.reload(next)
-      if (replicaText(next) !== replicaText(this.#first))
-        log.warn({}, 'the replica has changed; that takes effect at the next start')
+      const settings = this.#source.restartKeys(this.#first, next)
+      if (settings.length > 0) log.warn({ settings }, 'settings have changed; that takes effect at the next start')
       this.#current = next
       this.#source.applied(next)
       log.info({}, 'the configuration was reloaded')
@@ -110,11 +117,6 @@ export class Reloads implements ConfigurationControl {
       subscriptions,
     }
   }
-}
-
-/** As in the file, because `Config.replica` stays that of the start. */
-function replicaText({ file }: Config): string | undefined {
-  return JSON.stringify((file?.written as { replica?: unknown } | undefined)?.replica)
 }
 
 function invalid(why: string, problems: readonly string[]): AdminProblem {

@@ -26,6 +26,20 @@ describe('config reload', () => {
     expect((await run('config', 'reload')).out).toContain('store.cacheBytes')
   })
 
+  test.each([
+    ['durability: os', 'durability'],
+    ['store: { cacheBytes: 2097152 }', 'store.cacheBytes'],
+    ['audit: { file: audit.log }', 'audit.file'],
+    ['tracing: { endpoint: "http://127.0.0.1:1" }', 'tracing.endpoint'],
+  ])('after "%s", the log and config diff show that %s needs a restart', async (line, key) => {
+    const { write, run, command, file } = await started('logLevel: info', { GODWIT_DURABILITY: '' })
+    write(`logLevel: info\n${line}`)
+    await run('config', 'reload')
+    const warnings = command.err.text.split('\n').filter((text) => text.includes('at the next start'))
+    expect(warnings).toEqual([expect.stringContaining(`"${key}"`)])
+    expect((await run('config', 'diff', file)).out).toContain(`\n${key}\t`)
+  })
+
   test('refuses an invalid file with exit code 3, and keeps the old configuration', async () => {
     const { write, run } = await started('logLevel: info')
     write('logLevle: warn')
