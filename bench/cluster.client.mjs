@@ -10,8 +10,9 @@ export class Client {
   /** Called for each message: (topic, payload, packet). */
   message = () => {}
 
-  static connect(port, clientId, { clean = true, expirySeconds = 0 } = {}) {
+  static connect(port, clientId, { clean = true, expirySeconds = 0, message = () => {} } = {}) {
     const client = new Client()
+    client.message = message
     return client.#open(port, {
       cmd: 'connect',
       protocolId: 'MQTT',

@@ -1,4 +1,4 @@
-// node bench/replica.mjs [--rounds N] [--window N] [--mqload PROGRAM] [--only rate,latency,failover]
+// node bench/replica.mjs [--rounds N] [--window N] [--mqload PROGRAM] [--sessions N] [--only rate,latency,failover,fleet]
 // Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
 // The database shares the cores and the disk with the broker and the load generator, so no program is bound to a core. With
 // two cores use mqload for the latency: at a constant rate, `godwit bench` polls and takes one of them. Do not use it for the rate:
@@ -16,6 +16,7 @@ import { startCluster } from './cluster.nodes.mjs'
 import { godwit } from './contenders.mjs'
 import { godwitGenerator, mqloadGenerator } from './generators.mjs'
 import { freePorts, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
+import { failOverFleet } from './replica.fleet.mjs'
 import { median } from './report.mjs'
 
 const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
@@ -24,7 +25,8 @@ const { values } = parseArgs({
     rounds: { type: 'string', default: '3' },
     window: { type: 'string', default: '1024' },
     mqload: { type: 'string' },
-    only: { type: 'string', default: 'rate,latency,failover' },
+    sessions: { type: 'string', default: '10000' },
+    only: { type: 'string', default: 'rate,latency,failover,fleet' },
   },
 })
 const generator = values.mqload ? mqloadGenerator(values.mqload) : godwitGenerator(main)
@@ -65,7 +67,12 @@ try {
   print('the database alone: commit of 4 KiB, p50, us', await withInsert(medianUsAlone))
   if (values.only.includes('failover'))
     for (let round = 0; round < Number(values.rounds); round++)
-      print('failover after 1 M messages, ms', await failoverMs(`failover${round}`))
+      print('failover after 1 M messages, ms', await withCluster(`failover${round}`, failoverMs))
+  if (values.only.includes('fleet')) {
+    print(`failover of ${values.sessions} sessions, ms`, 'first', 'last', 'others wait')
+    for (let round = 0; round < Number(values.rounds); round++)
+      print('', ...(await withCluster(`fleet${round}`, (nodes) => failOverFleet(nodes, Number(values.sessions)))))
+  }
 } finally {
   await server.stop('SIGQUIT')
   removeFolder(folder)
@@ -150,20 +157,23 @@ async function durationUs(work) {
 }
 
 /** Time from the kill of a node until one of its clients finds its session at another node. */
-async function failoverMs(schema) {
+async function failoverMs([failing, other]) {
+  await runLoad(failing.port, { window: 1024, count: 1e6 })
+  const connect = (node) => Client.connect(node.port, 'device', { clean: false, expirySeconds: 3600 })
+  await (await connect(failing)).subscribe('commands')
+  const startMs = performance.now()
+  await failing.end('SIGKILL')
+  for (; performance.now() - startMs < 60_000; await delay(100)) {
+    const client = await connect(other).catch(() => undefined)
+    if (client?.connack.sessionPresent) return performance.now() - startMs
+  }
+  throw new Error('the session was not taken over')
+}
+
+async function withCluster(schema, measure) {
   const cluster = await startCluster(main, ['a', 'b', 'c'], { replica: { url, schema } })
   try {
-    const [failing, other] = cluster.nodes
-    await runLoad(failing.port, { window: 1024, count: 1e6 })
-    const connect = (node) => Client.connect(node.port, 'device', { clean: false, expirySeconds: 3600 })
-    await (await connect(failing)).subscribe('commands')
-    const startMs = performance.now()
-    await failing.end('SIGKILL')
-    for (; performance.now() - startMs < 60_000; await delay(100)) {
-      const client = await connect(other).catch(() => undefined)
-      if (client?.connack.sessionPresent) return performance.now() - startMs
-    }
-    throw new Error('the session was not taken over')
+    return await measure(cluster.nodes)
   } finally {
     await cluster.stop()
     await dropSchema(schema)
