@@ -70,6 +70,8 @@ export class NodeQueue implements StreamLink {
   refused = 0
   /** The last one is that of this start. */
   readonly streams: OutgoingStream[] = []
+  /** Streams whose end is not durable. The node must remember what it has received of them: a crash would send it again. */
+  readonly #ending = new Set<OutgoingStream>()
   readonly #context: NodeQueueContext
   #isDead = false
   #unlinkedMs = -Infinity
@@ -194,8 +196,9 @@ export class NodeQueue implements StreamLink {
     const { peers } = this.#context
     const writer = peers.begin(this.node, FrameType.streams)
     if (writer === undefined) return
-    writer.varint(this.streams.length)
-    this.streams.forEach((stream, index) => {
+    const streams = [...this.streams, ...this.#ending]
+    writer.varint(streams.length)
+    streams.forEach((stream, index) => {
       stream.index = index
       writer.varint(stream.id)
       writer.varint(stream.resendFrom)
@@ -296,7 +299,8 @@ export class NodeQueue implements StreamLink {
     while (this.streams.length > 1 && this.streams[0]!.empty) {
       const ended = this.streams.shift()!
       internalSessions.remove(ended)
-      store.ended(ended.number)
+      this.#ending.add(ended)
+      store.whenDurable(store.ended(ended.number), () => this.#ending.delete(ended))
     }
     while (this.#fences.length > 0 && this.#isReached(this.#fences[0]!)) this.#answer(this.#fences.shift()!)
     if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes() * 2 < slowBytes)) this.#releasePublishers()

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest'
 import { simulate } from './simulation.ts'
 
-// SIM_SEEDS=500 runs more seeds. SIM_SEED=7 runs one, and prints its events.
+// SIM_SEEDS=500 runs more seeds, from SIM_FROM on. SIM_SEED=7 runs one, and prints its events.
 const only = process.env.SIM_SEED
-const seeds = only === undefined ? [...Array(Number(process.env.SIM_SEEDS ?? 2)).keys()] : [Number(only)]
+const [first, length] = [Number(process.env.SIM_FROM ?? 0), Number(process.env.SIM_SEEDS ?? 2)]
+const seeds = only === undefined ? Array.from({ length }, (_, at) => first + at) : [Number(only)]
 const print = only === undefined ? undefined : (line: string) => void process.stdout.write(`${line}\n`)
 
 for (const nodes of [['a'], ['a', 'b', 'c']])
