@@ -109,6 +109,7 @@ export class ClusterNode implements Cluster {
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
     this.persistedTables = new PersistedTables(store, this.forwarding.internalSessions)
+    store.onCommit(() => this.persistedTables.storeVersions((other) => this.gossip.replica(other)))
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
     this.#missedMoves = new MissedMoves({
       own: this.gossip.own,
@@ -248,6 +249,8 @@ export class ClusterNode implements Cluster {
     this.forwarding.restore(sessions)
     this.handover.restore(sessions)
     this.persistedTables.restore(sessions, (node, key, value) => this.#subscriptionChanged(node, key, value))
+    for (const node of this.persistedTables.nodes())
+      this.gossip.requireVersion(node, this.persistedTables.versionOf(node))
   }
 
   state(number: number): SessionState | undefined {

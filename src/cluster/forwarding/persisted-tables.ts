@@ -1,4 +1,5 @@
 import { KeyKind } from '../gossip/keys.ts'
+import type { TableVersion } from '../gossip/replicas.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
 import { type InternalSessions, InternalSession } from '../internal-sessions.ts'
@@ -16,7 +17,7 @@ const shards = 64
 const keysPerTurn = 2000
 
 /**
- * A part of the table of one node. Keys and values are stored as subscriptions, which have 32 bits for a value. Claims may need more:
+ * A part of the table of one node. Keys and values are stored as subscriptions, which have 32 bits for a value. Claims and versions may need more:
  * their upper bits have a key of their own (`upperKey`).
  */
 class PersistedTableShard extends InternalSession {
@@ -30,7 +31,7 @@ class PersistedTableShard extends InternalSession {
   /** 0 if the key is absent. */
   get(key: string): number {
     const lower = this.word(key)
-    return lower !== 0 && isClaim(key) ? this.word(upperKey(key)) * 2 ** 32 + lower : lower
+    return lower !== 0 && hasUpperBits(key) ? this.word(upperKey(key)) * 2 ** 32 + lower : lower
   }
 
   word(key: string): number {
@@ -38,7 +39,7 @@ class PersistedTableShard extends InternalSession {
   }
 
   *keys(): Generator<string, void> {
-    for (const key of this.subscriptions.keys()) if (!key.startsWith(upperPrefix)) yield key
+    for (const key of this.subscriptions.keys()) if (!key.startsWith(ownPrefix)) yield key
   }
 }
 
@@ -47,6 +48,8 @@ class PersistedTableShard extends InternalSession {
  * reachable needs them to queue messages for it, and to know which sessions it owns.
  *
  *   start ─▶ `restore` ─▶ gossip has the current table of the node ─▶ `verify` removes what is not in it
+ *
+ * The version of the last change is stored, too: a third node may have an older table, which must not replace the stored one.
  */
 export class PersistedTables {
   readonly #store: Store
@@ -54,6 +57,8 @@ export class PersistedTables {
   readonly #nodes = new Map<NodeId, (PersistedTableShard | undefined)[]>()
   /** Restored tables that `verify` has not compared completely, and its position in each. */
   readonly #unverified = new Map<NodeId, Iterator<string> | undefined>()
+  /** Nodes whose table has changed since its version was stored. */
+  readonly #changed = new Set<NodeId>()
   /** The lsn of the last change. It must be durable before a fence is answered. */
   fenceLsn: Lsn = 0
 
@@ -95,10 +100,32 @@ export class PersistedTables {
   persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)
     if (this.get(node, key) === persistent || this.#store.next === 0) return
+    this.#changed.add(node)
+    this.#write(node, key, persistent)
+  }
+
+  /** Call it with each commit. @param tableOf the current table of a node */
+  storeVersions(tableOf: (node: NodeId) => TableVersion | undefined): void {
+    for (const node of this.#changed) {
+      const table = tableOf(node)
+      // An incomplete table has no version yet.
+      if (!table?.version) continue
+      this.#changed.delete(node)
+      this.#write(node, versionKeys.version, table.version)
+      this.#write(node, versionKeys.incarnation, table.incarnation)
+    }
+  }
+
+  /** Both numbers are 0 in a store of an earlier release. */
+  versionOf(node: NodeId): TableVersion {
+    return { incarnation: this.get(node, versionKeys.incarnation), version: this.get(node, versionKeys.version) }
+  }
+
+  #write(node: NodeId, key: string, value: number): void {
     const shard = this.#nodes.get(node)?.[shardOf(key)] ?? this.#begin(node, shardOf(key))
-    // The upper bits first: after a crash between the two writes, the epoch of the claim is too high, not too low.
-    if (isClaim(key)) this.#set(shard, upperKey(key), Math.floor(persistent / 2 ** 32))
-    this.#set(shard, key, persistent >>> 0)
+    // The upper bits first: after a crash between the two writes, the epoch of a claim is too high, not too low.
+    if (hasUpperBits(key)) this.#set(shard, upperKey(key), Math.floor(value / 2 ** 32))
+    this.#set(shard, key, value >>> 0)
   }
 
   #set(shard: PersistedTableShard, key: string, word: number): void {
@@ -143,6 +170,7 @@ export class PersistedTables {
       this.#store.ended(shard.number)
     }
     this.#nodes.delete(node)
+    this.#changed.delete(node)
     this.#unverified.delete(node)
   }
 
@@ -169,15 +197,17 @@ export class PersistedTables {
   }
 }
 
-function isClaim(key: string): boolean {
-  return key.startsWith(KeyKind.claim)
+/** No key of a table begins with this prefix. */
+const ownPrefix = '^'
+const versionKeys = { incarnation: `${ownPrefix}incarnation`, version: `${ownPrefix}version` } as const
+
+function hasUpperBits(key: string): boolean {
+  return key.startsWith(KeyKind.claim) || key.startsWith(ownPrefix)
 }
 
-const upperPrefix = '^'
-
-/** The key for bits 32 and above of a claim. No key of a table begins with this prefix. */
+/** The key for bits 32 and above of a value. */
 function upperKey(key: string): string {
-  return upperPrefix + key
+  return ownPrefix + key
 }
 
 /** The value without subscriptions and sessions that end with their connection; 0: nothing is left. */

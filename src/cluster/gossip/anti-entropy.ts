@@ -3,7 +3,7 @@ import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import type { GossipReceiver } from './receiver.ts'
-import { compareReplicas, type Replica, type Replicas } from './replicas.ts'
+import { compareReplicas, type Replica, type Replicas, type TableVersion } from './replicas.ts'
 import { type TableDigest, readTableDigest, writeTableDigest } from './table-digest.ts'
 import { Verifications, type TableComparison } from './verification.ts'
 
@@ -28,6 +28,8 @@ const digestsPerFrame = 500
  * and the one with the older version of a table requests the rest. So a node also receives tables of nodes to which it has no link.
  */
 export class AntiEntropy {
+  /** By the hash of a node's name: see `Gossip.requireVersion`. */
+  readonly minVersions = new Map<number, TableVersion>()
   readonly #peers: Peers
   readonly #replicas: Replicas
   readonly #receiver: GossipReceiver
@@ -192,7 +194,14 @@ export class AntiEntropy {
     }
     if (replica?.isEvicted || this.#receiver.isEvicted(nodeHash, incarnation)) return
     if (replica !== undefined) this.#requestMissing(from, digest, replica)
-    else if (version > 0 && !this.#receiver.isFull) this.#receiver.requestAll(from, nodeHash)
+    else if (version > 0 && !this.#receiver.isFull && !this.#isTooOld(from, digest))
+      this.#receiver.requestAll(from, nodeHash)
+  }
+
+  #isTooOld(from: NodeId, { nodeHash, incarnation, version }: TableDigest): boolean {
+    const min = this.minVersions.get(nodeHash)
+    const isFromOwner = this.#replicas.hashOf(from) === nodeHash
+    return min !== undefined && !isFromOwner && compareReplicas(incarnation, version, min) < 0
   }
 
   #requestMissing(from: NodeId, { incarnation, version, low, high }: TableDigest, replica: Replica): void {

@@ -6,7 +6,7 @@ import { AntiEntropy } from './anti-entropy.ts'
 import { Confirmations } from './confirmations.ts'
 import { KeyedHash } from './hash.ts'
 import { type GossipCounts, type GossipListener, GossipReceiver } from './receiver.ts'
-import { compareReplicas, Replicas, Replica, type ReplicaView } from './replicas.ts'
+import { compareReplicas, Replicas, Replica, type ReplicaView, type TableVersion } from './replicas.ts'
 import { GossipSender, readTableRequest } from './sender.ts'
 import { readIncarnation } from './table-digest.ts'
 import { RecentChanges, ReplicatedTable } from './table.ts'
@@ -120,6 +120,11 @@ export class Gossip implements ClusterModule {
   *owners(): IterableIterator<NodeId> {
     for (const replica of this.#replicas.all())
       if (replica !== this.#replicas.own && !replica.isEvicted) yield replica.node
+  }
+
+  /** This node knew that version of a table before its start. It does not request an older one from a third node. */
+  requireVersion(node: NodeId, version: TableVersion): void {
+    this.#antiEntropy.minVersions.set(this.#replicas.hashOf(node), version)
   }
 
   on(listener: GossipListener): void {

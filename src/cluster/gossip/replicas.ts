@@ -3,11 +3,14 @@ import type { FrameType } from '../transport/wire.ts'
 import { type KeyedHash, mix, upperBits } from './hash.ts'
 import type { RecentChanges, ReplicatedTable } from './table.ts'
 
-/** A node's table, as it is known here. */
-export interface ReplicaView {
+export interface TableVersion {
   readonly incarnation: number
   /** 0 also while the first snapshot of an incarnation is being received. */
   readonly version: number
+}
+
+/** A node's table, as it is known here. */
+export interface ReplicaView extends TableVersion {
   /** False while a snapshot is being received, or after it was interrupted. */
   readonly isComplete: boolean
   readonly size: number
@@ -121,7 +124,7 @@ function hex(half: number): string {
 }
 
 /** Negative: the version is older than that of the replica; positive: newer. */
-export function compareReplicas(incarnation: number, version: number, replica: Replica): number {
+export function compareReplicas(incarnation: number, version: number, replica: TableVersion): number {
   return incarnation - replica.incarnation || version - replica.version
 }
 
