@@ -49,6 +49,8 @@ export class ExportedSession {
   completedTo = -1
   /** New messages go to the receiver directly, except from the nodes below. */
   isFenced = false
+  /** There is one fence only: the result of a later one would hide nodes whose messages arrived after `complete`. */
+  hasBegunFence = false
   progressMs: number
   /** Nodes that this node could not reach: messages that they had sent may still arrive here. */
   unreachable: readonly NodeId[] = []

@@ -227,7 +227,7 @@ export class SessionExporter {
     this.progressMs = this.#context.now
     exported.progress(entries, bytes)
     this.#window.resume()
-    if (confirmed && !exported.isFenced) this.fence(exported, 'sent', uninformed)
+    if (confirmed && !exported.hasBegunFence) this.fence(exported, 'sent', uninformed)
   }
 
   /**
@@ -235,6 +235,7 @@ export class SessionExporter {
    * @param uninformed nodes that may not do so yet
    */
   fence(exported: ExportedSession, extent: FenceExtent, uninformed: readonly NodeId[]): void {
+    exported.hasBegunFence = true
     const unreachable = this.#context.unreachable()
     this.#context.fenceAll(extent, (fenced) => {
       if (this.find(exported.to, exported.id) !== exported) return

@@ -108,3 +108,32 @@ test('limits the log lines for clients whose node is not reachable', () => {
   const lines = cluster.machine('b').log.filter(({ level, fields }) => level !== 'debug' && 'client' in fields)
   expect(lines).toHaveLength(1)
 })
+
+test('messages are not lost when their node returns at any moment of a handover', () => {
+  /** Node c has stored a message for the session on node a, and its link to a is about to come up. */
+  const prepared = (seed: number) => {
+    const networkConditions = { latencyMs: [0.5, 3], syncMs: [5, 20], spikeProbability: 0 } as const
+    const cluster = new TestCluster(['a', 'b', 'c'], { networkConditions }, seed)
+    cluster.keeper('a', 's', 't').disconnect()
+    const local = cluster.client('a', 'local')
+    cluster.part(['a'], ['c'])
+    cluster.run(8000)
+    cluster.publish(cluster.client('c', 'remote'), 't', ['late'], 2)
+    cluster.heal()
+    return { cluster, local }
+  }
+  for (let seed = 1; seed <= 40; seed++) {
+    const { cluster: first } = prepared(seed)
+    first.until(() => [...first.node('a').reachable()].includes('c'))
+    const { cluster, local } = prepared(seed)
+    cluster.run(first.time.now() - cluster.time.now() - (seed % 20))
+    const client = cluster.dial('b', 's', { clean: false, expirySeconds: 10_000 })
+    // Each of these messages causes another report of progress.
+    for (let ms = 0; ms < 20; ms++) {
+      local.publish('t', 'early', 1)
+      cluster.run(1)
+    }
+    cluster.run(3000)
+    expect([seed, client.texts.filter((text) => text === 'late')]).toEqual([seed, ['late']])
+  }
+})
