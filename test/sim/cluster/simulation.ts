@@ -455,8 +455,8 @@ export class ClusterSimulation {
     }
     for (const { clientId, subscriptions, queue } of kept) {
       if (!clientId.startsWith('\0')) this.fail('leak', `the session of ${clientId} is left at ${node}`)
-      // Each node of the cluster has one key, and the keys of its channels.
-      const keys = [...subscriptions.keys()].filter((key) => key !== 'n' && !key.startsWith('q'))
+      // Each node of the cluster has one key, the keys of its channels, and the version of its table.
+      const keys = [...subscriptions.keys()].filter((key) => !/^(n$|q|\^+(incarnation|version)$)/.test(key))
       if (keys.length > 0) this.fail('leak', `${keys.length} keys are left in ${clientId} at ${node}`)
       if (queue.next > queue.head) this.fail('leak', `messages are left in ${clientId} at ${node}`)
     }
