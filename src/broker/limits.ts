@@ -38,6 +38,8 @@ export interface Limits {
   readonly retainedBytes: number
   /** Messages for `$delayed/SECONDS/TOPIC` that are not published yet. */
   readonly delayedMessages: number
+  /** All of them together, with the memory that the broker needs for each. */
+  readonly delayedBytes: number
   /** Queues and streams on this node that clients have created by subscribing; 0: they may not. */
   readonly clientQueues: number
   /** `maxBytes` of each of them. */
@@ -58,6 +60,8 @@ export interface Limits {
   readonly transactionSeconds: number
   /** Unanswered checks after which a transaction is aborted. */
   readonly transactionChecks: number
+  /** How much one tenant or user may take of what the others leave of a total limit. */
+  readonly sharePercent: number
   /** Period of the `$SYS` topics; 0 turns them off. */
   readonly sysSeconds: number
 }
@@ -85,6 +89,7 @@ export const defaultLimits: Limits = {
   retainedMessages: 1_000_000,
   retainedBytes: 256 * mebibyte,
   delayedMessages: 1_000_000,
+  delayedBytes: 1024 * mebibyte,
   clientQueues: 100,
   clientQueueBytes: 64 * mebibyte,
   deduplicationSeconds: 0,
@@ -95,5 +100,6 @@ export const defaultLimits: Limits = {
   transactionBytes: 16 * mebibyte,
   transactionSeconds: 60,
   transactionChecks: 5,
+  sharePercent: 90,
   sysSeconds: 10,
 }

@@ -33,6 +33,8 @@ export const limitTexts: Record<keyof Limits, string> = {
   retainedBytes:
     'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` where that is less.',
   delayedMessages: 'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
+  delayedBytes:
+    'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes` where that is known.',
   clientQueues: 'Most queues and streams on a node that clients create by subscribing. 0 forbids that.',
   clientQueueBytes: '`maxBytes` of a queue or stream that a client creates by subscribing.',
   deduplicationSeconds:
@@ -47,6 +49,8 @@ export const limitTexts: Record<keyof Limits, string> = {
   transactionSeconds:
     'Time after which the producer of an open transaction is asked for a decision, and between such checks.',
   transactionChecks: 'Unanswered checks after which a transaction is aborted.',
+  sharePercent:
+    'How much one tenant or user may take of what the others leave of a total limit. 100 lets one of them take all.',
   sysSeconds: 'Interval at which the `$SYS` topics are published. 0 turns them off.',
 }
 

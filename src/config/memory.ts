@@ -29,5 +29,9 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
 /** Default limits that depend on the memory limit: at most a quarter of it for each kind of message. */
 export function limitsWithin(limitBytes: number, { retainedBytes }: Limits): Partial<Limits> {
   const quarter = Math.floor(limitBytes / 4)
-  return { queueBytesTotal: quarter, retainedBytes: Math.min(retainedBytes, quarter) }
+  return {
+    queueBytesTotal: quarter,
+    retainedBytes: Math.min(retainedBytes, quarter),
+    delayedBytes: Math.floor(limitBytes / 8),
+  }
 }

@@ -54,6 +54,7 @@ const limitBounds: Record<keyof Limits, Bounds> = {
   retainedMessages: [0, 1000 * million],
   retainedBytes: [0, tebibyte],
   delayedMessages: [0, 1000 * million],
+  delayedBytes: [0, tebibyte],
   clientQueues: [0, million],
   clientQueueBytes: [1, tebibyte],
   deduplicationSeconds: [0, 365 * 24 * 3600],
@@ -64,6 +65,7 @@ const limitBounds: Record<keyof Limits, Bounds> = {
   transactionBytes: [1, 2 ** 28],
   transactionSeconds: [1, 24 * 3600],
   transactionChecks: [0, 1000],
+  sharePercent: [1, 100],
   sysSeconds: [0, 86_400],
 }
 

@@ -12,6 +12,7 @@ import type { Tenant } from './tenant.ts'
 export interface SessionLimits extends OutboxLimits {
   readonly inflightMessages: number
   readonly unsentBytes: number
+  readonly sharePercent: number
 }
 
 /** What the sessions need from the broker. */

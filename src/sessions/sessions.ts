@@ -5,6 +5,7 @@ import { Reason } from '../mqtt/reason.ts'
 import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
+import { Quotas } from '../store/quotas.ts'
 import { Backpressure } from './backpressure.ts'
 import type { Ledger } from './ledger.ts'
 import { Session } from './session.ts'
@@ -36,6 +37,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly store: Store
   readonly entryPages: QueueEntryPages
   readonly queued = { bytes: 0 }
+  readonly quotas: Quotas
   readsLost = false
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
@@ -67,6 +69,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.slab = slab
     this.store = store
     this.limits = limits
+    this.quotas = new Quotas(limits)
     this.now = () => clock.now()
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.#wheel = wheel

@@ -32,6 +32,7 @@ test('defaults', () => {
     retainedMessages: 1_000_000,
     retainedBytes: 256 * mebibyte,
     delayedMessages: 1_000_000,
+    delayedBytes: 1024 * mebibyte,
     clientQueues: 100,
     clientQueueBytes: 64 * 1024 * 1024,
     deduplicationSeconds: 0,
@@ -42,6 +43,7 @@ test('defaults', () => {
     transactionBytes: 16 * 1024 * 1024,
     transactionSeconds: 60,
     transactionChecks: 5,
+    sharePercent: 90,
     sysSeconds: 10,
   })
   expect(maxLevels).toBe(100)
@@ -55,5 +57,6 @@ test('defaults', () => {
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
     queueBytesTotal: 128 * mebibyte,
     retainedBytes: 128 * mebibyte,
+    delayedBytes: 64 * mebibyte,
   })
 })

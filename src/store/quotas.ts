@@ -1,0 +1,168 @@
+/** A tenant and a verified user name, as one text. It is stored with transactions and message ids. */
+export function ownerOf(tenant: string | undefined, user: string | undefined): string {
+  return tenant === undefined && user === undefined ? anonymous : JSON.stringify([tenant, user])
+}
+
+/** Clients without a tenant and a verified user name. Also the owner of what was stored without one. */
+export const anonymous = '[null,null]'
+
+function namesOf(owner: string): readonly [tenant: string | null, user: string | null] {
+  return JSON.parse(owner) as [string | null, string | null]
+}
+
+/** For example `user "ann" of tenant "north"`. */
+export function ownerText(owner: string): string {
+  const [tenant, user] = namesOf(owner)
+  const who = user === null ? 'anonymous clients' : `user ${JSON.stringify(user)}`
+  return tenant === null ? who : `${who} of tenant ${JSON.stringify(tenant)}`
+}
+
+/** The quotas of a node. */
+export class Quotas {
+  /** False: all clients are anonymous, so they have nobody to leave room for. */
+  verifiesUsers: () => boolean = () => true
+  readonly #all: Quota[] = []
+  readonly #limits: { readonly sharePercent: number }
+
+  constructor(limits: { readonly sharePercent: number }) {
+    this.#limits = limits
+  }
+
+  get all(): readonly Quota[] {
+    return this.#all
+  }
+
+  /**
+   * @param key names the total limit in the configuration
+   * @param limit its current value
+   */
+  create(key: string, limit: () => number): Quota {
+    const percent = (owner: string): number =>
+      owner === anonymous && !this.verifiesUsers() ? 100 : this.#limits.sharePercent
+    const quota = new Quota(key, limit, percent)
+    this.#all.push(quota)
+    return quota
+  }
+}
+
+/**
+ * A resource with a total limit, and its use by each owner. An owner may use `sharePercent` of what the others leave, and the
+ * users of a tenant divide its share in the same way. So the number of owners need not be known, and room is left for the next one.
+ *
+ *   limit 1000, 90%      ann takes all she can: 900      then bob: 90      then eve: 9
+ */
+export class Quota {
+  used = 0
+  /** Calls of `refuse` that found no room. */
+  refused = 0
+  /** The owner of the last of them. */
+  lastRefused: string | undefined = undefined
+  readonly #limit: () => number
+  /** By owner; the share of a tenant is under its name, which is never the text of an owner. */
+  readonly #shares = new Map<string, Share>()
+
+  constructor(
+    readonly key: string,
+    limit: () => number,
+    readonly percentOf: (owner: string) => number,
+  ) {
+    this.#limit = limit
+  }
+
+  get limit(): number {
+    return this.#limit()
+  }
+
+  of(owner: string): number {
+    return this.#shares.get(owner)?.used ?? 0
+  }
+
+  /**
+   * Counts one item, also above the limit: what was acknowledged or restored is kept.
+   * @returns its share, for `release`
+   */
+  take(owner: string, amount: number): Share {
+    const share = this.#shares.get(owner) ?? this.#create(owner)
+    share.holders++
+    share.add(amount)
+    return share
+  }
+
+  /** Undoes `take`. */
+  release(owner: string, amount: number): void {
+    const share = this.#shares.get(owner)!
+    share.add(-amount)
+    if (--share.holders > 0) return
+    this.#shares.delete(owner)
+    if (share.tenant !== undefined) this.release(share.tenant.owner, 0)
+  }
+
+  /** Why the owner may not take so much more. Undefined: it may. */
+  refusal(owner: string, amount = 1): string | undefined {
+    if (this.used + amount > this.limit) return `${this.key} is reached`
+    const isAllowed = this.take(owner, 0).hasRoom(amount)
+    this.release(owner, 0)
+    return isAllowed ? undefined : `the share of ${ownerText(owner)} in ${this.key} is used up`
+  }
+
+  /** `refusal` for a request that is then refused, which is counted. */
+  refuse(owner: string, amount = 1): string | undefined {
+    const why = this.refusal(owner, amount)
+    if (why !== undefined) this.countRefusal(owner)
+    return why
+  }
+
+  countRefusal(owner: string): void {
+    this.refused++
+    this.lastRefused = owner
+  }
+
+  /** The owner that uses most; of a tenant, its largest user. Visits all owners. */
+  largest(): Share | undefined {
+    const top = this.#largestIn(undefined)
+    return top && (top.owner.startsWith('[') ? top : this.#largestIn(top))
+  }
+
+  #largestIn(tenant: Share | undefined): Share | undefined {
+    let largest: Share | undefined
+    for (const share of this.#shares.values())
+      if (share.tenant === tenant && share.used > (largest?.used ?? 0)) largest = share
+    return largest
+  }
+
+  #create(owner: string): Share {
+    const tenant = owner.startsWith('["') ? this.take(namesOf(owner)[0]!, 0) : undefined
+    const share = new Share(this, owner, tenant)
+    this.#shares.set(owner, share)
+    return share
+  }
+}
+
+/** What one owner or tenant uses of a quota. It is valid from `Quota.take` until `Quota.release`. */
+export class Share {
+  used = 0
+  holders = 0
+
+  constructor(
+    readonly quota: Quota,
+    readonly owner: string,
+    readonly tenant: Share | undefined,
+  ) {}
+
+  /** The most that `used` may become while the others keep what they have. */
+  get limit(): number {
+    const { limit, used } = this.tenant ?? this.quota
+    return Math.ceil(((limit - used + this.used) * this.quota.percentOf(this.owner)) / 100)
+  }
+
+  hasRoom(amount: number): boolean {
+    return this.used + amount <= this.limit
+  }
+
+  /** Changes the size of an item that was taken. */
+  add(amount: number): void {
+    this.used += amount
+    if (this.tenant !== undefined) this.tenant.used += amount
+    this.quota.used += amount
+  }
+}
