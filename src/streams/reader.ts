@@ -26,11 +26,15 @@ export class StreamReader implements DispatchPolicy {
   usedMs: number
   /** Reading ends before this offset. */
   end = Infinity
+  /** Messages that retention has removed before they were delivered. In a compacted stream there can be fewer. */
+  missed = 0
   readonly #stream: MessageStream
   readonly #lane: Lane
   /** Consumers from which a later one of the same client has taken the position. */
   readonly #displaced = new Set<Consumer>()
   #saved: StoredOffset | undefined = undefined
+  /** Removals before this offset were counted. */
+  #removedTo = 0
 
   /** @param group undefined for a single client */
   constructor(
@@ -81,6 +85,15 @@ export class StreamReader implements DispatchPolicy {
     this.dispatcher.closeAll()
     this.#lane.cursor = offset
     this.dispatcher.wake()
+  }
+
+  /** Retention has removed the messages before an offset. Those in flight have reached their consumer. */
+  removedBefore(end: number): void {
+    const lane = this.#lane
+    for (let open = lane.first; open !== undefined && open.offset < end; open = open.next)
+      if (open.member === undefined && open.offset >= this.#removedTo) this.missed++
+    this.missed += Math.max(0, Math.min(end, this.end) - Math.max(lane.cursor, this.#removedTo))
+    this.#removedTo = end
   }
 
   /** Records the offset if it has changed. */
