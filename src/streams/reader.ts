@@ -12,6 +12,7 @@ export interface StoredOffset {
   readonly offset: number
   /** For a client: how long the offset is kept after it has left. */
   readonly keepSeconds?: number | undefined
+  readonly owner?: string | undefined
 }
 
 /** A position in a stream: that of a consumer group, or of a single client. */
@@ -22,6 +23,8 @@ export class StreamReader implements DispatchPolicy {
   /** Where the offset is stored. Undefined: it ends with its consumer. */
   record: StoredMessages | undefined = undefined
   keepSeconds: number | undefined = undefined
+  /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
+  owner: string | undefined = undefined
   /** When it last had a consumer, in monotonic milliseconds. */
   usedMs: number
   /** Reading ends before this offset. */
@@ -100,7 +103,7 @@ export class StreamReader implements DispatchPolicy {
   save(): void {
     const { offset, keepSeconds } = this
     if (offset === this.#saved?.offset && keepSeconds === this.#saved.keepSeconds) return
-    this.#saved = { offset, keepSeconds }
+    this.#saved = { offset, keepSeconds, owner: this.owner }
     this.record?.save(JSON.stringify(this.#saved))
   }
 
