@@ -56,6 +56,8 @@ export interface Limits {
   readonly transactionMessages: number
   /** Most bytes of topics, properties and payloads in one transaction. */
   readonly transactionBytes: number
+  /** The messages of all open transactions on a node together. */
+  readonly transactionBytesTotal: number
   /** Time after which the producer of an open transaction is asked for a decision, and between such checks. */
   readonly transactionSeconds: number
   /** Unanswered checks after which a transaction is aborted. */
@@ -98,6 +100,7 @@ export const defaultLimits: Limits = {
   transactionsPerUser: 1000,
   transactionMessages: 1000,
   transactionBytes: 16 * mebibyte,
+  transactionBytesTotal: 1024 * mebibyte,
   transactionSeconds: 60,
   transactionChecks: 5,
   sharePercent: 90,

@@ -46,6 +46,8 @@ export const limitTexts: Record<keyof Limits, string> = {
     'Most open transactions of one user on a node. Clients without a verified user name count as one user.',
   transactionMessages: 'Most messages in one transaction.',
   transactionBytes: 'Most bytes of topics, properties and payloads in one transaction.',
+  transactionBytesTotal:
+    'Largest size of the messages of all open transactions on a node. The default is an eighth of `memory.limitBytes` where that is known.',
   transactionSeconds:
     'Time after which the producer of an open transaction is asked for a decision, and between such checks.',
   transactionChecks: 'Unanswered checks after which a transaction is aborted.',

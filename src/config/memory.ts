@@ -30,6 +30,7 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
 export function limitsWithin(limitBytes: number, { retainedBytes }: Limits): Partial<Limits> {
   const quarter = Math.floor(limitBytes / 4)
   return {
+    transactionBytesTotal: Math.floor(limitBytes / 8),
     queueBytesTotal: quarter,
     retainedBytes: Math.min(retainedBytes, quarter),
     delayedBytes: Math.floor(limitBytes / 8),

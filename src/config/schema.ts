@@ -63,6 +63,7 @@ const limitBounds: Record<keyof Limits, Bounds> = {
   transactionsPerUser: [1, million],
   transactionMessages: [1, 100_000],
   transactionBytes: [1, 2 ** 28],
+  transactionBytesTotal: [0, tebibyte],
   transactionSeconds: [1, 24 * 3600],
   transactionChecks: [0, 1000],
   sharePercent: [1, 100],

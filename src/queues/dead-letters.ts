@@ -54,7 +54,8 @@ const names = {
   count: 'dlq-count',
   source: 'dlq-source',
 } as const
-const ownNames: ReadonlySet<string> = new Set(Object.values(names))
+export const deadLetterProperties: readonly string[] = Object.values(names)
+const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
 
 /** Other losses concern QoS 0, are intended (a purge), or have no readable message. */
 const keptLosses: ReadonlySet<string> = new Set<MessageLoss>([

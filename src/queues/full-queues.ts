@@ -4,6 +4,8 @@ import { topicMatches } from '../mqtt/topic.ts'
 export class FullQueues {
   /** A field, because each PUBLISH reads it. */
   any = false
+  /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
+  dropsAll = false
   readonly #queues = new Map<string, { readonly address: string; readonly filter: string }>()
 
   set(node: string, address: string, filter: string, isFull: boolean): void {

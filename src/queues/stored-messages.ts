@@ -98,19 +98,20 @@ export class StoredMessages extends Ring implements SessionState {
 
   /**
    * @param dueSeconds stored with the message, and known after a start without reading it; 0: none
+   * @param note stored with the message, in the place of the name of a shared subscription
    * @returns true when the message was added to the store's record, which the caller must then complete with `store.message`
    */
-  protected addMessage(message: Message, dueSeconds: number): boolean {
+  protected addMessage(message: Message, dueSeconds: number, note?: string): boolean {
     const { store } = this.context
     if (message.persistent && this.number === 0) this.save()
     const seq = this.next
     const slot = this.append(Entry.waiting)
     if (message.persistent) this.setStored(slot, message)
-    else this.setInMemory(slot, message, noOptions)
+    else this.setInMemory(slot, message, note === undefined ? noOptions : { subscriptionIds: undefined, shared: note })
     if (dueSeconds !== 0) this.page.setExpiry(slot, dueSeconds)
     this.size++
     this.added(seq)
-    if (message.persistent) store.recipient(message, this.number, seq, 0, undefined, undefined)
+    if (message.persistent) store.recipient(message, this.number, seq, 0, undefined, note)
     return message.persistent
   }
 
@@ -133,6 +134,22 @@ export class StoredMessages extends Ring implements SessionState {
   message(seq: number): Message | undefined {
     if (!this.has(seq)) return undefined
     return this.read(seq) ?? this.context.store.readNow(this.lsnOf(seq), this.number, seq)?.message
+  }
+
+  /**
+   * As `read`, with the text that was passed to `addMessage`.
+   * @param blocks reads from the disk if necessary
+   */
+  copyOf(seq: number, blocks: boolean): { readonly message: Message; readonly note: string | undefined } | undefined {
+    if (!this.has(seq)) return undefined
+    const { store } = this.context
+    const lsn = this.lsnOf(seq)
+    if (lsn === 0) {
+      const kept = this.messageAt(seq)
+      return kept && { message: kept.message, note: kept.options.shared }
+    }
+    const copy = store.read(lsn, this.number, seq) ?? (blocks ? store.readNow(lsn, this.number, seq) : undefined)
+    return copy && { message: copy.message, note: copy.shared }
   }
 
   /** False: there is no such message. */

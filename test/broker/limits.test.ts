@@ -41,6 +41,7 @@ test('defaults', () => {
     transactionsPerUser: 1000,
     transactionMessages: 1000,
     transactionBytes: 16 * 1024 * 1024,
+    transactionBytesTotal: 1024 * mebibyte,
     transactionSeconds: 60,
     transactionChecks: 5,
     sharePercent: 90,
@@ -55,6 +56,7 @@ test('defaults', () => {
     neighbours: 65_536,
   })
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
+    transactionBytesTotal: 64 * mebibyte,
     queueBytesTotal: 128 * mebibyte,
     retainedBytes: 128 * mebibyte,
     delayedBytes: 64 * mebibyte,

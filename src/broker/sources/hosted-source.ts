@@ -83,10 +83,10 @@ export class HostedSource extends Session {
   }
 
   override deliver(message: Message): boolean {
-    const { ledger, store } = this.#context.parts
+    const { ledger, store, fullQueues } = this.#context.parts
     ledger.copies++
     // Other messages were accepted by the node of their publisher, or cannot be refused.
-    if (message.qos === 0 && (this.#isFull || store.full)) {
+    if (this.#isFull ? message.qos === 0 || fullQueues.dropsAll : message.qos === 0 && store.full) {
       ledger.lose('queue-full', this.source, message)
       return false
     }
