@@ -244,7 +244,13 @@ export class EventLog {
   }
 }
 
-const refusals: ReadonlySet<MessageProblem> = new Set(['not-authorized', 'quota-exceeded', 'over-rate'])
+const refusals: ReadonlySet<MessageProblem> = new Set([
+  'not-authorized',
+  'quota-exceeded',
+  'over-rate',
+  'invalid-topic',
+  'transaction-failed',
+])
 
 /** A slice would keep the whole text in memory. */
 function shortened(text: string): string {

@@ -5,8 +5,19 @@ import { TopicAccounts } from './topic-accounts.ts'
 
 export { losses, type MessageLoss } from './losses.ts'
 
-/** What a `LossListener` is called for: losses, refused publishes, and messages that were not retained. */
-export type MessageProblem = MessageLoss | 'not-authorized' | 'retained-full' | 'quota-exceeded' | 'over-rate'
+/**
+ * What a `LossListener` is called for: losses, refused publishes, and messages that were not retained.
+ * `withdrawn`: a delayed message was acknowledged, and is refused when it is due.
+ */
+export type MessageProblem =
+  | MessageLoss
+  | 'not-authorized'
+  | 'retained-full'
+  | 'quota-exceeded'
+  | 'over-rate'
+  | 'invalid-topic'
+  | 'transaction-failed'
+  | 'withdrawn'
 
 /**
  * Called for each problem, for logs, metrics and events. `message` is undefined when it is no longer in memory.
@@ -63,13 +74,18 @@ export class Ledger {
   }
 
   /** Counts a publish that is refused before any copy is made. */
-  refuse(reason: number, clientId: string, message: Message): void {
+  refuse(
+    reason: number,
+    clientId: string,
+    message: Message,
+    problem: MessageProblem = problemsByReason.get(reason) ?? 'not-authorized',
+  ): void {
     this.refused++
     const account = this.topics.of(message.topic)
     account.published++
     account.refused++
     this.refusal(reason)
-    this.listener?.(problemsByReason.get(reason) ?? 'not-authorized', clientId, message)
+    this.listener?.(problem, clientId, message)
   }
 
   /** Counts a refused connection, subscription or publish, or a connection closed with an error. */
