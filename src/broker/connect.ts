@@ -33,6 +33,7 @@ export class ConnectHandshake {
 
   constructor(parts: HandshakeParts) {
     this.#parts = parts
+    parts.sessions.quotas.verifiesUsers = () => parts.authentication.verifiesUsers
     this.#refusalLog = new LogThrottle(parts.host.clock)
     this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
   }
@@ -153,6 +154,8 @@ export class ConnectHandshake {
     const isNew = packet.clean || !sessions.get(sessionId)
     if (store.full && isNew && (expirySeconds > 0 || packet.will))
       return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', whyFull(store)))
+    const noRoom = sessions.refuseSession(sessionId, client.username, packet.will)
+    if (noRoom !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noRoom))
     if (holder) {
       this.#parts.events.takenOver(holder, client.remote)
       this.#takeoverLoops.takenOver(holder, client)

@@ -24,8 +24,10 @@ export interface Limits {
   readonly inflightMessages: number
   readonly queueMessages: number
   readonly queueBytes: number
-  /** The queues of all sessions together, in memory and on disk, counted as in `queueBytes`. */
+  /** The queues of all clients together, in memory and on disk, counted as in `queueBytes`. */
   readonly queueBytesTotal: number
+  /** Estimated memory of all sessions with their subscriptions and wills, and of the stored offsets in streams. */
+  readonly sessionBytes: number
   /** Longest session expiry that is granted; also the expiry of a 3.x session with clean session 0. */
   readonly sessionExpirySeconds: number
   /** Longest keep alive of v5 clients: it replaces 0 and longer values. */
@@ -44,6 +46,12 @@ export interface Limits {
   readonly clientQueues: number
   /** `maxBytes` of each of them. */
   readonly clientQueueBytes: number
+  /** Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never. */
+  readonly unusedSeconds: number
+  /** How much all queues and streams together may take of the disk space that other data leaves. */
+  readonly sourceDiskPercent: number
+  /** All dead letters together, counted as in `queueBytes`. */
+  readonly deadLetterBytes: number
   /** How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off. */
   readonly deduplicationSeconds: number
   /** Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early. */
@@ -84,6 +92,7 @@ export const defaultLimits: Limits = {
   queueMessages: 1000,
   queueBytes: 16 * mebibyte,
   queueBytesTotal: 1024 * mebibyte,
+  sessionBytes: 4096 * mebibyte,
   sessionExpirySeconds: 7 * 24 * 3600,
   keepAliveSeconds: 600,
   unsentBytes: mebibyte,
@@ -94,6 +103,9 @@ export const defaultLimits: Limits = {
   delayedBytes: 1024 * mebibyte,
   clientQueues: 100,
   clientQueueBytes: 64 * mebibyte,
+  unusedSeconds: 30 * 24 * 3600,
+  sourceDiskPercent: 90,
+  deadLetterBytes: 1024 * mebibyte,
   deduplicationSeconds: 0,
   deduplicationIds: 1_000_000,
   transactions: 10_000,

@@ -22,7 +22,9 @@ export const limitTexts: Record<keyof Limits, string> = {
   queueMessages: 'Most messages in the queue of one session.',
   queueBytes: 'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message.',
   queueBytesTotal:
-    'Largest size of the queues of all sessions together, in memory and on disk. The default is a quarter of `memory.limitBytes` where that is known.',
+    'Largest size of the queues of all clients together, in memory and on disk. The default is a quarter of `memory.limitBytes` where that is known.',
+  sessionBytes:
+    'Most memory for all sessions with their subscriptions and wills, and for the stored offsets in streams. It is estimated. The default is half of `memory.limitBytes` where that is known.',
   sessionExpirySeconds:
     'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time.',
   keepAliveSeconds: 'Longest keep alive of MQTT 5 clients. A client that asks for none gets this one.',
@@ -37,6 +39,11 @@ export const limitTexts: Record<keyof Limits, string> = {
     'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes` where that is known.',
   clientQueues: 'Most queues and streams on a node that clients create by subscribing. 0 forbids that.',
   clientQueueBytes: '`maxBytes` of a queue or stream that a client creates by subscribing.',
+  unusedSeconds:
+    'Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never.',
+  sourceDiskPercent: 'How much all queues and streams together may take of the disk space that other data leaves.',
+  deadLetterBytes:
+    'Largest size of all dead letters together. Then the oldest are removed. The default is a quarter of `memory.limitBytes` where that is known.',
   deduplicationSeconds:
     'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
   deduplicationIds:

@@ -26,7 +26,7 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
   return Math.floor(bytes * (isGroupLimit ? 0.85 : 0.5))
 }
 
-/** Default limits that depend on the memory limit: at most a quarter of it for each kind of message. */
+/** Default limits that depend on the memory limit: at most a quarter of it for each kind of message, and half for sessions. */
 export function limitsWithin(limitBytes: number, { retainedBytes }: Limits): Partial<Limits> {
   const quarter = Math.floor(limitBytes / 4)
   return {
@@ -34,5 +34,7 @@ export function limitsWithin(limitBytes: number, { retainedBytes }: Limits): Par
     queueBytesTotal: quarter,
     retainedBytes: Math.min(retainedBytes, quarter),
     delayedBytes: Math.floor(limitBytes / 8),
+    deadLetterBytes: quarter,
+    sessionBytes: 2 * quarter,
   }
 }

@@ -60,6 +60,8 @@ export interface AttachRequest {
   readonly address: string
   /** The session key of the client. */
   readonly client: string
+  /** Whose quotas a new source or offset uses. Nodes of earlier releases do not send it. */
+  readonly owner?: string | undefined
   /** The node of the client. */
   readonly node: string
   /** Most messages that are not settled. */

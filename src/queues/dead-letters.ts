@@ -7,15 +7,19 @@ import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageLoss } from '../sessions/losses.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import type { RecoveredSession } from '../store/port.ts'
+import { anonymous, type Quota } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { isSourceKey } from './address.ts'
+import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from './stored-messages.ts'
 
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
   /** Topic filters; the topic of the message must match one. */
   readonly filters: readonly string[]
-  /** When there are more, the oldest are removed. */
+  /** An owner without room for a new one loses its oldest. */
   readonly messages: number
   readonly seconds: number
 }
@@ -37,7 +41,10 @@ export interface DeadLetter {
   readonly message: Message
 }
 
+type OwnedLetter = readonly [letter: Message, owner: string]
+
 export interface DeadLetterContext extends StoredContext {
+  readonly queues: Sessions
   readonly topics: TopicTable
   readonly clock: Clock
 }
@@ -76,15 +83,39 @@ const keptLosses: ReadonlySet<string> = new Set<MessageLoss>([
 export class DeadLetters extends StoredMessages {
   /** Publishes a dead letter. Set before the first one. */
   publish!: (message: Message) => void
+  /** Called for each new dead letter. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
+  onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
+  /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
+  ownerOfSource = (source: string): string => source
   #policy: DeadLetterPolicy | undefined = undefined
+  readonly #owned = new OwnedNumbers()
+  readonly #countQuota: Quota
+  readonly #bytesQuota: Quota
+  #largest = { owner: anonymous, calls: 0 }
   readonly #context: DeadLetterContext
   /** A loss happens in the middle of a delivery, when nothing can be published. */
-  readonly #pending: Message[] = []
+  readonly #pending: OwnedLetter[] = []
 
   constructor(context: DeadLetterContext) {
     super('\0dead-letters', context)
     context.stored.onRestore('\0dead-letters', ([session]) => session && this.restore(session))
     this.#context = context
+    const { quotas, limits } = context.queues
+    this.#countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
+    this.#bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
+  }
+
+  override restore(session: RecoveredSession): void {
+    super.restore(session)
+    for (const seq of super.numbers()) this.#charge(seq, this.copyOf(seq, true)?.note ?? anonymous)
+  }
+
+  override remove(seq: number): boolean {
+    if (!this.has(seq)) return false
+    const owner = this.#owned.delete(seq)
+    this.#countQuota.release(owner, 1)
+    this.#bytesQuota.release(owner, this.bytesOf(seq))
+    return super.remove(seq)
   }
 
   /** Undefined: lost deliveries are only counted. */
@@ -96,7 +127,9 @@ export class DeadLetters extends StoredMessages {
   /** A delivery is lost. @param key the session key of the client */
   lost(loss: string, key: string, message: Message | undefined): void {
     if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isSourceKey(key)) return
-    this.#pending.push(this.#letter(loss, clientIdOf(key), message, undefined))
+    const owner = this.#context.queues.ownerOf(key) ?? anonymous
+    this.#pending.push([this.#letter(loss, clientIdOf(key), message, undefined), owner])
+    this.onLetter?.(loss, key, false)
     if (this.#pending.length === 1) this.#context.clock.endOfTurn(() => this.#keep(this.#pending.splice(0), true))
   }
 
@@ -108,8 +141,12 @@ export class DeadLetters extends StoredMessages {
 
   /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
   add(loss: MessageLoss, source: string, message: Message, failures: number): void {
+    this.onLetter?.(loss, source, true)
     // A queue for `$dlq/#` would get its own dead letters without end.
-    this.#keep([this.#letter(loss, source, message, failures)], !isDeadLetter(message.topic))
+    this.#keep(
+      [[this.#letter(loss, source, message, failures), this.ownerOfSource(source)]],
+      !isDeadLetter(message.topic),
+    )
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -175,16 +212,47 @@ export class DeadLetters extends StoredMessages {
     }
   }
 
-  #keep(letters: readonly Message[], publishes: boolean): void {
+  #keep(letters: readonly OwnedLetter[], publishes: boolean): void {
     const { store } = this.context
     this.#removeExpired()
-    for (const letter of letters) {
-      while (this.size > 0 && this.size >= (this.#policy ?? defaultDeadLetterPolicy).messages) this.remove(this.head)
+    for (const [letter, owner] of letters) {
+      this.#makeRoom(this.#countQuota, owner, 1)
+      this.#makeRoom(this.#bytesQuota, owner, letter.bytes)
+      // The limit was lowered.
+      while (this.size >= this.#countQuota.limit) this.remove(this.head)
+      const seq = this.next
       letter.persistent = store.next !== 0 && !store.full
-      if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs)))
+      if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner))
         store.message(letter, false, 0, 0, 'fsync')
+      this.#charge(seq, owner)
       if (publishes) this.publish(letter)
     }
+  }
+
+  /**
+   * Removes the oldest letters of an owner that has no room, but no more than the new one needs. Only if it has none and the
+   * total is reached, those of the largest owner are removed.
+   */
+  #makeRoom(quota: Quota, owner: string, amount: number): void {
+    const target = quota.used - amount
+    while (quota.used > target && quota.refusal(owner, amount) !== undefined) {
+      if (quota.of(owner) > 0) this.remove(this.#owned.oldestOf(owner))
+      else if (this.size > 0 && quota.used + amount > quota.limit) this.remove(this.#oldestOfLargest(quota))
+      else return
+    }
+  }
+
+  /** The search visits all owners, so its result is used for as many calls as there are owners. */
+  #oldestOfLargest(quota: Quota): number {
+    if (--this.#largest.calls < 0) this.#largest = { owner: quota.largest()!.owner, calls: quota.owners }
+    const { owner } = this.#largest
+    return quota.of(owner) > quota.used / quota.owners ? this.#owned.oldestOf(owner) : this.head
+  }
+
+  #charge(seq: number, owner: string): void {
+    this.#countQuota.take(owner, 1)
+    this.#bytesQuota.take(owner, this.bytesOf(seq))
+    this.#owned.add(seq, owner)
   }
 
   #removeExpired(): void {

@@ -152,6 +152,11 @@ export class StoredMessages extends Ring implements SessionState {
     return copy && { message: copy.message, note: copy.shared }
   }
 
+  /** The size of a message, as limits count it. */
+  protected bytesOf(seq: number): number {
+    return this.entryOf(seq) >>> Entry.bytesShift
+  }
+
   /** False: there is no such message. */
   remove(seq: number): boolean {
     if (!this.has(seq)) return false

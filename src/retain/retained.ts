@@ -5,6 +5,7 @@ import type { TopicFilter } from '../mqtt/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
 import { MessagePacker, type PackedRetained } from '../store/records/packed-message.ts'
+import { ownerOf, type Quota, type Quotas } from '../store/quotas.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
@@ -33,6 +34,9 @@ export interface RetainedWatcher {
   added(name: string, stamp: Stamp, tombstone: Tombstone | undefined): void
   removed(name: string, stamp: Stamp, tombstone: Tombstone | undefined): void
 }
+
+/** More than packing adds to a message: its fixed parts and the session key of its publisher. */
+const maxPackingBytes = 70_000
 
 /** When there are more, the oldest are dropped. One needs 200 bytes. */
 const defaultMaxTombstones = 1_000_000
@@ -68,12 +72,49 @@ export class RetainedStore {
   /** Volume of the broker's `$SYS` topics, which do not count for the limits. */
   readonly #sysVolume: RetainedVolume = { ...empty }
   readonly #setTimes = new SetTimes()
+  #quotas: { readonly messages: Quota; readonly bytes: Quota } | undefined = undefined
   #bytes = 0
   #lastSerial = 0
 
   constructor(limits: RetainedLimits, tombstones = defaultMaxTombstones) {
     this.#limits = limits
     this.#maxTombstones = tombstones
+  }
+
+  /** Gives each owner a share of the limits. Call it before the first message. */
+  share(quotas: Quotas, limits: { readonly retainedMessages: number; readonly retainedBytes: number }): void {
+    this.#quotas = {
+      messages: quotas.create('limits.retainedMessages', () => limits.retainedMessages),
+      bytes: quotas.create('limits.retainedBytes', () => limits.retainedBytes),
+    }
+  }
+
+  /** Why the share of an owner has no room for a message, although the limits have. Undefined: it has. */
+  shareRefusal(message: Message, owner = publishingOwner(message), isCounted = true): string | undefined {
+    const quotas = this.#quotas
+    if (quotas === undefined || owner === undefined || message.payloadLength === 0) return undefined
+    // Most messages need not be packed and looked up for this.
+    const mostBytes = 2 * message.bytes + maxPackingBytes
+    if ((quotas.messages.refusal(owner) ?? quotas.bytes.refusal(owner, mostBytes)) === undefined) return undefined
+    const packed = this.#packer.pack(message)
+    const kept = this.#messages.find(packed.name)
+    if (this.#refusal(packed, kept) !== undefined) return undefined
+    const refusal = this.#shareRefusal(packed, kept, owner)
+    if (refusal === undefined) return undefined
+    const [quota, amount] = refusal
+    return isCounted ? quota.refuse(owner, amount) : quota.refusal(owner, amount)
+  }
+
+  #shareRefusal(
+    message: PackedRetained,
+    kept: PackedRetained | undefined,
+    owner: string | undefined,
+  ): readonly [Quota, number] | undefined {
+    if (this.#quotas === undefined || owner === undefined) return undefined
+    const { messages, bytes } = this.#quotas
+    if (kept === undefined && messages.refusal(owner) !== undefined) return [messages, 1]
+    const more = message.bytes - (kept?.bytes ?? 0)
+    return more > 0 && bytes.refusal(owner, more) !== undefined ? [bytes, more] : undefined
   }
 
   /** Notifies `watcher` of everything that has a stamp, and then of all changes. */
@@ -92,9 +133,9 @@ export class RetainedStore {
   stampMissing(stamp: Stamp, isShared: (name: string) => boolean): void {
     for (const kept of this.#messages.all()) {
       if (kept.stamp !== undefined || !isShared(kept.name)) continue
-      const { bytes } = kept
+      this.#count(kept, -1)
       kept.stamp = stamp
-      this.#count(kept.name, 0, kept.bytes - bytes)
+      this.#count(kept, 1)
     }
   }
 
@@ -146,20 +187,29 @@ export class RetainedStore {
     if (message.payloadLength === 0) return this.clear(message.topic, message.stamp)
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
-    if (this.#refusal(packed, kept, quota) !== undefined) return false
-    this.#store(packed, kept)
-    return true
+    const owner = publishingOwner(message)
+    const refusal = this.#refusal(packed, kept, quota, owner)
+    if (refusal === undefined) this.#store(packed, kept, owner)
+    else if (!refusal.isQuota && owner !== undefined)
+      this.#quotas?.[refusal.limit === 'retainedBytes' ? 'bytes' : 'messages'].countRefusal(owner)
+    return refusal === undefined
   }
 
   /** Why `set` would refuse the message; undefined: it would not. */
   refusal(message: Message, quota?: RetainedLimits): RetainedRefusal | undefined {
-    return this.#refusal(this.#packer.pack(message), this.#messages.find(message.topic.name), quota)
+    return this.#refusal(
+      this.#packer.pack(message),
+      this.#messages.find(message.topic.name),
+      quota,
+      publishingOwner(message),
+    )
   }
 
   #refusal(
     message: PackedRetained,
     kept: PackedRetained | undefined,
     quota?: RetainedLimits,
+    owner?: string,
   ): RetainedRefusal | undefined {
     const { name } = message
     if (isSysTopic(name)) return undefined
@@ -168,6 +218,8 @@ export class RetainedStore {
     const { messages, bytes } = this.#sysVolume
     const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
     if (limit !== undefined) return { limit, isQuota: false }
+    const [share] = this.#shareRefusal(message, kept, owner) ?? []
+    if (share) return { limit: share === this.#quotas!.bytes ? 'retainedBytes' : 'retainedMessages', isQuota: false }
     if (quota === undefined) return undefined
     const volume = this.volume(tenantPrefixOf(name))
     const ofQuota = exceeded(volume.messages, volume.bytes, isNew, more, quota)
@@ -180,10 +232,16 @@ export class RetainedStore {
     else this.#store(message, this.#messages.find(message.name))
   }
 
-  /** @param kept the topic's current message */
-  #store(message: PackedRetained, kept: PackedRetained | undefined): void {
-    const { name, bytes, stamp, expiresAtMs } = message
-    this.#count(name, kept === undefined ? 1 : 0, bytes - (kept?.bytes ?? 0))
+  /**
+   * @param kept the topic's current message
+   * @param owner undefined: the message comes from the store, another node or the host program, so only its tenant is known
+   */
+  #store(message: PackedRetained, kept: PackedRetained | undefined, owner?: string): void {
+    const { name, stamp, expiresAtMs } = message
+    if (this.#quotas !== undefined && !isSysTopic(name))
+      message.owner = owner ?? kept?.owner ?? ownerOf(tenantNameOf(name), undefined)
+    this.#count(message, 1)
+    if (kept !== undefined) this.#count(kept, -1)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (kept === undefined) this.#messages.insert(message)
     else {
@@ -192,6 +250,7 @@ export class RetainedStore {
       kept.packed = message.packed
       kept.expiresAtMs = expiresAtMs
       kept.stamp = stamp
+      kept.owner = message.owner
     }
     const current = kept ?? message
     current.serial = ++this.#lastSerial
@@ -362,10 +421,20 @@ export class RetainedStore {
     this.#notifyRemoved(kept.name, kept.stamp)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)
-    this.#count(kept.name, -1, -kept.bytes)
+    this.#count(kept, -1)
   }
 
-  #count(name: string, messages: number, bytes: number): void {
+  /** @param messages 1 adds the message to the sums, -1 removes it */
+  #count(message: PackedRetained, messages: 1 | -1): void {
+    const { name, owner } = message
+    const bytes = messages * message.bytes
+    if (owner !== undefined && messages > 0) {
+      this.#quotas!.messages.take(owner, 1)
+      message.owner = this.#quotas!.bytes.take(owner, bytes).owner
+    } else if (owner !== undefined) {
+      this.#quotas!.messages.release(owner, 1)
+      this.#quotas!.bytes.release(owner, -bytes)
+    }
     this.#bytes += bytes
     if (isSysTopic(name)) {
       this.#sysVolume.messages += messages
@@ -379,6 +448,15 @@ export class RetainedStore {
     if (volume.messages === 0) this.#volumes.delete(tenantPrefix)
     else this.#volumes.set(tenantPrefix, volume)
   }
+}
+
+/** The owner of the session that has published a message. */
+function publishingOwner({ publisher }: Message): string | undefined {
+  return (publisher as { readonly owner?: string } | undefined)?.owner
+}
+
+function tenantNameOf(topicName: string): string | undefined {
+  return hiddenPrefixLength(topicName) === 0 ? undefined : topicName.split('/', 2)[1]
 }
 
 function tenantPrefixOf(topicName: string): string {

@@ -46,7 +46,7 @@ export type Overflow = 'drop-oldest' | 'drop-newest' | 'reject'
 export interface OutboxLimits {
   readonly queueMessages: number
   readonly queueBytes: number
-  /** Limit for all queues together. */
+  /** Limit for the queues of all clients together. */
   readonly queueBytesTotal: number
   readonly overflow: Overflow
 }
@@ -60,7 +60,7 @@ export interface OutboxContext {
   readonly entryPages: QueueEntryPages
   /** Lost messages that are only on disk are read, because they become dead letters. */
   readsLost: boolean
-  /** The bytes of all queues. */
+  /** The bytes of all queues, with those of internal sessions. */
   readonly queued: { bytes: number }
 }
 

@@ -197,17 +197,14 @@ export class Outbox extends Ring {
 
   /** Whether there is no room for another waiting message. */
   get full(): boolean {
-    const { limits, queued } = this.context
-    return (
-      this.#waiting >= limits.queueMessages || this.bytes >= limits.queueBytes || queued.bytes >= limits.queueBytesTotal
-    )
+    const { limits } = this.context
+    return this.#waiting >= limits.queueMessages || this.bytes >= limits.queueBytes || this.share?.isFull === true
   }
 
   /** The limit that has been reached, when the queue is full. */
   get limitReached(): 'queueMessages' | 'queueBytes' | 'queueBytesTotal' {
-    const { limits, queued } = this.context
-    if (queued.bytes >= limits.queueBytesTotal) return 'queueBytesTotal'
-    return this.bytes >= limits.queueBytes ? 'queueBytes' : 'queueMessages'
+    if (this.share?.isFull === true) return 'queueBytesTotal'
+    return this.bytes >= this.context.limits.queueBytes ? 'queueBytes' : 'queueMessages'
   }
 
   /** Whether the queue is at most half full, so that paused publishers can continue. */
@@ -277,6 +274,7 @@ export class Outbox extends Ring {
     keep: boolean,
     full: boolean,
   ): number {
+    if (full && this.share?.isFull === true) this.share.quota.countRefusal(this.share.owner)
     if (full && !this.#makeRoom()) {
       this.context.ledger.lose('queue-full', this.#owner, message)
       return PushResult.refused

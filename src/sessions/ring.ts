@@ -1,6 +1,7 @@
 import type { Message } from '../mqtt/message.ts'
 import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
+import type { Quota, Share } from '../store/quotas.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
 
 const { stateBits, gone, bytesShift, maxBytes } = Entry
@@ -37,6 +38,8 @@ export abstract class Ring implements QueueView {
   /** Number of entries, including completed ones that are not at the head. Invariant: length <= mask + 1. */
   #length = 0
   #bytes = 0
+  /** Counts `#bytes`. Undefined: it is not the queue of a client. */
+  protected share: Share | undefined = undefined
   /** Messages that are in memory only, and their options, by position in the ring. */
   #messages: (Message | undefined)[] | undefined = undefined
   #options: (DeliveryOptions | undefined)[] | undefined = undefined
@@ -85,6 +88,13 @@ export abstract class Ring implements QueueView {
   /** Bytes of all messages, in memory or on disk. */
   get bytes(): number {
     return this.#bytes
+  }
+
+  /** Counts the bytes in the share of an owner from now on. @param owner undefined: in none */
+  chargeTo(quota: Quota, owner: string | undefined): void {
+    if (owner === this.share?.owner) return
+    if (this.share !== undefined) quota.release(this.share.owner, this.#bytes)
+    this.share = owner === undefined ? undefined : quota.take(owner, this.#bytes)
   }
 
   /** Message `seq`, if it is in memory. */
@@ -161,8 +171,13 @@ export abstract class Ring implements QueueView {
   protected addBytes(slot: number, bytes: number): void {
     const counted = bytes < maxBytes ? bytes : maxBytes
     this.entries[slot] = (this.entries[slot]! & flagMask) | (counted << bytesShift)
-    this.#bytes += counted
-    this.context.queued.bytes += counted
+    this.#count(counted)
+  }
+
+  #count(bytes: number): void {
+    this.#bytes += bytes
+    this.context.queued.bytes += bytes
+    this.share?.add(bytes)
   }
 
   /** Releases the memory and the lsn of an entry's message. */
@@ -170,8 +185,7 @@ export abstract class Ring implements QueueView {
     const entry = this.entries[slot]!
     const counted = entry >>> bytesShift
     if (counted !== 0) {
-      this.#bytes -= counted
-      this.context.queued.bytes -= counted
+      this.#count(-counted)
       this.entries[slot] = entry & flagMask
     }
     if (this.#messages) this.#messages[slot - this.#base] = this.#options![slot - this.#base] = undefined
@@ -195,8 +209,8 @@ export abstract class Ring implements QueueView {
 
   /** Removes all entries and returns the slots to the page. */
   protected clear(): void {
-    this.context.queued.bytes -= this.#bytes
-    this.#length = this.#bytes = 0
+    this.#count(-this.#bytes)
+    this.#length = 0
     this.#releaseSlots()
   }
 

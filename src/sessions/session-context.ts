@@ -12,6 +12,8 @@ import type { Tenant } from './tenant.ts'
 export interface SessionLimits extends OutboxLimits {
   readonly inflightMessages: number
   readonly unsentBytes: number
+  readonly sessionBytes: number
+  readonly deadLetterBytes: number
   readonly sharePercent: number
 }
 
@@ -60,7 +62,10 @@ export interface SessionContext extends OutboxContext {
 }
 
 /** Read-only view: `Session.subscribe` and `unsubscribe` change the subscriptions. */
-export type SessionSubscriptions = Pick<PackedSubscriptions, 'size' | 'get' | 'has' | 'keys' | typeof Symbol.iterator>
+export type SessionSubscriptions = Pick<
+  PackedSubscriptions,
+  'size' | 'characters' | 'get' | 'has' | 'keys' | typeof Symbol.iterator
+>
 
 /** Retained messages that are still to be sent for a new subscription. */
 export interface RetainedFeed {

@@ -5,6 +5,7 @@ import { protocolError } from '../mqtt/reader.ts'
 import { parseFilter, type PermissionKey, type Topic } from '../mqtt/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionState } from '../store/port.ts'
+import { anonymous } from '../store/quotas.ts'
 import { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { HeldPublisher } from './backpressure.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
@@ -75,6 +76,9 @@ export class Session implements Timed, SessionState {
   username: string | undefined = undefined
   /** Set by `Sessions` while the session is registered there. */
   tenant: Tenant | undefined = undefined
+  /** Whose quotas it uses, and its size in `limits.sessionBytes`: 0 unless it is registered in `Sessions`. */
+  owner = anonymous
+  keptBytes = 0
   /** When the will is published and the session ends, while the client is offline; monotonic milliseconds. */
   willDueMs = Infinity
   endDueMs = Infinity
@@ -137,23 +141,23 @@ export class Session implements Timed, SessionState {
   /** @param grant packed by `packGrant` */
   subscribe(filter: string, grant: number): void {
     if (this.tenant !== undefined && !this.#subscriptions.has(filter)) this.tenant.subscriptions++
-    this.#context.changed(this)
     this.#resetDeliveryRights()
     this.#subscriptions.set(filter, grant)
+    this.#context.changed(this)
   }
 
   unsubscribe(filter: string): void {
     if (this.tenant !== undefined && this.#subscriptions.has(filter)) this.tenant.subscriptions--
-    this.#context.changed(this)
     this.#resetDeliveryRights()
     this.#subscriptions.delete(filter)
+    this.#context.changed(this)
   }
 
   unsubscribeAll(): void {
     if (this.tenant !== undefined) this.tenant.subscriptions -= this.#subscriptions.size
-    this.#context.changed(this)
     this.#resetDeliveryRights()
     this.#subscriptions.clear()
+    this.#context.changed(this)
   }
 
   /**
@@ -580,8 +584,9 @@ export class Session implements Timed, SessionState {
     // During a network partition, a client may have been connected to two nodes, and hold packet ids from both. Each
     // node began with a random epoch, so the two sessions use different ids. A single node counts its epochs from 1.
     outbox.startAt(Math.floor(this.epoch / 128) % packetIdCount, 0)
+    this.#outbox = outbox
     this.#context.changed(this)
-    return (this.#outbox = outbox)
+    return outbox
   }
 }
 

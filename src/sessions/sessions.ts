@@ -1,15 +1,18 @@
 import type { Clock } from '../host.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import type { Slab } from '../mqtt/message.ts'
+import type { WillPacket } from '../mqtt/packets.ts'
 import { Reason } from '../mqtt/reason.ts'
 import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
-import { Quotas } from '../store/quotas.ts'
+import { ownerOf, type Quota, Quotas } from '../store/quotas.ts'
 import { Backpressure } from './backpressure.ts'
+import { tenantOf } from './client-key.ts'
 import type { Ledger } from './ledger.ts'
 import { Session } from './session.ts'
 import { type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
+import { sessionSize, subscriptionsSize } from './session-size.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
 export interface SessionsOptions {
@@ -27,6 +30,9 @@ export interface SessionsOptions {
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
 const willRetryMs = 100
 
+/** A known session gets a will of this size also when its owner's share is used up. */
+const smallWillBytes = 1000
+
 /** Shortest interval between two searches of one queue for expired messages. */
 const minExpiryIntervalMs = 1000
 
@@ -38,6 +44,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly entryPages: QueueEntryPages
   readonly queued = { bytes: 0 }
   readonly quotas: Quotas
+  /** Sessions with their subscriptions and wills, and the offsets in streams. */
+  readonly sessionQuota: Quota
+  /** The queues of clients. */
+  readonly queueQuota: Quota
   readsLost = false
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
@@ -51,6 +61,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   #awaitingStore = new Set<Session>()
   readonly #changeListeners: ((key: string) => void)[] = []
   readonly #wheel: TimingWheel
+  /** The session whose messages are being reported as lost, after it was removed. */
+  #ending: Session | undefined = undefined
   rulesVersion = 1
   seconds = 0
   /** Sessions with a connection. */
@@ -70,6 +82,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.store = store
     this.limits = limits
     this.quotas = new Quotas(limits)
+    this.sessionQuota = this.quotas.create('limits.sessionBytes', () => limits.sessionBytes)
+    this.queueQuota = this.quotas.create('limits.queueBytesTotal', () => limits.queueBytesTotal)
     this.now = () => clock.now()
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.#wheel = wheel
@@ -98,8 +112,42 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#changeListeners.push(listener)
   }
 
-  changed({ clientId }: Session): void {
-    for (const listener of this.#changeListeners) listener(clientId)
+  changed(session: Session): void {
+    if (session.keptBytes !== 0) this.#charge(session, session.owner)
+    for (const listener of this.#changeListeners) listener(session.clientId)
+  }
+
+  /** Whose quotas the session with this key uses. Undefined: there is none. */
+  ownerOf(key: string): string | undefined {
+    return (this.#ending?.clientId === key ? this.#ending : this.#byId.get(key))?.owner
+  }
+
+  #ownerByName({ clientId, username }: Pick<Session, 'clientId' | 'username'>): string {
+    return ownerOf(tenantOf(clientId), this.quotas.verifiesUsers() ? username : undefined)
+  }
+
+  /** Why a client cannot have its session and will. A session that does not grow is always accepted. */
+  refuseSession(key: string, username: string | undefined, will: WillPacket | undefined): string | undefined {
+    const known = this.#byId.get(key)
+    const owner = this.#ownerByName({ clientId: key, username })
+    const more = sessionSize(key, will) - (known === undefined ? 0 : sessionSize(key, known.will))
+    // The will of a client that reconnects was published when it left, and its room may have been taken since.
+    return more <= (known === undefined ? 0 : smallWillBytes) ? undefined : this.sessionQuota.refuse(owner, more)
+  }
+
+  /** Why a session cannot have a further subscription. */
+  refuseSubscription({ owner }: Session, filter: string): string | undefined {
+    return this.sessionQuota.refuse(owner, subscriptionsSize({ size: 1, characters: filter.length }))
+  }
+
+  /** Counts the present size of a session for an owner. */
+  #charge(session: Session, owner: string): void {
+    const bytes = sessionSize(session.clientId, session.will) + subscriptionsSize(session.subscriptions)
+    const share = this.sessionQuota.take(owner, bytes)
+    if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
+    session.owner = share.owner
+    session.keptBytes = bytes
+    session.outbox?.chargeTo(this.queueQuota, share.owner)
   }
 
   pumpWhenDurable(session: Session): void {
@@ -205,6 +253,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   attach(session: Session, connection: Connection<Session>): void {
     if (++this.online > this.mostOnline) this.mostOnline = this.online
     session.connection = connection
+    this.#charge(session, this.#ownerByName(session))
     this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())
     if (session.tenant === undefined) return
@@ -262,12 +311,12 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** The session's connection is closed. `withWill`: false after a DISCONNECT that discards the will. */
   detach(session: Session, withWill: boolean): void {
     session.connection = undefined
+    if (!withWill) session.will = undefined
     this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())
     this.online--
     if (session.tenant !== undefined) session.tenant.connections--
     this.backpressure.release(session)
-    if (!withWill) session.will = undefined
     if (session.expirySeconds === 0) return void this.end(session)
     const nowMs = this.now()
     session.endDueMs = nowMs + session.expirySeconds * 1000
@@ -310,7 +359,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   end(session: Session): Lsn {
     this.#remove(session)
     this.#fireWill(session)
+    this.#ending = session
     session.end((message, options, filter) => this.effects.redeliver(message, options, filter, session))
+    this.#ending = undefined
     // This record comes last: after a crash before it, the session is restored and ends again.
     return this.#recordEnd(session)
   }
@@ -330,6 +381,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #add(session: Session): void {
     this.#byId.set(session.clientId, session)
+    this.#charge(session, this.#ownerByName(session))
     this.changed(session)
     const tenant = this.effects.joinTenant(session.clientId)
     if (tenant === undefined) return
@@ -339,6 +391,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #remove(session: Session): void {
     this.#byId.delete(session.clientId)
+    if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
+    session.keptBytes = 0
+    session.outbox?.chargeTo(this.queueQuota, undefined)
     this.changed(session)
     this.#wheel.cancel(session)
     const expiry = this.#expiries.get(session)
@@ -352,7 +407,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     const will = session.will
     session.will = undefined
     session.willDueMs = Infinity
-    if (will) this.effects.publishWill(session, will)
+    if (will === undefined) return
+    if (session.keptBytes !== 0) this.#charge(session, session.owner)
+    this.effects.publishWill(session, will)
   }
 
   #schedule(session: Session): void {

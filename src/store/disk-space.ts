@@ -18,6 +18,10 @@ export class DiskSpace {
     this.#reserveBytes = reserveBytes
   }
 
+  get spareBytes(): number {
+    return Math.max(0, this.freeBytes - this.#reserveBytes)
+  }
+
   /** The log has grown so much since the last update that the disk may be full. */
   isOutdated(next: Lsn): boolean {
     return next - this.#updatedAt > this.#reserveBytes / 4

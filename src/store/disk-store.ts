@@ -137,6 +137,10 @@ export class DiskStore implements Store {
     return this.maintenance.space.isLow || this.log.full || this.replica?.refuses === true
   }
 
+  get spareBytes(): number {
+    return this.maintenance.space.spareBytes
+  }
+
   get stalled(): boolean {
     return this.log.full
   }

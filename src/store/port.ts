@@ -183,6 +183,8 @@ export interface Store {
   readonly replica?: StoreReplica | undefined
   /** The disk has less free space than the reserve, or the replica refuses. Refuse new messages and sessions that must be stored. */
   readonly full: boolean
+  /** Free space of the disk above the reserve, at the last update. Undefined: there is no disk. */
+  readonly spareBytes?: number
   /** The last write failed because the disk is full. It is repeated until there is space. */
   readonly stalled: boolean
   /** Too many records wait to be written. Slow down the publishers. */

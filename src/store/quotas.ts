@@ -10,8 +10,9 @@ function namesOf(owner: string): readonly [tenant: string | null, user: string |
   return JSON.parse(owner) as [string | null, string | null]
 }
 
-/** For example `user "ann" of tenant "north"`. */
+/** For example `user "ann" of tenant "north"`. A queue or stream of the operator is its own owner, named by its address. */
 export function ownerText(owner: string): string {
+  if (owner.startsWith('$')) return owner
   const [tenant, user] = namesOf(owner)
   const who = user === null ? 'anonymous clients' : `user ${JSON.stringify(user)}`
   return tenant === null ? who : `${who} of tenant ${JSON.stringify(tenant)}`
@@ -37,12 +38,18 @@ export class Quotas {
    * @param limit its current value
    */
   create(key: string, limit: () => number): Quota {
-    const percent = (owner: string): number =>
-      owner === anonymous && !this.verifiesUsers() ? 100 : this.#limits.sharePercent
-    const quota = new Quota(key, limit, percent)
+    const quota = this.unlisted(key, limit)
     this.#all.push(quota)
     return quota
   }
+
+  /** As `create`, for a quota that is not in `all`: being full is its normal state, or it is not one of the whole node. */
+  unlisted(key: string, limit: () => number): Quota {
+    return new Quota(key, limit, this.#percentOf)
+  }
+
+  readonly #percentOf = (owner: string): number =>
+    owner === anonymous && !this.verifiesUsers() ? 100 : this.#limits.sharePercent
 }
 
 /**
@@ -71,6 +78,11 @@ export class Quota {
 
   get limit(): number {
     return this.#limit()
+  }
+
+  /** Owners and tenants that have items. */
+  get owners(): number {
+    return this.#shares.size
   }
 
   of(owner: string): number {
@@ -120,7 +132,7 @@ export class Quota {
   /** The owner that uses most; of a tenant, its largest user. Visits all owners. */
   largest(): Share | undefined {
     const top = this.#largestIn(undefined)
-    return top && (top.owner.startsWith('[') ? top : this.#largestIn(top))
+    return top && (this.#largestIn(top) ?? top)
   }
 
   #largestIn(tenant: Share | undefined): Share | undefined {
@@ -153,6 +165,16 @@ export class Share {
   get limit(): number {
     const { limit, used } = this.tenant ?? this.quota
     return Math.ceil(((limit - used + this.used) * this.quota.percentOf(this.owner)) / 100)
+  }
+
+  /**
+   * For items that cannot always be refused, such as messages in flight, so that others may be above their limit. Whatever
+   * they use, each owner has an equal part of what the first owner must leave.
+   */
+  get isFull(): boolean {
+    if (this.hasRoom(1)) return false
+    const { quota } = this
+    return this.used >= Math.floor((quota.limit * (100 - quota.percentOf(this.owner))) / 100 / quota.owners)
   }
 
   hasRoom(amount: number): boolean {

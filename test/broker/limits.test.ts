@@ -35,6 +35,10 @@ test('defaults', () => {
     delayedBytes: 1024 * mebibyte,
     clientQueues: 100,
     clientQueueBytes: 64 * 1024 * 1024,
+    unusedSeconds: 30 * 24 * 3600,
+    sourceDiskPercent: 90,
+    deadLetterBytes: 1024 * mebibyte,
+    sessionBytes: 4096 * mebibyte,
     deduplicationSeconds: 0,
     deduplicationIds: 1_000_000,
     transactions: 10_000,
@@ -60,5 +64,7 @@ test('defaults', () => {
     queueBytesTotal: 128 * mebibyte,
     retainedBytes: 128 * mebibyte,
     delayedBytes: 64 * mebibyte,
+    deadLetterBytes: 128 * mebibyte,
+    sessionBytes: 256 * mebibyte,
   })
 })

@@ -81,7 +81,7 @@ export class SourceAdmin<Kind extends Source = Source> {
     const { parts, sources } = this.broker
     const hosted = this.#hosted(name)
     this.#refuseFullDisk()
-    if (hosted.source.rejects) throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
+    if (hosted.source.rejects || hosted.isFull) throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
     const named = parseField('topic', () => parts.topics.named(topic))
     const message = new RequestMessageReader(this.broker).message(named, false, content)

@@ -1,13 +1,14 @@
 import type { Message } from '../../mqtt/message.ts'
 import { parseFilter } from '../../mqtt/topic.ts'
 import type { Definition } from '../../queues/definition.ts'
-import { type Source, type SourceContext, sourcePrefix } from '../../queues/source.ts'
+import { type Source, sourcePrefix } from '../../queues/source.ts'
 import { StoredMessages } from '../../queues/stored-messages.ts'
 import { WorkQueue } from '../../queues/work-queue.ts'
 import { sourceKey } from '../../queues/address.ts'
 import { Session } from '../../sessions/session.ts'
 import type { RecoveredSession } from '../../store/port.ts'
-import { MessageStream } from '../../streams/stream.ts'
+import { anonymous, type Quota, type Share } from '../../store/quotas.ts'
+import { MessageStream, type StreamContext } from '../../streams/stream.ts'
 import type { BrokerParts } from '../parts.ts'
 import type { Directory } from './directory.ts'
 
@@ -18,6 +19,8 @@ export type SourceOrigin = 'configuration' | 'api' | 'client'
 export interface SourceState {
   readonly definition: Definition
   readonly origin: SourceOrigin
+  /** Of the client that has created it. Earlier releases did not store it. */
+  readonly owner?: string | undefined
   /** Unix time. */
   readonly createdSeconds: number
   /** Another node takes the new messages. This one keeps those that it has until they are gone. */
@@ -26,7 +29,11 @@ export interface SourceState {
 
 export interface HostContext {
   readonly parts: BrokerParts
-  readonly sources: SourceContext
+  readonly sources: StreamContext
+  /** The bytes of all sources. */
+  readonly space: Quota
+  /** The number of sources that clients have created. */
+  readonly clientSources: Quota
   readonly directory: Directory
 }
 
@@ -41,13 +48,23 @@ export class HostedSource extends Session {
   state: SourceState
   readonly #context: HostContext
   readonly #record: StoredMessages
+  /** The size of its messages in the store. */
+  readonly #stored = { bytes: 0 }
+  /** The part of it that `#share` has counted. */
+  #countedBytes = 0
+  /** Undefined: it is deleted. */
+  #share: Share | undefined = undefined
+  #isOfClient = false
   #isFull = false
+  #usedMs: number
 
   /** @param sessions what the store has of it */
   constructor(address: string, state: SourceState, context: HostContext, sessions: readonly RecoveredSession[]) {
     super(sourceKey(address), Infinity, context.parts.sessions)
     this.#context = context
     this.state = state
+    this.#usedMs = context.parts.now()
+    const sources = { ...context.sources, queues: { ...context.sources.queues, queued: this.#stored } }
     this.#record = new StoredMessages(sourcePrefix + address, context.sources)
     const own = sessions.find(({ clientId }) => clientId === this.#record.clientId)
     if (own) this.#record.restore(own)
@@ -55,16 +72,45 @@ export class HostedSource extends Session {
     const { definition } = state
     this.source =
       definition.kind === 'queue'
-        ? new WorkQueue(address, definition, context.sources, others)
-        : new MessageStream(address, definition, context.sources, others)
+        ? new WorkQueue(address, definition, sources, others)
+        : new MessageStream(address, definition, sources, others)
     if (this.source instanceof WorkQueue) this.source.sizeChanged = () => this.checkFull()
     this.update({})
+  }
+
+  /** It refuses messages. */
+  get isFull(): boolean {
+    return this.#isFull
+  }
+
+  /** Whose share its messages and dead letters use: that of the client that has created it, or else one of its own. */
+  get shareOwner(): string {
+    const { origin, owner = anonymous } = this.state
+    return origin === 'client' ? owner : this.source.address
+  }
+
+  /** A client has created it, and nobody has read it for `limits.unusedSeconds`. Call it regularly. */
+  isAbandoned(nowMs: number): boolean {
+    const { source, state } = this
+    if (state.origin !== 'client' || state.owner === undefined) return false
+    const { unusedSeconds } = this.#context.parts.limits
+    const isUsed =
+      source instanceof WorkQueue ? source.dispatcher.members.all.length > 0 : (source as MessageStream).isRead
+    if (isUsed) this.#usedMs = nowMs
+    return unusedSeconds !== 0 && nowMs - this.#usedMs >= unusedSeconds * 1000
+  }
+
+  /** A consumer may leave again before the next call of `isAbandoned`. */
+  markUsed(): void {
+    this.#usedMs = this.#context.parts.now()
   }
 
   update(changes: Partial<SourceState>): void {
     const { source } = this
     this.#setFull(false)
+    this.#releaseShares()
     const { definition, isRetired } = (this.state = { ...this.state, ...changes })
+    this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(source.definition)) source.configure(definition)
     const text = JSON.stringify(this.state)
     if (text !== this.#record.username) this.#record.save(text)
@@ -80,13 +126,19 @@ export class HostedSource extends Session {
     this.#context.directory.publish(this.source.address, undefined)
     this.#record.delete()
     this.source.delete()
+    this.#countBytes()
+    this.#releaseShares()
   }
 
   override deliver(message: Message): boolean {
     const { ledger, store, fullQueues } = this.#context.parts
     ledger.copies++
     // Other messages were accepted by the node of their publisher, or cannot be refused.
-    if (this.#isFull ? message.qos === 0 || fullQueues.dropsAll : message.qos === 0 && store.full) {
+    if (
+      this.#isFull
+        ? message.qos === 0 || fullQueues.dropsAll || this.#dropsMatch(message)
+        : message.qos === 0 && store.full
+    ) {
       ledger.lose('queue-full', this.source, message)
       return false
     }
@@ -96,18 +148,50 @@ export class HostedSource extends Session {
     return isRecorded
   }
 
-  /** Without a disk, the messages count for the limit of all queues in memory. */
   checkFull(): void {
-    const { sessions, limits } = this.#context.parts
-    const lacksMemory = this.#record.number === 0 && sessions.queued.bytes >= limits.queueBytesTotal
-    this.#setFull(this.subscriptions.size > 0 && (lacksMemory || this.source.rejects))
+    const share = this.#share
+    if (share === undefined) return
+    this.#countBytes()
+    // A full disk refuses all messages, with its own reason.
+    const lacksSpace = share.isFull && !this.#context.parts.store.full
+    if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
+    this.#setFull(this.subscriptions.size > 0 && (lacksSpace || this.source.rejects))
+  }
+
+  /** A subscriber must not be able to stop the publishers of a topic, so its source refuses only its own address. */
+  #dropsMatch({ topic }: Message): boolean {
+    return this.#isOfClient && topic.name !== this.source.address
+  }
+
+  #countBytes(): void {
+    const more = this.#stored.bytes - this.#countedBytes
+    const { store, sessions } = this.#context.parts
+    this.#countedBytes += more
+    this.#share!.add(more)
+    if (store.next === 0) sessions.queued.bytes += more
+  }
+
+  #takeShares(): void {
+    const { space, clientSources } = this.#context
+    this.#share = space.take(this.shareOwner, this.#countedBytes)
+    this.#isOfClient = this.state.origin === 'client'
+    if (this.#isOfClient) clientSources.take(this.shareOwner, 1)
+  }
+
+  #releaseShares(): void {
+    if (this.#share === undefined) return
+    const { space, clientSources } = this.#context
+    space.release(this.#share.owner, this.#countedBytes)
+    if (this.#isOfClient) clientSources.release(this.#share.owner, 1)
+    this.#share = undefined
   }
 
   #setFull(isFull: boolean): void {
     if (isFull === this.#isFull) return
     this.#isFull = isFull
     const { address, definition } = this.source
-    this.#context.directory.publishFull(address, definition.filter ?? address, isFull)
+    const filter = this.#isOfClient ? undefined : definition.filter
+    this.#context.directory.publishFull(address, filter ?? address, isFull)
   }
 
   #subscribeTo(filters: readonly string[]): void {

@@ -6,10 +6,12 @@ import type { Attachment, AttachRequest, Consumer } from '../../queues/consumer.
 import { type Definition, type Definitions, queueDefaults, streamDefaults } from '../../queues/definition.ts'
 import { rankedNodes } from '../../queues/hash.ts'
 import { SegmentCache } from '../../queues/log/segment.ts'
-import { type SourceContext, sourcePrefix } from '../../queues/source.ts'
+import { sourcePrefix } from '../../queues/source.ts'
 import { StoredMessages } from '../../queues/stored-messages.ts'
 import { Tasks } from '../../queues/tasks.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
+import { anonymous, type Quota } from '../../store/quotas.ts'
+import { MessageStream, type StreamContext } from '../../streams/stream.ts'
 import type { BrokerParts } from '../parts.ts'
 import { Directory } from './directory.ts'
 import { type Attach, type Attached, Frame } from './frames.ts'
@@ -19,6 +21,8 @@ import { RemoteSources } from './remote-sources.ts'
 
 /** Time in which all nodes learn of a new source. */
 const announceMs = 2000
+/** More sources take turns, so that the cost of a tick does not grow with their number. */
+const sourcesPerTick = 1000
 
 /** The queues and streams of this node, and access to those of other nodes. Each is stored on one node. */
 export class Sources {
@@ -34,6 +38,7 @@ export class Sources {
   readonly #remote: RemoteSources
   /** Since when a configured source is missing, or a hosted one is outranked. */
   readonly #conditionSinceMs = new Map<string, number>()
+  #rotation = this.hosted.values()
 
   constructor(parts: BrokerParts, configured: Definitions = new Map()) {
     this.#parts = parts
@@ -54,7 +59,14 @@ export class Sources {
     const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now)
     this.self = channel.self
     this.directory = new Directory(channel, parts.fullQueues)
-    this.#context = { parts, sources: sourceContext(parts), directory: this.directory }
+    this.#context = {
+      parts,
+      sources: sourceContext(parts),
+      directory: this.directory,
+      space: spaceQuota(parts),
+      clientSources: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
+    }
+    parts.deadLetters.ownerOfSource = (source) => this.#ownerOf(source)
     this.#remote = new RemoteSources(channel, this.#context.sources)
     parts.stored.onRestore(sourcePrefix, (sessions) => this.#restore(sessions))
   }
@@ -77,11 +89,11 @@ export class Sources {
   }
 
   /** Creates a source on this node, or changes it. */
-  declare(address: string, definition: Definition, origin: SourceOrigin): HostedSource {
+  declare(address: string, definition: Definition, origin: SourceOrigin, owner?: string): HostedSource {
     const known = this.hosted.get(address)
     known?.update({ definition, origin })
     const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
-    return known ?? this.#host(address, { definition, origin, createdSeconds, isRetired: false }, [])
+    return known ?? this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false }, [])
   }
 
   /** Deletes a source of this node with its messages. False: there is none. */
@@ -124,11 +136,23 @@ export class Sources {
 
   tick(nowMs: number): void {
     this.#createConfigured()
-    for (const hosted of this.hosted.values()) {
+    for (const hosted of this.#nextToTick()) {
       hosted.source.tick(nowMs)
       hosted.checkFull()
-      if (this.#parts.cluster.ready) this.#resolveRank(hosted)
+      if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
+      else if (this.#parts.cluster.ready) this.#resolveRank(hosted)
     }
+  }
+
+  #nextToTick(): Iterable<HostedSource> {
+    if (this.hosted.size <= sourcesPerTick) return this.hosted.values()
+    const next: HostedSource[] = []
+    while (next.length < sourcesPerTick) {
+      const { value } = this.#rotation.next()
+      if (value === undefined) this.#rotation = this.hosted.values()
+      else next.push(value)
+    }
+    return next
   }
 
   stop(): void {
@@ -139,30 +163,47 @@ export class Sources {
   readonly #attachHere: Attach = (consumer, request, attached) => {
     const hosted = this.hosted.get(request.address) ?? this.#createFor(request)
     const [attachment, offset] = hosted.source.attach(consumer, request)
+    hosted.markUsed()
     // Consumers must be able to empty a full disk.
     if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset))
     else this.whenEffective(hosted, () => attached(offset))
     return attachment
   }
 
-  #createFor({ address, create: filter }: AttachRequest): HostedSource {
+  #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedSource {
     const { limits, store } = this.#parts
     const configured = this.configured.get(address)
     if (configured !== undefined && this.directory.nodesOf(address).length === 0)
       return this.declare(address, configured, 'configuration')
     if (filter === undefined) throw noSuchSource(address)
     if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(store))
-    if ([...this.hosted.values()].filter(({ state }) => state.origin === 'client').length >= limits.clientQueues)
-      throw new MqttError(
-        Reason.quotaExceeded,
-        'MQTT-3.9.3',
-        `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`,
-      )
+    const { clientSources } = this.#context
+    const share = clientSources.refuse(owner)
+    const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
+    if (share !== undefined)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', clientSources.used < limits.clientQueues ? share : total)
     // With `reject`, a subscriber could stop all publishers of a topic.
     const defaults: Definition = address.startsWith('$queue/')
       ? { ...queueDefaults, overflow: 'drop-oldest' }
       : streamDefaults
-    return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client')
+    return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner)
+  }
+
+  #deleteAbandoned({ source }: HostedSource): void {
+    const { address, messages } = source
+    const why = 'a queue or stream that a client has created is deleted: nobody has read it for limits.unusedSeconds'
+    this.#parts.host.log.warn({ address, messages }, why)
+    if (!(source instanceof MessageStream))
+      for (let count = 0; count < messages; count++) source.lose('expired', undefined)
+    this.delete(address)
+  }
+
+  /** @param name an address, or `$share/GROUP/ADDRESS` */
+  #ownerOf(name: string): string {
+    const [, group, ...address] = name.split('/')
+    const hosted = this.hosted.get(name) ?? this.hosted.get(address.join('/'))
+    const reader = hosted?.source instanceof MessageStream ? hosted.source.group(group!) : undefined
+    return reader?.owner ?? hosted?.shareOwner ?? name
   }
 
   #createConfigured(): void {
@@ -245,13 +286,21 @@ export function noSuchSource(address: string): MqttError {
   )
 }
 
-function sourceContext({ sessions, stored, topics, clock, deadLetters }: BrokerParts): SourceContext {
-  const { limits, ledger, slab, store, entryPages } = sessions
-  // Messages on disk have the limits of their source, not that of all session queues.
-  const queued = store.next === 0 ? sessions.queued : { bytes: 0 }
+/** The limit follows the free space, so sources are refused before the disk is full, whatever else is on it. */
+function spaceQuota({ sessions: { quotas }, store, limits }: BrokerParts): Quota {
+  if (store.next === 0)
+    return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
+  const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
+    Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
+  )
+  return quota
+}
+
+function sourceContext({ sessions, stored, topics, clock, deadLetters, limits }: BrokerParts): StreamContext {
+  const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
   return {
-    queues: { limits, ledger, slab, store, entryPages, queued, readsLost: false },
-    ...{ stored, topics, clock, deadLetters },
+    queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
+    ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
     ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
   }
 }

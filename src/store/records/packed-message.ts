@@ -35,6 +35,8 @@ export class PackedRetained {
   heapIndex = -1
   /** Value of the retained store's counter when it was set. */
   serial = 0
+  /** Whose quotas it uses in the retained store. Undefined: it is not counted. */
+  owner: string | undefined = undefined
 
   constructor(
     /** Topic name. */

@@ -12,13 +12,13 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
   #few = ''
   /** Contains all subscriptions once there were more than `maxPacked`; then `#few` is empty. */
   #many: Map<string, number> | undefined = undefined
-  /** Number of subscriptions in `#few`. */
+  /** Number of subscriptions in `#few`, or of the characters of the filters in `#many`. */
   #size = 0
 
   /** @param grants without duplicate filters */
   static of(grants: readonly (readonly [filter: string, grant: number])[]): PackedSubscriptions {
     const subscriptions = new PackedSubscriptions()
-    if (grants.length > maxPacked) subscriptions.#many = new Map(grants)
+    if (grants.length > maxPacked) subscriptions.#useMap(grants)
     else {
       // With repeated concatenation, V8 would keep all parts in memory.
       subscriptions.#few = grants.map(([filter, grant]) => entryOf(filter, grant)).join('')
@@ -29,6 +29,11 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
 
   get size(): number {
     return this.#many?.size ?? this.#size
+  }
+
+  /** About the length of all filters together. */
+  get characters(): number {
+    return this.#many === undefined ? this.#few.length : this.#size
   }
 
   get(filter: string): number | undefined {
@@ -42,7 +47,10 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
   }
 
   set(filter: string, grant: number): void {
-    if (this.#many !== undefined) return void this.#many.set(filter, grant)
+    if (this.#many !== undefined) {
+      if (!this.#many.has(filter)) this.#size += filter.length
+      return void this.#many.set(filter, grant)
+    }
     const entry = new SubscriptionCursor(this.#few)
     const known = entry.find(filter)
     if (known || this.#size < maxPacked) {
@@ -50,13 +58,20 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
       if (!known) this.#size++
       return
     }
-    this.#many = new Map([...this, [filter, grant]])
+    this.#useMap([...this, [filter, grant]])
+  }
+
+  #useMap(grants: readonly (readonly [filter: string, grant: number])[]): void {
+    this.#many = new Map(grants)
     this.#few = ''
-    this.#size = 0
+    this.#size = grants.reduce((sum, [filter]) => sum + filter.length, 0)
   }
 
   delete(filter: string): boolean {
-    if (this.#many !== undefined) return this.#many.delete(filter)
+    if (this.#many !== undefined) {
+      if (this.#many.has(filter)) this.#size -= filter.length
+      return this.#many.delete(filter)
+    }
     const entry = new SubscriptionCursor(this.#few)
     if (!entry.find(filter)) return false
     this.#few = entry.replacedBy('')
