@@ -11,9 +11,11 @@ import type { Session } from '../sessions/session.ts'
  */
 export class SessionTree extends SubscriptionTree<Session> {
   override subscribe(session: Session, parsed: ParsedFilter, grant: Grant): boolean {
-    if (isRouted(parsed.filter) || isSourceKey(session.clientId)) return super.subscribe(session, parsed, grant)
-    if (isPropertyEntry(parsed.filter)) (session.propertyFilters ??= new PropertyFilters()).add(parsed.filter)
-    return false
+    const { filter, group } = parsed
+    if (isSourceKey(session.clientId)) return super.subscribe(session, parsed, grant)
+    if (isPropertyEntry(filter)) session.propertyFilters ??= new PropertyFilters(session.subscriptions.keys())
+    if (group === undefined) session.propertyFilters?.subscribed(filter)
+    return isRouted(filter) && super.subscribe(session, parsed, grant)
   }
 }
 

@@ -1,6 +1,5 @@
 import type { Message } from '../mqtt/message.ts'
-import { decodeMessageProperties } from '../mqtt/message-properties.ts'
-import { topicMatches } from '../mqtt/topic.ts'
+import { DecodedMessage, type Properties, propertiesOf, SubscriptionMatrix } from './subscription-matrix.ts'
 
 type Pairs = readonly (readonly [name: string, value: string])[]
 
@@ -26,57 +25,82 @@ export function propertyEntry(filter: string, userProperties: Pairs): string | u
   return entryPrefix + Buffer.from(JSON.stringify([filter, conditions])).toString('base64url')
 }
 
-/** The conditions of a session's subscriptions on the user properties of messages. */
+interface Subscription {
+  /** Undefined without conditions. */
+  readonly entry: string | undefined
+  readonly conditions: Properties
+  readonly remove: () => void
+}
+
+const noConditions: Properties = new Map()
+
+/** The subscriptions of a session that has conditions on the user properties of messages. */
 export class PropertyFilters {
-  readonly #byFilter = new Map<string, { readonly entry: string; readonly test: (message: Message) => boolean }>()
+  readonly #byFilter = new Map<string, Subscription>()
+  readonly #matrices: SubscriptionMatrix[] = []
+
+  /** @param filters those that the session has */
+  constructor(filters: Iterable<string>) {
+    for (const filter of filters) this.subscribed(filter)
+  }
+
+  /** Adds a subscription, or an entry with the conditions of one, in any order. */
+  subscribed(filter: string): void {
+    if (isPropertyEntry(filter)) this.#addEntry(filter)
+    else if (!this.#byFilter.has(filter)) this.#set(filter, undefined, noConditions)
+  }
+
+  /** Removes a subscription, which `subscribed` may add again. @returns the entry of its conditions */
+  remove(filter: string): string | undefined {
+    const subscription = this.#byFilter.get(filter)
+    subscription?.remove()
+    this.#byFilter.delete(filter)
+    return subscription?.entry
+  }
+
+  /** The test of the conditions of one subscription, if it has any. */
+  of(filter: string): ((message: Message) => boolean) | undefined {
+    const { entry, conditions = noConditions } = this.#byFilter.get(filter) ?? {}
+    return entry === undefined ? undefined : (message) => meets(DecodedMessage.of(message).properties, conditions)
+  }
+
+  /** Whether a message is left out: all subscriptions that match its topic have a condition that it fails. */
+  excludes(message: Message, _subscriptions?: unknown): boolean {
+    const decoded = DecodedMessage.of(message)
+    let hasFailed = false
+    for (const matrix of this.#matrices) {
+      const matching = matrix.matching(decoded)
+      if (matching === 0n) continue
+      if (matrix.accepts(matching, decoded)) return false
+      hasFailed = true
+    }
+    return hasFailed
+  }
 
   /** Ignores an entry that is an ordinary filter of an earlier release. */
-  add(entry: string): void {
+  #addEntry(entry: string): void {
     try {
       const json = Buffer.from(entry.slice(entryPrefix.length), 'base64url').toString()
-      const [filter, conditions] = JSON.parse(json) as [string, Pairs]
-      this.#byFilter.set(filter, { entry, test: testOf(conditions) })
+      const [filter, conditions] = JSON.parse(json) as [unknown, Pairs]
+      if (typeof filter === 'string' && Array.isArray(conditions)) this.#set(filter, entry, propertiesOf(conditions))
     } catch (fault) {
       if (!(fault instanceof SyntaxError || fault instanceof TypeError)) throw fault
     }
   }
 
-  /** Removes the conditions of a subscription. @returns their entry */
-  remove(filter: string): string | undefined {
-    const entry = this.#byFilter.get(filter)?.entry
-    this.#byFilter.delete(filter)
-    return entry
-  }
-
-  of(filter: string): ((message: Message) => boolean) | undefined {
-    return this.#byFilter.get(filter)?.test
-  }
-
-  /** Whether a message is left out: all subscriptions that match its topic have a condition that it fails. */
-  excludes(message: Message, subscriptions: { keys(): Iterable<string> }): boolean {
-    const { name } = message.topic
-    let hasFailed = false
-    for (const [filter, { test }] of this.#byFilter) {
-      if (!topicMatches(filter, name)) continue
-      if (test(message)) return false
-      hasFailed = true
-    }
-    if (!hasFailed) return false
-    for (const filter of subscriptions.keys())
-      if (!this.#byFilter.has(filter) && topicMatches(filter, name)) return false
-    return true
+  #set(filter: string, entry: string | undefined, conditions: Properties): void {
+    this.remove(filter)
+    let matrix = this.#matrices.find(({ isFull }) => !isFull)
+    if (matrix === undefined) this.#matrices.push((matrix = new SubscriptionMatrix()))
+    this.#byFilter.set(filter, { entry, conditions, remove: matrix.add(filter, conditions) })
   }
 }
 
-/** Each name must have one of its values; `*` stands for any value. */
-function testOf(conditions: Pairs): (message: Message) => boolean {
-  const byName = new Map<string, Set<string>>()
-  for (const [name, value] of conditions) byName.set(name, (byName.get(name) ?? new Set<string>()).add(value))
-  const wanted = [...byName]
-  return ({ properties }) => {
-    const own = decodeMessageProperties(properties)?.userProperties ?? []
-    return wanted.every(([name, values]) =>
-      own.some(([known, value]) => known === name && (values.has(value) || values.has('*'))),
-    )
+/** Each name must have one of its values. */
+function meets(properties: Properties, conditions: Properties): boolean {
+  for (const [name, wanted] of conditions) {
+    const values = properties.get(name)
+    if (values === undefined || !(wanted.has('*') || [...values].some((value) => wanted.has(value)))) return false
   }
+  return true
 }

@@ -1,5 +1,11 @@
+import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
+import { Message } from '../../src/mqtt/message.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../../src/mqtt/message-properties.ts'
+import { Topic, topicMatches } from '../../src/mqtt/topic.ts'
+import { propertyEntry, PropertyFilters } from '../../src/sessions/property-filters.ts'
 import { SourceBroker } from '../queues/kit.ts'
+import { SeededRandom } from '../support/random.ts'
 
 function publishAll(hand: SourceBroker) {
   hand.publish('a', 't/a', { userProperties: { region: 'eu', express: 'yes' } })
@@ -38,4 +44,68 @@ test('conditions belong to one subscription, and a new one replaces them', () =>
 
 test.each(['$queue/q', '$share/g/t/#'])('%s refuses conditions', (filter) => {
   expect(SourceBroker.queue().consumer('a', { filter, with: { 'match:a': 'b' } }).suback.granted).toEqual([0x8f])
+})
+
+type Pair = readonly [string, string]
+
+function messageOf(name: string, userProperties: readonly Pair[]): Message {
+  const topic = new Topic(name, Buffer.from(name))
+  const block = encodeMessageProperties({ userProperties }, noPropertyLimits)
+  return new Message(topic, 0, false, new Uint8Array(), 0, 0, block)
+}
+
+function entryOf(filter: string, conditions: readonly Pair[]): string | undefined {
+  return propertyEntry(
+    filter,
+    conditions.map(([name, value]) => [`match:${name}`, value]),
+  )
+}
+
+test.each([
+  [1, 0],
+  [2, 0],
+  [3, 1010],
+])('agrees with a test of each subscription (seed %i, %i other subscriptions)', (seed, others) => {
+  const random = new SeededRandom(seed)
+  const some = <T>(most: number, one: () => T): T[] => Array.from({ length: random.below(most + 1) }, one)
+  const levels = (names: readonly string[]): string[] => [random.pick(names), ...some(2, () => random.pick(names))]
+  const pairs = (most: number) => some(most, (): Pair => [random.pick([...'pqrst']), random.pick([...'12*'])])
+  const filters = new PropertyFilters(Array.from({ length: others }, (_, i) => `other/${i}`))
+  const model = new Map<string, readonly Pair[]>()
+  const seen = new Set<boolean>()
+  for (let step = 0; step < 2000; step++) {
+    const filter = [...levels(['a', 'b', '$c', '+']), ...(random.once(3) ? ['#'] : [])].join('/')
+    const removed = model.size > 30 ? random.pick([...model.keys()]) : filter
+    assert.equal(filters.remove(removed), entryOf(removed, model.get(removed) ?? []))
+    model.delete(removed)
+    if (!model.has(filter)) {
+      model.set(filter, pairs(7))
+      const added = [filter, entryOf(filter, model.get(filter)!) ?? filter]
+      for (const one of random.once(2) ? added : added.reverse()) filters.subscribed(one)
+    }
+    const [topic, own] = [levels(['a', 'b', '$c']).join('/'), pairs(8)]
+    const isMet = (conditions: readonly Pair[]): boolean =>
+      conditions.every(([name]) =>
+        conditions.some(([n, v]) => n === name && own.some((pair) => pair[0] === n && (v === '*' || v === pair[1]))),
+      )
+    const matching = [...model].filter(([one]) => topicMatches(one, topic))
+    const expected = matching.length > 0 && !matching.some(([, conditions]) => isMet(conditions))
+    const message = messageOf(topic, own)
+    assert.equal(filters.excludes(message), expected, `step ${step}`)
+    assert.equal(filters.of(filter)?.(message) ?? true, isMet(model.get(filter)!))
+    seen.add(expected)
+  }
+  expect(seen.size).toBe(2)
+})
+
+test('the properties of a message are decoded once for all subscribers and conditions', () => {
+  const message = messageOf('a/b', [['region', 'eu']])
+  const { properties } = message
+  let reads = 0
+  Object.defineProperty(message, 'properties', { get: () => (reads++, properties) })
+  for (let subscriber = 0; subscriber < 10; subscriber++) {
+    const filters = new PropertyFilters(['a/b', 'a/+', '#'].map((filter) => entryOf(filter, [['region', filter]])!))
+    expect(filters.excludes(message)).toBe(true)
+  }
+  expect(reads).toBe(1)
 })
