@@ -228,7 +228,8 @@ class BrokerNode implements RunningNode {
     this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending })
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log
-    this.configuration = configuration && new Reloads(this, configuration, config, this.#adminLog)
+    this.configuration =
+      configuration && new Reloads(this, configuration, config, this.#adminLog, parts.access.access.audit)
   }
 
   get admin(): string | undefined {
@@ -323,7 +324,7 @@ class BrokerNode implements RunningNode {
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),
       nodes,
-      audited: (...change) => access.administered(...change),
+      audited: (event) => access.access.audit?.administered(event),
       log: this.#adminLog,
     }
   }

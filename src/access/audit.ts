@@ -1,6 +1,6 @@
 import type { DenyingSource } from './identity.ts'
 
-// The audit log: one JSON line for each log-in, refusal and administrative change.
+// The audit log: one JSON line for each log-in, refusal, administrative change and reload.
 //
 //   {"time":"2026-11-21T08:00:00.000Z","event":"log-in-denied","client":"c1","user":"anna",…}
 
@@ -12,6 +12,44 @@ export interface Party {
   /** Address and port. */
   readonly remote?: string | undefined
   readonly protocol?: string | undefined
+}
+
+/** `unknown`: another node did not answer. */
+export type Outcome = 'done' | 'partial' | 'failed' | 'dry-run' | 'unknown'
+
+interface AdminRequest {
+  readonly party: Party
+  /** Of the token or cookie. */
+  readonly scope?: string | undefined
+  readonly action: string
+  /** The parameters of the request, without the content of messages. */
+  readonly target: object
+}
+
+interface AdminFailure {
+  readonly status: number
+  readonly error: string
+  readonly why: string
+}
+
+/** A request to the admin API. */
+export type AdminEvent = AdminRequest &
+  (
+    | { readonly event: 'administration-started' }
+    | ({ readonly event: 'administration'; readonly outcome: Outcome } & (
+        AdminFailure | { readonly status: 200; readonly result: object }
+      ))
+    | ({ readonly event: 'refused' | 'log-in-denied'; readonly more?: number } & AdminFailure)
+  )
+
+export interface ReloadEvent {
+  readonly event: 'reload'
+  readonly party: Party
+  readonly by: 'signal' | 'admin-api'
+  /** The configuration file, and its sections that have changed. */
+  readonly target: { readonly file: string | undefined; readonly sections?: readonly string[] }
+  readonly outcome: Outcome
+  readonly why?: string
 }
 
 export type AuditEvent =
@@ -35,8 +73,8 @@ export type AuditEvent =
     }
   /** Number of refusals that were not counted by kind, because there were too many kinds. */
   | { readonly event: 'not-listed'; readonly party: Party; readonly more: number }
-  /** A change made by an operator. */
-  | { readonly event: 'administration'; readonly party: Party; readonly action: string; readonly target?: string }
+  | AdminEvent
+  | ReloadEvent
 
 /** Receives the lines. */
 export interface AuditSink {
@@ -85,6 +123,13 @@ export class Audit {
       this.#kinds.set(kind, { event: first, more: 0 })
       this.write(first)
     }
+  }
+
+  /** Writes an event of the admin API. Its refusals are combined if they differ only in the port of the sender. */
+  administered(event: AdminEvent): void {
+    if (event.event !== 'refused' && event.event !== 'log-in-denied') return this.write(event)
+    const address = event.party.remote?.replace(/:\d+$/, '')
+    this.refused(`admin\0${address}\0${event.scope}\0${event.error}\0${cut(event.action)}`, () => event)
   }
 
   /** Call it every few seconds. */

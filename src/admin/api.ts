@@ -1,8 +1,11 @@
 import findMyWay from 'find-my-way'
 import { z } from 'zod'
+import type { AdminEvent } from '../access/audit.ts'
 import type { Bytes, Log } from '../host.ts'
 import type { HttpAnswer } from '../platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
+import { RequestAudit } from './audit.ts'
+import { parseBody } from './body.ts'
 import { checkOrigin, cookieOf } from './dashboard/cookie.ts'
 import type { Dashboard } from './dashboard/dashboard.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
@@ -42,8 +45,8 @@ export interface ApiOptions {
   /** The configured host. */
   readonly host: string
   readonly log: Log
-  /** Called for each administrative change, before it is made. */
-  readonly audited: (change: string, remote: string) => void
+  /** Called for each change, and for each request that is refused for its token or origin. */
+  readonly audited: (event: AdminEvent) => void
   readonly nodes: OtherNodes
   readonly dashboard?: Pick<Dashboard, 'files' | 'logIns'> | undefined
 }
@@ -84,13 +87,17 @@ export class AdminApi {
 
   /** Checks the head of a request, so that only permitted clients can send a large body. */
   open(head: RequestHead): OpenRequest {
+    const audit = new RequestAudit(this.#options.audited, head)
     try {
       this.#checkHost(head)
-      const found = this.#findFor(head)
-      const caller = this.#authorize(head, scopeOf(found))
+      const found = this.#findFor(head, audit)
+      const caller = this.#authorize(head, scopeOf(found), audit)
       const { bodyBytes = defaultBodyBytes } = found.route
-      return { bodyBytes, answer: (body) => this.#answer(head, () => this.#handle(head, found, body, caller)) }
+      return { bodyBytes, answer: (body) => this.#answer(head, () => this.#handle(head, found, body, caller, audit)) }
     } catch (fault) {
+      // The dashboard asks without a token whether it is logged in.
+      const isProbe = knownProblem(fault)?.status === 401 && head.method === 'GET' && !head.header('authorization')
+      if (!isProbe) audit.failed(fault)
       const refuse = (): never => {
         throw fault
       }
@@ -121,11 +128,12 @@ export class AdminApi {
       throw new AdminProblem(403, 'host', 'the Host header is neither an address of this listener nor localhost')
   }
 
-  #authorize(head: RequestHead, needed: Scope): Caller {
+  #authorize(head: RequestHead, needed: Scope, audit: RequestAudit): Caller {
     if (needed === 'public') return { scope: needed }
     const authorization = head.header('authorization')
     const caller = authorization === undefined ? this.#byCookie(head) : this.#byToken(authorization)
     if (caller === undefined) throw this.#unauthorized()
+    audit.scope = caller.scope
     if (includes(caller.scope, needed)) return caller
     throw new AdminProblem(403, 'scope', `this token has the scope ${caller.scope}, and this request needs ${needed}`)
   }
@@ -160,52 +168,58 @@ export class AdminApi {
   }
 
   /** Reports an unknown path or method only to callers with a token. */
-  #findFor(head: RequestHead): FoundRoute {
+  #findFor(head: RequestHead, audit: RequestAudit): FoundRoute {
     try {
-      return this.#find(head)
+      return this.#find(head, audit)
     } catch (fault) {
-      this.#authorize(head, 'metrics')
+      this.#authorize(head, 'metrics', audit)
       throw fault
     }
   }
 
-  #find({ method, target }: Pick<RequestHead, 'method' | 'target'>): FoundRoute {
+  #find({ method, target }: Pick<RequestHead, 'method' | 'target'>, audit: RequestAudit): FoundRoute {
     const cut = target.indexOf('?')
     const path = cut < 0 ? target : target.slice(0, cut)
     // The router would also accept a whole URL.
     if (!path.startsWith('/')) throw noSuchPath
     const found = this.#router.find(method as findMyWay.HTTPMethod, path)
-    if (found)
-      return {
-        route: found.store as Route,
-        parameters: found.params,
-        query: new URLSearchParams(cut < 0 ? '' : target.slice(cut)),
-      }
+    if (found) {
+      const route = found.store as Route
+      const query = new URLSearchParams(cut < 0 ? '' : target.slice(cut))
+      audit.found(route, found.params, query)
+      return { route, parameters: found.params, query }
+    }
     const allowed = methods.filter((other) => this.#router.find(other, path) !== null)
     if (allowed.length === 0) throw noSuchPath
     const allow = allowed.join(', ')
     throw new AdminProblem(405, 'method', `this path accepts ${allow}`, { allow })
   }
 
-  async #handle(head: RequestHead, found: FoundRoute, body: Bytes, caller: Caller): Promise<AdminResponse> {
-    // Prevents requests by forms of web pages, which cannot send JSON.
-    if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
-      throw new AdminProblem(415, 'content-type', 'the body must be application/json')
-    if (found.route.direct) return this.#handleDirect(head, found, body, caller)
-    return routeAnswer(found.route, await this.#run(head, found, body))
-  }
-
-  async #handleDirect(head: RequestHead, found: FoundRoute, body: Bytes, caller: Caller): Promise<AdminResponse> {
-    const { route, parameters, query } = found
+  async #handle(
+    head: RequestHead,
+    found: FoundRoute,
+    body: Bytes,
+    caller: Caller,
+    audit: RequestAudit,
+  ): Promise<AdminResponse> {
+    const { route } = found
     const exchange: Exchange = {
       ...{ head, caller, headers: {} },
       scopeOfToken: (token) => this.#scopeOfToken(token),
       unauthorized: (detail) => this.#unauthorized(detail),
-      audited: (change) => this.#options.audited(change, head.remote),
+      audited: (change) => audit.describe(change),
     }
-    const request = { ...inputOf(route, parameters, query, body, head.remote), exchange }
-    const answer = routeAnswer(route, await route.handle(request))
-    return { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
+    const value = await audit.run(async () => {
+      // Prevents requests by forms of web pages, which cannot send JSON.
+      if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
+        throw new AdminProblem(415, 'content-type', 'the body must be application/json')
+      if (!route.direct) return this.#run(head, found, body, audit)
+      return route.handle({ ...inputOf(found, body, head.remote), exchange })
+    })
+    const answer = routeAnswer(route, value)
+    return route.direct
+      ? { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
+      : answer
   }
 
   /**
@@ -214,37 +228,34 @@ export class AdminApi {
    */
   async call(method: Route['method'], target: string, body?: object): Promise<unknown> {
     const head = { method, target, remote: 'host program' }
-    return this.#run(head, this.#find(head), Buffer.from(body === undefined ? '' : JSON.stringify(body)))
+    const audit = new RequestAudit(this.#options.audited, head)
+    const bytes = Buffer.from(body === undefined ? '' : JSON.stringify(body))
+    return audit.run(() => this.#run(head, this.#find(head, audit), bytes, audit))
   }
 
-  async #run(head: ForwardedRequest, { route, parameters, query }: FoundRoute, body: Bytes): Promise<unknown> {
+  async #run(head: ForwardedRequest, found: FoundRoute, body: Bytes, audit: RequestAudit): Promise<unknown> {
     const { method, target, remote } = head
+    const { route, query } = found
     if (route.direct) throw noSuchPath
     const node = query.get('node') ?? undefined
     query.delete('node')
-    const request = inputOf(route, parameters, query, body, remote)
-    if (isChange(route)) this.#options.audited(auditText(head, body), remote)
+    const request = inputOf(found, body, remote, audit)
     return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote }, body)
   }
 
   /** Answers a request that another node has checked. */
   async #answerPeer(head: ForwardedRequest, body: Bytes): Promise<unknown> {
-    const { route, parameters, query } = this.#find(head)
-    if (route.direct) throw noSuchPath
     const { method, target, remote } = head
-    if (isChange(route)) this.#options.audited(auditText(head, body), remote)
+    const audit = new RequestAudit(this.#options.audited, head)
+    const found = this.#find(head, audit)
+    if (found.route.direct) throw noSuchPath
     try {
-      return await route.handle(inputOf(route, parameters, query, body, remote))
+      return await audit.run(() => found.route.handle(inputOf(found, body, remote, audit)))
     } catch (fault) {
       if (!knownProblem(fault)) this.#options.log.error({ err: fault, method, target }, 'an admin request failed')
       throw fault
     }
   }
-}
-
-/** Some requests that only read are a POST, as their parameters are too long for a URL. */
-function isChange({ method, scope }: Route): boolean {
-  return method !== 'GET' && scope !== 'read'
 }
 
 const flag = z.stringbool()
@@ -262,30 +273,16 @@ function pathOf(target: string, query: URLSearchParams): string {
   return query.size === 0 ? path : `${path}?${query.toString()}`
 }
 
-/** Longer bodies would fill the audit log. */
-const auditedBytes = 4096
-
-function auditText({ method, target }: Pick<RequestHead, 'method' | 'target'>, body: Bytes): string {
-  const verb = method === 'POST' ? '' : `${method} `
-  return `${verb}${target} ${body.length > auditedBytes ? `(${body.length} bytes)` : withoutPayloads(body)}`.trim()
-}
-
-/** Removes the content of messages for the audit log. The body was parsed before, so it is valid. */
-function withoutPayloads(body: Bytes): string {
-  if (body.length === 0) return ''
-  return JSON.stringify(JSON.parse(Buffer.from(body).toString()), (key, value: unknown) => {
-    if (key === 'payload' || key === 'properties') return undefined
-    return key === 'messages' && Array.isArray(value) ? value.length : value
-  })
-}
-
-/** Checks the parts of a request by the schemas of its route. @throws AdminProblem */
+/**
+ * Checks the parts of a request by the schemas of its route.
+ * @param audit left out if the body may contain secrets
+ * @throws AdminProblem
+ */
 function inputOf(
-  route: Route,
-  parameters: FoundRoute['parameters'],
-  query: URLSearchParams,
+  { route, parameters, query }: FoundRoute,
   body: Bytes,
   remote: string,
+  audit?: RequestAudit,
 ): Parameters<Route['handle']>[0] {
   // Unknown parameters are errors, because ignoring them would hide misspelt ones.
   for (const name of query.keys()) {
@@ -293,24 +290,19 @@ function inputOf(
       throw malformed(`this path has no parameter ${JSON.stringify(name)}`)
     if (new Set(query.getAll(name)).size > 1) throw malformed(`${name}: it is given twice, with different values`)
   }
-  return {
+  const sent = route.method === 'GET' ? {} : parseBody(body)
+  const input = {
     path: checked(route.parameters, parameters),
     query: checked(route.query, Object.fromEntries(query)),
-    body: checked(route.body, route.body === undefined ? {} : parseJson(body)),
+    body: checked(route.body, sent),
     remote,
   } as Parameters<Route['handle']>[0]
+  audit?.checked(input, sent)
+  return input
 }
 
 function checked(schema: z.ZodType | undefined, value: unknown): unknown {
   return schema === undefined ? {} : checkedBy(schema, value)
-}
-
-function parseJson(body: Bytes): unknown {
-  try {
-    return body.length === 0 ? {} : JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body))
-  } catch {
-    throw malformed('the body is not valid JSON')
-  }
 }
 
 const loopbackNames = new Set(['localhost', 'localhost.'])

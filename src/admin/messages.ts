@@ -91,6 +91,8 @@ export class RequestMessageReader {
     const { clock, limits } = this.#broker.parts
     const { qos, properties = {}, expiresAt } = content
     const { correlationData, messageExpiryInterval = Infinity, ...rest } = properties
+    // One too many is enough for the error, so the others are not encoded.
+    rest.userProperties &&= rest.userProperties.slice(0, limits.userProperties + 1)
     const payload = payloadOf(content)
     const correlation = correlationData === undefined ? {} : { correlationData: Buffer.from(correlationData, 'base64') }
     const block = parseField('properties', () => encodeMessageProperties({ ...rest, ...correlation }, limits))
@@ -115,10 +117,17 @@ export class RequestMessageReader {
   }
 }
 
+/** `/=+$/` takes quadratic time for many `=` that are not at the end. */
+function withoutPadding(base64: string): string {
+  let end = base64.length
+  while (base64[end - 1] === '=') end--
+  return base64.slice(0, end)
+}
+
 function payloadOf({ payload, encoding }: MessageContent): Buffer {
   const bytes = Buffer.from(payload, encoding)
   // Node ignores characters that are not base64.
-  if (encoding === 'base64' && bytes.toString('base64').replace(/=+$/, '') !== payload.replace(/=+$/, ''))
+  if (encoding === 'base64' && withoutPadding(bytes.toString('base64')) !== withoutPadding(payload))
     throw malformed('payload: it is not valid base64')
   return bytes
 }

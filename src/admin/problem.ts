@@ -47,8 +47,9 @@ export function missing(kind: string, name: string): AdminProblem {
   return new AdminProblem(404, `no-such-${kind}`, `there is no ${kind} ${JSON.stringify(name)}`)
 }
 
+/** @param detail may quote a value of any length */
 export function malformed(detail: string): AdminProblem {
-  return new AdminProblem(400, 'malformed', detail)
+  return new AdminProblem(400, 'malformed', detail.length > 1000 ? `${detail.slice(0, 999)}…` : detail)
 }
 
 /** Runs `parse`. @throws AdminProblem that names the field, in place of an MqttError */
@@ -60,9 +61,12 @@ export function parseField<T>(field: string, parse: () => T): T {
   }
 }
 
+/** Without it, zod creates an error for each element of a list. Its types offer the option only to `validate`. */
+const untilFirstIssue: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: true }
+
 /** Checks a value of a request. @throws AdminProblem that names the field */
 export function checkedBy<Schema extends z.ZodType>(schema: Schema, value: unknown): z.output<Schema> {
-  const result = schema.safeParse(value)
+  const result = schema.safeParse(value, untilFirstIssue)
   if (result.success) return result.data
   const [issue] = result.error.issues
   throw malformed([issue?.path.join('.'), issue?.message].filter(Boolean).join(': '))

@@ -11,11 +11,14 @@ import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
 import { acceptAll, type Accepted, type AcceptOptions, storeFull } from './publishing.ts'
 import type { SessionAdmin, SessionName } from './sessions.ts'
 
+/** Ends the check of a list at its first invalid element; see `checkedBy`. */
+const abort = { abort: true }
+
 /** A message for the queue of a session. */
 export const queuedMessage = z.strictObject({
   topic: z.string().describe('As the client sees it.'),
   retain: z.boolean().default(false),
-  subscriptionIds: z.array(z.int().min(1).max(268_435_455)).max(100).optional(),
+  subscriptionIds: z.array(z.int(abort).min(1, abort).max(268_435_455, abort)).max(100).optional(),
   ...messageFields,
   qos: z.literal([1, 2]).default(1),
 })

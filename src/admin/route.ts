@@ -47,6 +47,7 @@ export interface Exchange {
   scopeOfToken(token: string): Scope | undefined
   /** Counts a refusal, and returns its error. */
   unauthorized(detail?: string): Error
+  /** Names the change in the audit log, in place of method and path. */
   audited(change: string): void
 }
 
@@ -71,7 +72,7 @@ export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
     answers: readonly never[],
     request: NoInfer<RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>>,
   ) => object
-  /** Only over HTTP, with `exchange`. The request may contain secrets, so it is neither forwarded nor audited. */
+  /** Only over HTTP, with `exchange`. The request may contain secrets, so it is not forwarded, and its body is not audited. */
   readonly direct?: true
   readonly parameters?: Path
   readonly query?: Query

@@ -74,11 +74,6 @@ export class NodeAccess {
     return judge
   }
 
-  /** Records a change by the admin API. */
-  administered(action: string, remote: string): void {
-    this.access.audit?.write({ event: 'administration', party: { remote }, action })
-  }
-
   async close(): Promise<void> {
     this.#logIns?.close()
     this.#stopFlushing()

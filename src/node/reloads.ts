@@ -1,3 +1,4 @@
+import type { Audit, ReloadEvent } from '../access/audit.ts'
 import type { ConfigurationControl, ReloadReport, Setting } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/problem.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
@@ -31,16 +32,18 @@ export class Reloads implements ConfigurationControl {
   readonly #source: ConfigurationSource
   readonly #first: Config
   readonly #log: Log
+  readonly #audit: Audit | undefined
   #current: Config
   #last: Promise<unknown> = Promise.resolve()
   /** A reload by signal that has not begun. Further signals need no other one until then. */
   #next: Promise<void> | undefined
 
-  constructor(node: ReloadedNode, source: ConfigurationSource, config: Config, log: Log) {
+  constructor(node: ReloadedNode, source: ConfigurationSource, config: Config, log: Log, audit: Audit | undefined) {
     this.#node = node
     this.#source = source
     this.#first = this.#current = config
     this.#log = log
+    this.#audit = audit
   }
 
   /** Those that are in effect: a setting that needs a restart has its value of the start. */
@@ -53,13 +56,13 @@ export class Reloads implements ConfigurationControl {
   }
 
   reload(dryRun: boolean): Promise<ReloadReport> {
-    return this.#inTurn(() => (dryRun ? this.#review() : this.#apply((next) => this.#reportOf(next))))
+    return this.#inTurn(() => (dryRun ? this.#review() : this.#apply('admin-api', (next) => this.#reportOf(next))))
   }
 
   reloadBySignal(): Promise<void> {
     return (this.#next ??= this.#inTurn(() => {
       this.#next = undefined
-      return this.#apply(() => Promise.resolve())
+      return this.#apply('signal', () => Promise.resolve())
     }).catch(() => {}))
   }
 
@@ -70,14 +73,21 @@ export class Reloads implements ConfigurationControl {
   }
 
   /** @param reportOf called before the change */
-  async #apply<Report>(reportOf: (next: Config) => Promise<Report>): Promise<Report> {
+  async #apply<Report>(by: ReloadEvent['by'], reportOf: (next: Config) => Promise<Report>): Promise<Report> {
     const log = this.#log
+    const event = { event: 'reload', party: {}, by } as const
+    const file = this.#current.file?.name
     try {
       const next = await this.#read()
       const report = await reportOf(next)
       await this.#node.reload(next)
       const settings = this.#source.restartKeys(this.#first, next)
       if (settings.length > 0) log.warn({ settings }, 'settings have changed; that takes effect at the next start')
+      this.#audit?.write({
+        ...event,
+        target: { file, sections: changedSections(this.#current, next) },
+        outcome: 'done',
+      })
       this.#current = next
       this.#source.applied(next)
       log.info({}, 'the configuration was reloaded')
@@ -87,6 +97,7 @@ export class Reloads implements ConfigurationControl {
       const problems = isConfig ? firstProblems(fault.problems) : [(fault as Error).message]
       const why = 'the new configuration is invalid; the previous one remains in use'
       log.error({ problems, count: isConfig ? fault.problems.length : 1 }, why)
+      this.#audit?.write({ ...event, target: { file }, outcome: 'failed', why: problems.join('; ') })
       throw invalid(why, problems)
     }
   }
@@ -117,6 +128,13 @@ export class Reloads implements ConfigurationControl {
       subscriptions,
     }
   }
+}
+
+/** A comparison of all settings would be slow for long files. */
+function changedSections(...configs: readonly [Config, Config]): readonly string[] {
+  const [before, after] = configs.map(({ file }) => new Map<string, unknown>(Object.entries(file?.written ?? {})))
+  const sections = new Set([...before!.keys(), ...after!.keys()])
+  return [...sections].filter((name) => JSON.stringify(before!.get(name)) !== JSON.stringify(after!.get(name)))
 }
 
 function invalid(why: string, problems: readonly string[]): AdminProblem {

@@ -31,8 +31,8 @@ describe('writes one line for each event', () => {
       `{"time":"${time}","event":"refused",${who},"action":"publish","topic":"a/b","why":"rule 3"}\n`,
     ],
     [
-      { event: 'administration', party: { remote: 'cli' }, action: 'evict', target: 'node b' },
-      `{"time":"${time}","event":"administration","remote":"cli","action":"evict","target":"node b"}\n`,
+      { event: 'administration-started', party: { remote: 'cli' }, action: 'evict', target: { node: 'b' } },
+      `{"time":"${time}","event":"administration-started","remote":"cli","action":"evict","target":{"node":"b"}}\n`,
     ],
   ] as const)
     test(event.event, () => expect(lineOf(event)).toBe(wanted))

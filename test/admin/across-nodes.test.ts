@@ -75,7 +75,7 @@ function threeNodes(data: Readonly<Record<string, Readonly<Record<string, number
       sameSecret,
       host: 'localhost',
       log: recordedLog().log,
-      audited: (change, remote) => audited.push(`${self}: ${change} from ${remote}`),
+      audited: ({ action, party }) => audited.push(`${self}: ${action} from ${party.remote}`),
     })
   })
   const ask = async (method: string, target: string): Promise<Record<string, unknown>> => {

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import type { AdminResponse } from '../../src/admin/responses.ts'
 import { singleNodeControl } from '../../src/admin/single-node-control.ts'
+import type { AdminEvent } from '../../src/access/audit.ts'
 import { AdminApi } from '../../src/admin/api.ts'
 import type { ClusterControl } from '../../src/admin/control.ts'
 import { route } from '../../src/admin/route.ts'
@@ -22,7 +23,7 @@ interface Asked {
 function apiOf(control: ClusterControl = new FakeControl(), routes = controlled(control).routes) {
   const { log, lines } = recordedLog()
   const changes: string[] = []
-  const audited = (...change: string[]) => changes.push(change.join(' from '))
+  const audited = ({ event, action, party }: AdminEvent) => changes.push(`${event}: ${action} from ${party.remote}`)
   const api = new AdminApi({
     ...controlled(control),
     routes,
@@ -253,10 +254,13 @@ test('logs each change, and refuses unauthorized ones', async () => {
   await ask('POST', '/v1/cluster/evict', { body: '{"node":"b"}' })
   await ask('POST', '/v1/cluster/evict', { body: '{"node":"b"}', authorization: 'Bearer wrong' })
   await ask('GET', '/v1/cluster')
-  expect(changes).toEqual(['/v1/cluster/evict {"node":"b"} from 192.0.2.7:4711'])
+  expect(changes).toEqual([
+    'administration: /v1/cluster/evict {"node":"b"} from 192.0.2.7:4711',
+    'log-in-denied: /v1/cluster/evict from 192.0.2.7:4711',
+  ])
 })
 
-test('the audit log contains no payloads, and no long bodies', async () => {
+test('the audit log contains no payloads', async () => {
   const handle = () => ({})
   const body = z.looseObject({})
   const common = { summary: '', scope: 'operate', body, bodyBytes: 100_000, answer: z.object({}), handle } as const
@@ -266,10 +270,8 @@ test('the audit log contains no payloads, and no long bodies', async () => {
   const change = { qos: 1, payload: 'secret', properties: { userProperties: {} } }
   await ask('PUT', '/v1/message?topic=a', { body: JSON.stringify(change) })
   await ask('PUT', '/v1/message', { body: JSON.stringify({ messages: [change, change] }) })
-  await ask('PUT', '/v1/message', { body: JSON.stringify({ text: 'x'.repeat(5000) }) })
   expect(changes.map((change) => change.split(' from ')[0])).toEqual([
-    'PUT /v1/message?topic=a {"qos":1}',
-    'PUT /v1/message {"messages":2}',
-    'PUT /v1/message (5011 bytes)',
+    'administration: PUT /v1/message?topic=a {"qos":1}',
+    'administration: PUT /v1/message {"messages":2}',
   ])
 })

@@ -1,0 +1,129 @@
+import { expect, test } from 'vitest'
+import { operatedNode } from './operated.ts'
+
+const message = { topic: 'door/open', payload: 'sesame', properties: { userProperties: [['a', 'sesame']] } }
+const lamp = { id: 'lamp' }
+const jobs = { name: 'jobs' }
+const log = { name: 'log' }
+const group = { ...log, group: 'g' }
+const topics = { messages: 1, topics: ['door/open'] }
+
+type Change = readonly [request: string, body: object | undefined, outcome: string, target: object]
+
+/** Each route that changes something, in an order in which most succeed. */
+const changes: readonly Change[] = [
+  ['POST /v1/cluster/leave', { force: true }, 'failed', { force: true }],
+  ['POST /v1/cluster/drain', {}, 'failed', { clientsPerSecond: 100 }],
+  ['POST /v1/cluster/evict', { node: 'b' }, 'failed', { node: 'b' }],
+  ['POST /v1/replica/rebuild', undefined, 'failed', {}],
+  ['POST /v1/trace', { kind: 'client', value: 'lamp' }, 'done', { value: 'lamp' }],
+  ['POST /v1/config/reload', { dryRun: true }, 'dry-run', {}],
+  ['PUT /v1/log-level', { level: 'warn' }, 'done', { level: 'warn' }],
+  ['POST /v1/sessions/lamp/queue', { messages: [message] }, 'done', { ...lamp, ...topics }],
+  ['POST /v1/session/queue/add', { ...lamp, messages: [message] }, 'done', { ...lamp, ...topics }],
+  ['DELETE /v1/sessions/lamp/queue?dryRun=1', undefined, 'dry-run', lamp],
+  ['POST /v1/session/queue/purge', lamp, 'done', lamp],
+  ['POST /v1/sessions/nobody/disconnect', {}, 'failed', { id: 'nobody' }],
+  ['POST /v1/session/disconnect', { id: 'nobody' }, 'failed', { id: 'nobody' }],
+  ['POST /v1/sessions/disconnect', { client: 'fan-*' }, 'done', { client: 'fan-*' }],
+  ['DELETE /v1/sessions/lamp', undefined, 'done', lamp],
+  ['POST /v1/session/delete', { id: 'nobody' }, 'failed', { id: 'nobody' }],
+  ['POST /v1/sessions/delete', { user: 'anna' }, 'done', { user: 'anna' }],
+  ['POST /v1/sessions/drain', { count: 1 }, 'failed', { count: 1 }],
+  ['PUT /v1/retained/message?topic=a', { payload: 'sesame' }, 'done', { topic: 'a' }],
+  ['DELETE /v1/retained/message?topic=a', undefined, 'done', { topic: 'a' }],
+  ['DELETE /v1/retained?filter=a/%23', undefined, 'done', { filter: 'a/#' }],
+  ['POST /v1/messages', { messages: [{ ...message, tenant: 'north' }] }, 'done', { ...topics, tenants: ['north'] }],
+  ['POST /v1/messages', { messages: [message, null] }, 'failed', { messages: 2 }],
+  ['POST /v1/messages', { messages: [message, null], skipInvalid: true }, 'partial', { messages: 2 }],
+  ['DELETE /v1/dead-letters/7', undefined, 'failed', { id: 7 }],
+  ['DELETE /v1/delayed/7', undefined, 'failed', { id: 7 }],
+  ['PUT /v1/queues/jobs', { maxMessages: 'sesame' }, 'failed', jobs],
+  ['PUT /v1/queues/jobs?token=sesame', {}, 'failed', jobs],
+  ['PUT /v1/queues/jobs', { maxMessages: 9 }, 'done', { ...jobs, maxMessages: 9 }],
+  ['POST /v1/queues/jobs/messages', message, 'done', { ...jobs, topic: 'door/open' }],
+  ['DELETE /v1/queues/jobs/messages', undefined, 'done', jobs],
+  ['DELETE /v1/queues/jobs', undefined, 'done', jobs],
+  ['DELETE /v1/queues/jobs', undefined, 'failed', jobs],
+  ['PUT /v1/streams/log', {}, 'done', log],
+  ['POST /v1/streams/log/messages', message, 'done', { ...log, topic: 'door/open' }],
+  ['POST /v1/streams/log/groups/reset', { group: 'g', to: 0 }, 'done', group],
+  ['POST /v1/streams/log/groups/rewind', { group: 'g', messages: 1 }, 'done', group],
+  ['POST /v1/streams/log/groups/delete', { group: 'g' }, 'done', group],
+  ['POST /v1/streams/log/trim', { before: 1 }, 'done', log],
+  ['POST /v1/streams/log/replay', { client: 'nobody', since: 0 }, 'failed', { ...log, client: 'nobody' }],
+  ['DELETE /v1/streams/log', undefined, 'done', log],
+  ['POST /v1/login/codes', undefined, 'done', {}],
+  ['DELETE /v1/login', undefined, 'done', {}],
+]
+/** They only read, or have a test below. */
+const others = ['POST /v1/session/show', 'POST /v1/session/queue/show', 'POST /v1/login']
+
+test('each change has a line with its target and outcome, and without the content of messages', async () => {
+  const { ask, operations, subscriber, auditLines } = await operatedNode()
+  const requests = [...changes.map(([request]) => request.split('?')[0]!), ...others]
+  const untested = operations.filter(({ method, path }) => {
+    const pattern = new RegExp(`^${method} ${path.replace(/\{\w+\}/g, '[^/]+')}$`)
+    return !requests.some((request) => pattern.test(request))
+  })
+  expect(untested).toEqual([])
+
+  await subscriber('lamp', 'a')
+  await ask('POST', '/v1/session/show', lamp)
+  const expected = []
+  for (const [request, body, outcome, target] of changes) {
+    const [method, path] = request.split(' ') as [string, string]
+    const { status } = await ask(method, path, body && JSON.stringify(body) + ' '.repeat(5000))
+    expected.push({
+      action: expect.stringContaining(path.split('?')[0]!) as string,
+      scope: 'admin',
+      status,
+      outcome,
+      target,
+    })
+  }
+  const lines = await auditLines()
+  expect(lines.filter(({ event }) => event === 'administration')).toMatchObject(expected)
+  expect(lines.findLast(({ outcome }) => outcome === 'partial')).toMatchObject({ result: { accepted: 1, refused: 1 } })
+  expect(lines).toContainEqual(
+    expect.objectContaining({ event: 'administration-started', action: '/v1/cluster/drain' }),
+  )
+  expect(JSON.stringify(lines)).not.toContain('sesame')
+})
+
+test('log-ins and refusals have a line, and repeated refusals are counted', async () => {
+  const { ask, url, token, auditLines } = await operatedNode()
+  await ask('POST', '/v1/login', { token: 'sesame' })
+  const cookie = (await ask('POST', '/v1/login', { token })).headers.get('set-cookie')!.split(';')[0]!
+  await fetch(`${url}/v1/login`)
+  await fetch(`${url}/v1/login/codes`, { method: 'POST', headers: { cookie, origin: url } })
+  await fetch(`${url}/v1/queues/jobs`, { method: 'DELETE', headers: { cookie, origin: 'http://other.example' } })
+  for (let i = 0; i < 3; i++) await ask('GET', '/v1/status', undefined, { authorization: 'Bearer sesame' })
+  const lines = await auditLines()
+  expect(lines).toMatchObject([
+    { event: 'log-in-denied', action: '/v1/login', status: 401 },
+    { event: 'administration', action: 'dashboard log-in with the scope admin', outcome: 'done' },
+    { event: 'refused', action: '/v1/login/codes', status: 403, error: 'scope' },
+    { event: 'refused', action: 'DELETE /v1/queues/jobs', target: jobs, status: 403, error: 'origin' },
+    { event: 'log-in-denied', action: 'GET /v1/status' },
+    { event: 'log-in-denied', action: 'GET /v1/status', more: 2 },
+  ])
+  for (const secret of ['sesame', token, cookie.split('=')[1]!]) expect(JSON.stringify(lines)).not.toContain(secret)
+})
+
+test('each reload has a line', async () => {
+  const { ask, write, command, file, auditLines } = await operatedNode()
+  write('limits: { packetBytes: 5000 }')
+  command.signal('SIGHUP')
+  await command.err.until('the configuration was reloaded')
+  write('limits: 5')
+  command.signal('SIGHUP')
+  await command.err.until('the new configuration is invalid')
+  write('limits: { packetBytes: 5000 }\noverflow: reject')
+  await ask('POST', '/v1/config/reload')
+  expect((await auditLines()).filter(({ event }) => event === 'reload')).toMatchObject([
+    { by: 'signal', outcome: 'done', target: { file, sections: ['limits'] } },
+    { by: 'signal', outcome: 'failed', why: expect.stringContaining('limits: must be') as string },
+    { by: 'admin-api', outcome: 'done', target: { sections: ['overflow'] } },
+  ])
+})
