@@ -1,6 +1,6 @@
 import type { Audit, Party } from '../access/audit.ts'
 import type { DenyingSource } from '../access/identity.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
+import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { addressOf, type Client } from './client.ts'
 import type { ClientIdentities } from './identities.ts'
@@ -32,6 +32,17 @@ export class ClientAudit {
     this.#access.audit?.refused(`${action}\0${client.topicPrefix?.tenant}\0${client.clientId}`, () => {
       const identity = this.#identities.get(client)?.identity
       return { event: 'refused', party: partyOf(client, identity?.user, identity?.tenant), action, topic, why }
+    })
+  }
+
+  /**
+   * A will or a stored message was refused when it was to be published.
+   * @param action will, delayed, commit or tx-check
+   * @param key the session key of its client
+   */
+  refusedLater(action: string, key: string, user: string | undefined, topic: string, why: string): void {
+    this.#access.audit?.refused(`${action}\0${key}`, () => {
+      return { event: 'refused', party: { clientId: clientIdOf(key), user, tenant: tenantOf(key) }, action, topic, why }
     })
   }
 
