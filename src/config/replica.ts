@@ -1,15 +1,18 @@
 import { z } from 'zod'
+import { postgresUrlText } from '../platform/postgres/url.ts'
 import type { ReplicaSettings } from '../replica/replicator.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, type ReadFile } from './files.ts'
 import { fileName, object } from './schema-parts.ts'
 import type { Problem } from './problem.ts'
-import { replicaUrlText, splitPassword } from './replica-url.ts'
+import { splitPassword } from './replica-url.ts'
 
 export interface ReplicaConfig extends ReplicaSettings {
   /** `postgres://user@host:port,host:port/database?sslmode=…`, without the password, so it can be shown. */
   readonly url: string
   readonly password: string | undefined
+  /** Reads `passwordFile` again. */
+  readonly readPassword?: () => string
   /** Has the tables. Brokers and clusters that share a database use different ones. */
   readonly schema: string
   /** The name of the copy: that of the node, or `broker` without a cluster. */
@@ -22,12 +25,14 @@ const secondsText = 'must be a whole number from 1 to 3600'
 
 const replicaShape = {
   url: z
-    .string(replicaUrlText)
+    .string(postgresUrlText)
     .optional()
     .describe(
-      'The database, such as `postgres://godwit@db.example.com/mqtt`. Of several hosts, separated by commas, the primary is used. Required, here or in the variable.',
+      'The database as a URL of libpq, such as `postgres://godwit@db.example.com/mqtt`. Of several hosts, separated by commas, the primary is used. Required, here or in the variable.',
     ),
-  passwordFile: fileName.optional().describe('File with the password of the database. It overrides one in the URL.'),
+  passwordFile: fileName
+    .optional()
+    .describe('File with the password of the database, read for each new connection. It overrides one in the URL.'),
   schema: z
     .string(schemaText)
     .regex(/^(?!pg_)[a-z_][a-z\d_]{0,62}$/, schemaText)
@@ -69,7 +74,7 @@ export function replicaOf(requested: RequestedReplica, problems: Problem[]): Rep
   if (override.url === undefined && !values) return undefined
   const place = override.url === undefined ? file!.where(['replica', 'url']) : { source: override.source }
   const text = override.url ?? values?.url
-  const split = text === undefined ? `is missing: ${replicaUrlText}` : splitPassword(text)
+  const split = text === undefined ? `is missing: ${postgresUrlText}` : splitPassword(text)
   if (typeof split === 'string') return void problems.push({ ...place, message: split })
   if (!onDisk)
     problems.push({
@@ -77,20 +82,26 @@ export function replicaOf(requested: RequestedReplica, problems: Problem[]): Rep
       message: 'a replica needs a store: use a data directory, and a durability other than memory',
     })
   const { schema, whenUnreachable, timeoutSeconds } = values ?? defaults
-  const password = values?.passwordFile ? readPassword(file!, values.passwordFile, readFile, problems) : split.password
-  return { url: split.url, password, schema, whenUnreachable, timeoutSeconds, node }
+  const replica = { ...split, schema, whenUnreachable, timeoutSeconds, node }
+  if (!values?.passwordFile) return replica
+  const path = besideFile(file!.source, values.passwordFile)
+  const readPassword = (): string => passwordIn(path, readFile)
+  try {
+    return { ...replica, password: readPassword(), readPassword }
+  } catch (error) {
+    problems.push({ ...file!.where(['replica', 'passwordFile']), message: (error as Error).message })
+    return replica
+  }
 }
 
-function readPassword(file: ParsedFile, name: string, readFile: ReadFile, problems: Problem[]): string | undefined {
-  const path = besideFile(file.source, name)
-  const wrong = (message: string): undefined =>
-    void problems.push({ ...file.where(['replica', 'passwordFile']), message })
+function passwordIn(path: string, readFile: ReadFile): string {
+  let text: string
   try {
-    const lines = readFile(path, true)
-      .split(/[\r\n]/)
-      .filter((line) => line.trim() !== '')
-    return lines.length === 1 ? lines[0] : wrong(`${path} must have one line, with the password`)
-  } catch (fault) {
-    return wrong(`cannot read ${path}: ${faultText(fault)}`)
+    text = readFile(path, true)
+  } catch (error) {
+    throw new Error(`cannot read ${path}: ${faultText(error)}`, { cause: error })
   }
+  const lines = text.split(/[\r\n]/).filter((line) => line.trim() !== '')
+  if (lines.length !== 1) throw new Error(`${path} must have one line, with the password`)
+  return lines[0]!
 }

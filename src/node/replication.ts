@@ -3,8 +3,8 @@ import type { Config } from '../config/config.ts'
 import { hostPortText } from '../config/host-port.ts'
 import type { Disk, Host } from '../host.ts'
 import type { DataFolder } from '../platform/files/data-folder.ts'
-import { MarkedFolder, removeFolder, standInFolder } from '../platform/files/replicated-folder.ts'
-import { ReplicaError } from '../replica/database.ts'
+import { keepStandInFolder, MarkedFolder, removeFolder, standInFolder } from '../platform/files/replicated-folder.ts'
+import { type Branch, DivergedError, ReplicaError } from '../replica/database.ts'
 import { openReplica } from '../replica/open.ts'
 import { PostgresDatabase } from '../replica/postgres.ts'
 import { promiseOf } from '../replica/procedure.ts'
@@ -24,6 +24,8 @@ export type StartStandIn = (config: Config, standIn: StandIn) => Promise<StandIn
 /** The replica of a node, and the stand-ins that it runs for failed nodes. */
 export class Replication {
   readonly disk: Disk
+  readonly storeId: number
+  readonly #folder: MarkedFolder<Branch>
   #config: Config
   #failover: Failover | undefined = undefined
   readonly #running = new Map<string, StandInNode>()
@@ -34,10 +36,12 @@ export class Replication {
   private constructor(
     readonly replicator: Replicator,
     readonly database: PostgresDatabase,
-    readonly storeId: number,
+    folder: MarkedFolder<Branch>,
     config: Config,
   ) {
     this.disk = replicator.disk
+    this.storeId = folder.storeId
+    this.#folder = folder
     this.#config = config
   }
 
@@ -53,14 +57,14 @@ export class Replication {
     if (opened.lmdb)
       throw new ReplicaError(`${data} has an older format: start and stop the broker once without replica`)
     removeFolder(standInFolder(data))
-    const folder = new MarkedFolder(data, opened)
+    const folder = new MarkedFolder<Branch>(data, opened)
     const address = standIn?.address ?? (cluster ? (cluster.advertise ?? hostPortText(cluster.listen)) : '')
     const database = new PostgresDatabase(settings, host)
     try {
       const options = { host, database, settings, folder, address, node: settings.node, standIn: standIn?.on }
-      return new Replication(await promiseOf(openReplica(options)), database, folder.storeId, config)
+      return new Replication(await promiseOf(openReplica(options)), database, folder, config)
     } catch (fault) {
-      await database.close()
+      await Promise.all([database.close(), folder.close()])
       throw fault
     }
   }
@@ -76,7 +80,7 @@ export class Replication {
     if (open?.tunnels === undefined) return
     const { node: cluster, address, tunnels, clusterId } = open
     const startStandIn = (request: StandInRequest): void => {
-      const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start)
+      const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start, host)
         .catch((fault: unknown) => (fault as Error).message)
         .then((why) => {
           this.#ends.delete(end)
@@ -104,17 +108,21 @@ export class Replication {
   /** Call it after the store is closed. */
   async close(): Promise<void> {
     await new Promise<void>((resolve) => this.replicator.stop(resolve))
-    await this.database.close()
+    await Promise.all([this.database.close(), this.#folder.close()])
   }
 
   /** @returns why it has ended */
-  async #runStandIn(standIn: StandIn, start: StartStandIn): Promise<string> {
+  async #runStandIn(standIn: StandIn, start: StartStandIn, { log }: Host): Promise<string> {
     const config = this.#configOf(standIn.node)
     try {
       const node = await start(config, standIn)
       this.#running.set(standIn.node, node)
       const fault = await Promise.race([node.failed, node.left, this.#stopped])
       await node.close()
+      if (fault instanceof DivergedError) {
+        const directory = keepStandInFolder(this.#config.data, standIn.node)
+        log.error({ node: standIn.node, directory }, 'a stand-in has ended with messages that the replica lacks')
+      }
       return fault?.message ?? 'it was stopped'
     } finally {
       this.#running.delete(standIn.node)

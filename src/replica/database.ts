@@ -1,6 +1,6 @@
 // The database has one copy for each node: the files of its store, as the chunks in which they were written.
 //
-//   copy      node · epoch · holder · lease · number of the last commit · number of the last published commit
+//   copy      node · epoch · holder · lease · number of the last commit · number of the last published commit · history
 //   files     node · id · name · size                 as of the last published commit
 //   chunks    node · file id · commit · position · bytes
 //
@@ -14,6 +14,15 @@ export interface CopyFile {
   /** As in the data folder. */
   readonly name: string
   readonly size: number
+}
+
+/** The part of the log that one process has written; see history.ts. */
+export interface Branch {
+  readonly id: string
+  /** `CopyOwner.folder` */
+  readonly folder: string
+  /** Where the log ended when the process started. */
+  readonly from: number
 }
 
 /** Who writes a copy. */
@@ -47,6 +56,8 @@ export interface CopyState extends CopyOwner {
 
 export interface Copy extends CopyState {
   readonly files: readonly CopyFile[]
+  /** Of these files. Undefined: there are none, or an earlier version has claimed the copy. */
+  readonly history?: readonly Branch[] | undefined
 }
 
 export interface Claim extends CopyOwner {
@@ -54,6 +65,8 @@ export interface Claim extends CopyOwner {
   /** The claim fails unless the copy has this epoch; 0: unless there is no copy. */
   readonly epoch: number
   readonly leaseMs: number
+  /** The process has had the copy before the database lost it, so this is no takeover. */
+  readonly resumes?: boolean
 }
 
 export interface Chunk {
@@ -67,8 +80,15 @@ export interface CopyChange {
   /** Its bytes are valid until the call has ended. */
   readonly chunk?: (Chunk & { readonly file: string }) | undefined
   /** Makes all chunks so far a part of the copy. The chunks of removed files are deleted afterwards. */
-  readonly publish?:
-    { readonly changed: readonly CopyFile[]; readonly removed: readonly string[]; readonly synced: number } | undefined
+  readonly publish?: CopyPublication | undefined
+}
+
+interface CopyPublication {
+  readonly changed: readonly CopyFile[]
+  readonly removed: readonly string[]
+  readonly synced: number
+  /** Undefined: it stays. */
+  readonly history?: readonly Branch[] | undefined
 }
 
 export interface Commit extends CopyChange {
@@ -83,8 +103,8 @@ export interface ReplicaDatabase {
   list(done: Done<readonly CopyState[]>): void
   read(node: string, done: Done<Copy | undefined>): void
   /**
-   * Raises the epoch, and deletes the chunks that are not published. A new copy is not current. A claim of a stand-in also
-   * needs a current copy whose lease has ended. Gives the copy afterwards; undefined: the claim has failed.
+   * Raises the epoch, and deletes the chunks that are not published. A new copy is not current. A takeover by a stand-in
+   * also needs a current copy whose lease has ended. Gives the copy afterwards; undefined: the claim has failed.
    */
   claim(claim: Claim, done: Done<Copy | undefined>): void
   /**
@@ -100,3 +120,6 @@ export interface ReplicaDatabase {
 export class ReplicaError extends Error {
   override readonly name = 'ReplicaError'
 }
+
+/** The copy was continued by another process, and lacks data that this one has acknowledged. */
+export class DivergedError extends ReplicaError {}

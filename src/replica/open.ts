@@ -1,19 +1,23 @@
 import type { Disk } from '../host.ts'
 import { format } from '../store/index/format.ts'
-import { type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
+import { type Branch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
+import { type CopyRelation, historyOf, relationOf, withBranch } from './history.ts'
 import { call, pause, type Procedure } from './procedure.ts'
-import { leaseMs, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
+import { leaseMs, type FolderProgress, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
 import { type ReadChunks, restoreFiles } from './restore.ts'
 import { Snapshots } from './snapshots.ts'
-import { WatchedDisk } from './watched-disk.ts'
+import { logEndOf, WatchedDisk } from './watched-disk.ts'
 
-/** A data folder. All changes are durable. */
-export interface ReplicatedFolder {
+/** A data folder. All changes except `acknowledge` are durable. */
+export interface ReplicatedFolder extends FolderProgress {
   readonly disk: Disk
   readonly storeId: number
   /** `CopyOwner.folder`. Undefined: it was never replicated. Empty: a restore has not ended. */
   readonly mark: string | undefined
-  setMark(mark: string): void
+  /** Undefined: it has no mark, or one of an earlier version. */
+  readonly history: readonly Branch[] | undefined
+  /** With another mark, `acknowledged` is unknown. */
+  setMark(mark: string, history?: readonly Branch[]): void
   /** Removes the store, and prepares for one with this id. @param keeps moves the files aside instead of deleting them */
   reset(storeId: number, keeps: boolean): void
 }
@@ -25,12 +29,13 @@ export interface OpenOptions extends ReplicaContext, Pick<CopyOwner, 'standIn' |
 /**
  * Claims the copy of a node before its store is opened.
  *
- *   folder                          copy        result
- *   any                             none        the folder is copied
- *   the one that the copy follows   has files   the copy is continued
- *   empty                           has files   the folder is restored, and a running owner is fenced
- *   replaced by another one         has files   the same, unless that one is in use; the old files are moved aside
- *   never replicated, or older      has files   an error: either of them may be the right one
+ *   folder             copy (see `CopyRelation`)   result
+ *   any                none                        the folder is copied
+ *   empty              has files                   the folder is restored, and a running owner is fenced
+ *   replicated         contained                   the copy is continued
+ *   replicated         replaced                    the folder is restored, unless the copy is in use; its files are moved aside
+ *   replicated         newer, diverged             an error: either of them may be the right one
+ *   never replicated   has files                   the same
  *
  * @throws ReplicaError, DiskFault
  */
@@ -48,29 +53,44 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     standIn,
     address,
   }
+  const begin = ({ folder: mark, holder }: CopyOwner, before: readonly Branch[], from: number): readonly Branch[] => {
+    folder.setMark(mark, withBranch(before, { id: holder, folder: mark, from }))
+    return folder.history!
+  }
+  const continueFolder = (): readonly Branch[] => begin(own, historyOf(own.folder, folder.history), disk.logEnd)
   for (;;) {
     let found: Copy | undefined
     try {
       found = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
     } catch (fault) {
       if (failsOver || !folder.mark || disk.files.size === 0) throw fault
-      return new Replicator(options, disk, own, undefined)
+      return new Replicator(options, disk, { ...own, history: continueFolder() }, undefined)
     }
     const restores = mustRestore(options, disk, found, own.holder)
     const owner = restores ? { ...own, folder: newId(), storeId: found!.storeId } : own
     if (restores) prepareRestore(options, disk, owner.storeId)
-    else folder.setMark(owner.folder)
+    else folder.setMark(owner.folder, folder.history)
     const copy = yield* claim(options, owner, found?.epoch ?? 0)
     if (copy === undefined) continue
     if (restores) {
-      const restored = { copy: yield* restore(options, copy), isIdentical: true, restoredFrom: found!.folder }
-      return new Replicator(options, new WatchedDisk(folder.disk), owner, restored)
+      const restored = { copy: yield* restore(options, copy), isIdentical: true }
+      const history = begin(owner, historyOf(found!.folder, copy.history), logEndOf(copy.files))
+      folder.acknowledge(copy.synced)
+      return new Replicator(options, new WatchedDisk(folder.disk), { ...owner, history }, restored)
     }
+    // The previous holder may have committed more before the claim.
+    if (found && mustRestore(options, disk, { ...copy, folder: found.folder }, own.holder)) continue
+    const history = continueFolder()
     const isIdentical = copy.isCurrent && failsOver
     const trusted = found?.folder === owner.folder ? copy : { ...copy, synced: 0 }
-    const continued = isIdentical ? yield* update(options, disk, trusted) : trusted
-    if (continued) return new Replicator(options, disk, owner, { copy: continued, isIdentical })
+    const continued = isIdentical ? yield* update(options, disk, trusted, history) : trusted
+    if (continued) return new Replicator(options, disk, { ...owner, history }, { copy: continued, isIdentical })
   }
+}
+
+const conflicts: Partial<Record<CopyRelation, string>> = {
+  newer: 'is newer than the data directory',
+  diverged: 'and the data directory have diverged: each may have acknowledged messages that the other one lacks',
 }
 
 function mustRestore(
@@ -85,13 +105,17 @@ function mustRestore(
   if (standIn !== undefined && (!copy?.isCurrent || copy.leaseLeftMs > 0)) refuse('cannot be taken over now')
   if (copy === undefined) return folder.mark === '' && refuse('was deleted during a restore: empty the data directory')
   if (copy.format > format) refuse(`was written by a newer version (format ${copy.format}): use that version`)
-  if (folder.mark === '' || disk.files.size === 0) return true
+  const { mark, history, acknowledged } = folder
+  if (mark === '' || disk.files.size === 0) return true
   if (copy.files.length === 0) return false
-  const choose = 'To keep the replica, empty the data directory. To keep the data directory, run godwit replica rm'
-  if (folder.mark === undefined || copy.storeId !== folder.storeId)
-    refuse(`belongs to another data directory. ${choose}`)
-  if (copy.folder === folder.mark)
-    return copy.synced > disk.logEnd && refuse(`is newer than the data directory. ${choose}`)
+  const endStandIn = copy.standIn === undefined ? '' : `godwit cluster leave --node ${node}, then `
+  const choose = `To keep the replica, empty the data directory. To keep the data directory, run ${endStandIn}godwit replica rm`
+  if (mark === undefined || copy.storeId !== folder.storeId)
+    return refuse(`belongs to another data directory. ${choose}`)
+  const directory = { folder: mark, history: historyOf(mark, history), logEnd: disk.logEnd, acknowledged }
+  const relation = relationOf(copy, directory)
+  if (relation in conflicts) refuse(`${conflicts[relation]}. ${choose}`)
+  if (relation === 'contained') return false
   const isInUse = copy.leaseLeftMs > 0 && copy.standIn === undefined && copy.holder !== holder
   return !isInUse || refuse('is in use by a broker that has replaced this one. Stop that one, and wait 30 seconds')
 }
@@ -129,7 +153,6 @@ function* restore(options: OpenOptions, copy: Copy): Procedure<Copy> {
   if (!isCurrent)
     host.log.warn({ node }, 'the replica was not current: the newest acknowledged messages may be missing')
   yield* restoreFiles(files, read, folder.disk)
-  folder.setMark(copy.folder)
   return { ...copy, commit }
 }
 
@@ -137,8 +160,13 @@ function* restore(options: OpenOptions, copy: Copy): Procedure<Copy> {
  * Copies what the last process has only written to the disk, because the broker treats all that it reads at its start as
  * durable. Undefined: the copy must be claimed again.
  */
-function* update(options: OpenOptions, disk: WatchedDisk, copy: Copy): Procedure<Copy | undefined> {
-  const { database, node } = options
+function* update(
+  options: OpenOptions,
+  disk: WatchedDisk,
+  copy: Copy,
+  history: readonly Branch[],
+): Procedure<Copy | undefined> {
+  const { database, node, host } = options
   const { epoch, holder, isCurrent, synced } = copy
   let { commit } = copy
   const snapshots = new Snapshots(disk)
@@ -147,9 +175,11 @@ function* update(options: OpenOptions, disk: WatchedDisk, copy: Copy): Procedure
     snapshots.take()
     do {
       const chunk = yield* snapshots.next(false)
-      const publish = snapshots.isRead ? { ...snapshots.publish(), synced } : undefined
+      const publish = snapshots.isRead ? { ...snapshots.publish(), synced, history } : undefined
       const change = { node, epoch, holder, isCurrent, chunk, publish, commit: ++commit, leaseMs: leaseMs.starting }
+      const startMs = host.clock.now()
       if (!(yield* ask<boolean>(options, (done) => database.commit(change, done)))) return undefined
+      snapshots.committed(chunk, host.clock.now() - startMs)
     } while (!snapshots.isRead)
     return { ...copy, commit, files: snapshots.files }
   } finally {

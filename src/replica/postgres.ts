@@ -1,13 +1,41 @@
-import type pg from 'pg'
+import pg from 'pg'
 import type { Host } from '../host.ts'
-import type { Chunk, Claim, Commit, Copy, CopyState, Done, ReplicaDatabase } from './database.ts'
-import { PrimaryConnection, serversOf } from './postgres-connection.ts'
+import {
+  type PostgresAccess,
+  PostgresPrimary,
+  type PostgresSession,
+  type PrimaryConnection,
+} from '../platform/postgres/primary.ts'
+import { PostgresUrlError } from '../platform/postgres/url.ts'
+import {
+  type Chunk,
+  type Claim,
+  type Commit,
+  type Copy,
+  type CopyState,
+  type Done,
+  type ReplicaDatabase,
+  ReplicaError,
+} from './database.ts'
 import * as sql from './postgres-sql.ts'
 
-export interface PostgresSettings {
-  readonly url: string
-  readonly password?: string | undefined
+export interface PostgresSettings extends PostgresAccess {
   readonly schema: string
+}
+
+/** A setting with which the database can lose commits. */
+export interface DatabaseWarning {
+  readonly message: string
+  readonly advice: string
+}
+
+const noSync: DatabaseWarning = {
+  message: 'the database has fsync=off: a power cut there can destroy the replica',
+  advice: 'set fsync=on in PostgreSQL',
+}
+const noStandby: DatabaseWarning = {
+  message: 'the database has no synchronous standby: its failover can lose the newest commits',
+  advice: 'set synchronous_standby_names, unless the storage of the database is replicated synchronously',
 }
 
 type StoredChunk = Chunk & { readonly commit: number }
@@ -19,6 +47,9 @@ const cleanRetryMs = 5000
 /** The copies in PostgreSQL. Reads and deletions have connections of their own, so that no commit waits for them. */
 export class PostgresDatabase implements ReplicaDatabase {
   readonly #host: Host
+  /** Quoted. */
+  readonly #schema: string
+  readonly #primary: PostgresPrimary
   readonly #writer: PrimaryConnection
   readonly #reader: PrimaryConnection
   readonly #cleaner: PrimaryConnection
@@ -28,66 +59,109 @@ export class PostgresDatabase implements ReplicaDatabase {
   #cleanAtMs = -Infinity
 
   /** Connects at the first call. @throws ReplicaError when the URL is malformed */
-  constructor({ url, password, schema }: PostgresSettings, host: Host) {
-    const servers = serversOf(url, password)
+  constructor(settings: PostgresSettings, host: Host) {
     this.#host = host
-    this.#writer = new PrimaryConnection(servers, schema, host.clock)
-    this.#reader = new PrimaryConnection(servers, schema, host.clock)
-    this.#cleaner = new PrimaryConnection(servers, schema, host.clock)
+    this.#schema = pg.escapeIdentifier(settings.schema)
+    try {
+      this.#primary = new PostgresPrimary(settings, host.clock, (session) => this.#prepare(session, settings.schema))
+    } catch (error) {
+      throw error instanceof PostgresUrlError ? new ReplicaError(`replica.url ${error.message}`) : error
+    }
+    this.#writer = this.#primary.connection()
+    this.#reader = this.#primary.connection()
+    this.#cleaner = this.#primary.connection()
   }
 
   list(done: Done<readonly CopyState[]>): void {
     this.#reader
-      .run((client) => client.query<CopyState>(sql.list))
+      .run(this.#transaction((client) => client.query<CopyState>(sql.list)))
       .then(({ rows }) => done(undefined, rows.map(withoutNull)), done)
   }
 
   read(node: string, done: Done<Copy | undefined>): void {
-    this.#reader.run((client) => readCopy(client, node)).then((copy) => done(undefined, copy), done)
+    this.#reader.run(this.#transaction((client) => readCopy(client, node))).then((copy) => done(undefined, copy), done)
   }
 
   claim(claim: Claim, done: Done<Copy | undefined>): void {
     this.#toClean.add(claim.node)
-    this.#writer.run(transaction((client) => claimCopy(client, claim))).then((copy) => done(undefined, copy), done)
+    const work = this.#transaction((client) => claimCopy(client, claim))
+    this.#writer.run(work).then((copy) => done(undefined, copy), done)
   }
 
   commit({ node, epoch, holder, commit, leaseMs, isCurrent, chunk, publish }: Commit, done: Done<boolean>): void {
-    const { changed = [], removed = [], synced } = publish ?? {}
+    const { changed = [], removed = [], synced, history } = publish ?? {}
     const values = [
       ...[node, epoch, holder, commit, leaseMs, isCurrent],
-      ...[synced, JSON.stringify(changed), removed],
+      ...[synced, history && JSON.stringify(history), JSON.stringify(changed), removed],
       // The driver would copy the bytes again to make room for a value behind them.
       ...[chunk?.file, chunk?.position, chunk?.bytes],
     ]
+    const apply = (client: pg.Client): Promise<pg.QueryResult<{ isApplied: boolean }>> =>
+      client.query(sql.commit(this.#schema), values)
     this.#writer
-      .run((client) => client.query({ name: 'commit', text: sql.commit, values }))
-      .then(({ rowCount }) => {
+      .run((session) => (session.isReadCommitted ? apply(session.client) : this.#transaction(apply)(session)))
+      .then(({ rows }) => {
         if (removed.length > 0) this.#toClean.add(node)
         if (this.#toClean.has(node) && this.#host.clock.now() >= this.#cleanAtMs) void this.#clean(node)
-        done(undefined, rowCount === 1)
+        done(undefined, rows[0]!.isApplied)
       }, done)
   }
 
   chunks(node: string, file: string, after: number, done: Done<readonly StoredChunk[]>): void {
     this.#reader
-      .run((client) => client.query<StoredChunk>(sql.chunks, [node, file, after]))
+      .run(this.#transaction((client) => client.query<StoredChunk>(sql.chunks, [node, file, after])))
       .then(({ rows }) => done(undefined, rows), done)
   }
 
   /** Deletes a copy, even one that is in use. False: there was none. */
   remove(node: string, done: Done<boolean>): void {
-    const work = transaction((client) => removeCopy(client, node))
+    const work = this.#transaction((client) => removeCopy(client, node))
     this.#cleaner.run(work, removeMs).then((existed) => done(undefined, existed), done)
   }
 
-  async close(): Promise<void> {
-    await Promise.all([this.#writer.close(), this.#reader.close(), this.#cleaner.close()])
+  warnings(done: Done<readonly DatabaseWarning[]>): void {
+    this.#reader
+      .run(({ client }) => client.query<{ syncs: boolean; hasStandby: boolean }>(sql.durabilitySettings))
+      .then(
+        ({ rows: [row] }) => done(undefined, [row!.syncs ? [] : noSync, row!.hasStandby ? [] : noStandby].flat()),
+        done,
+      )
+  }
+
+  close(): Promise<void> {
+    return this.#primary.close()
+  }
+
+  #transaction<T>(work: (client: pg.Client) => Promise<T>): (session: PostgresSession) => Promise<T> {
+    return async ({ client }) => {
+      await client.query(sql.begin(this.#schema))
+      const result = await work(client)
+      await client.query('commit')
+      return result
+    }
+  }
+
+  /** Creates what the schema lacks. */
+  async #prepare(session: PostgresSession, name: string): Promise<void> {
+    const inspect = async (): Promise<Record<string, boolean>> =>
+      (await session.client.query<Record<string, boolean>>(sql.inspectSchema, [name])).rows[0]!
+    if ((await inspect()).hasHeads) return
+    await this.#transaction(async (client) => {
+      await client.query(sql.limitIdleTime)
+      await client.query(sql.lockSchema, [name])
+      await client.query(sql.limitLockTime)
+      const { hasSchema, hasTables, hasHeads } = await inspect()
+      // "if not exists" would need the right to create schemas even when there is one.
+      if (!hasSchema) await client.query(`create schema ${this.#schema}`)
+      if (!hasTables) await client.query(sql.createTables)
+      if (!hasHeads) await client.query(sql.createHeads(this.#schema))
+    })(session)
   }
 
   /** Deletes the chunks of removed files in short transactions. A table lists the files, so the next holder continues. */
   async #clean(node: string): Promise<void> {
     const query = async <Row extends object>(text: string, ...values: unknown[]): Promise<Row[]> =>
-      (await this.#cleaner.run((client) => client.query<Row>(text, [node, ...values]))).rows
+      (await this.#cleaner.run(this.#transaction((client) => client.query<Row>(text, [node, ...values])))).rows
     this.#cleanAtMs = Infinity
     try {
       while (this.#toClean.delete(node))
@@ -103,29 +177,25 @@ export class PostgresDatabase implements ReplicaDatabase {
   }
 }
 
-/** A fault closes the connection, which rolls back. */
-function transaction<T>(work: (client: pg.Client) => Promise<T>): typeof work {
-  return async (client) => {
-    await client.query('begin')
-    const result = await work(client)
-    await client.query('commit')
-    return result
-  }
-}
-
 async function claimCopy(client: pg.Client, claim: Claim): Promise<Copy | undefined> {
   const { node, epoch, holder, folder, standIn, address, storeId, format, failsOver, leaseMs } = claim
   const values = [node, epoch, holder, folder, standIn, address, storeId, format, failsOver, leaseMs]
+  await client.query(sql.limitIdleTime)
+  await client.query(sql.lockCopy, [node])
+  // Only statements that begin after the row is locked see the last commit of the previous holder.
+  const before = await readCopy(client, node)
+  if (standIn !== undefined && !claim.resumes && (!before?.isCurrent || before.leaseLeftMs > 0)) return undefined
   const text = epoch === 0 ? sql.claimNew : sql.claimExisting
   const [claimed] = (await client.query<{ published: number; commit: number }>(text, values)).rows
   if (claimed === undefined) return undefined
-  // Only statements that begin after the row is locked see the last commit of the previous holder.
+  if (before?.history) await client.query(sql.setHistory, [node, JSON.stringify(before.history)])
   if (claimed.commit > claimed.published) await client.query(sql.dropUnpublished, [node, claimed.published])
   return readCopy(client, node)
 }
 
 async function readCopy(client: pg.Client, node: string): Promise<Copy | undefined> {
-  return (await client.query<Copy>(sql.read, [node])).rows.map(withoutNull)[0]
+  const [copy] = (await client.query<Copy>(sql.read, [node])).rows
+  return copy && { ...withoutNull(copy), history: copy.history ?? undefined }
 }
 
 async function removeCopy(client: pg.Client, node: string): Promise<boolean> {

@@ -1,16 +1,19 @@
 import type { Host } from '../host.ts'
 import type { Lsn, StoreReplica } from '../store/port.ts'
 import {
+  type Branch,
   type Copy,
   type CopyChange,
   type CopyOwner,
+  DivergedError,
   type Done,
   type ReplicaDatabase,
   ReplicaError,
 } from './database.ts'
+import { type CopyRelation, relationOf } from './history.ts'
 import { call, pause, type Procedure, run } from './procedure.ts'
 import { Snapshots } from './snapshots.ts'
-import type { WatchedDisk } from './watched-disk.ts'
+import { logEndOf, type WatchedDisk } from './watched-disk.ts'
 
 export interface ReplicaSettings {
   /** While the database does not answer: refuse messages, or acknowledge them from the local disk. */
@@ -19,7 +22,15 @@ export interface ReplicaSettings {
   readonly timeoutSeconds: number
 }
 
+export interface FolderProgress {
+  /** See `DirectoryState`. */
+  readonly acknowledged: Lsn | undefined
+  /** Raises `acknowledged` without waiting for the disk. After a power cut it may have an earlier value. */
+  acknowledge(lsn: Lsn): void
+}
+
 export interface ReplicaContext {
+  readonly folder: FolderProgress
   readonly host: Host
   readonly database: ReplicaDatabase
   readonly settings: ReplicaSettings
@@ -49,8 +60,11 @@ interface ClaimedCopy {
   readonly copy: Copy
   /** It has exactly the files of the disk. */
   readonly isIdentical: boolean
-  /** The folder that it followed before it was restored to this one. */
-  readonly restoredFrom?: string
+}
+
+interface CopyWriter extends CopyOwner {
+  /** Its last branch is that of this process. */
+  readonly history: readonly Branch[]
 }
 
 /** How long other nodes wait before they take over. A start may block for long, and a stopped node may be restarting. */
@@ -74,10 +88,10 @@ const behindBytes = 32 * 1024 * 1024
 export class Replicator implements StoreReplica {
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
+  readonly #history: readonly Branch[]
+  /** It was published since the last claim. */
+  #hasSentHistory = false
   readonly #snapshots: Snapshots
-  readonly #restoredFrom: string | undefined
-  /** After a start without the database, until the first snapshot is published: where the log ended at that start. */
-  #uncheckedEnd: Lsn
   #store!: Parameters<StoreReplica['start']>[0]
   /** Undefined: the copy must be claimed. */
   #position: { readonly epoch: number; commit: number } | undefined = undefined
@@ -112,14 +126,13 @@ export class Replicator implements StoreReplica {
   constructor(
     context: ReplicaContext,
     readonly disk: WatchedDisk,
-    owner: CopyOwner,
+    { history, ...owner }: CopyWriter,
     claimed: ClaimedCopy | undefined,
   ) {
     this.#context = context
     this.#owner = owner
     this.#snapshots = new Snapshots(disk)
-    this.#restoredFrom = claimed?.restoredFrom
-    this.#uncheckedEnd = claimed ? Infinity : disk.logEnd
+    this.#history = history
     if (claimed === undefined) return
     this.#continue(claimed.copy, claimed.isIdentical)
     this.#isLagging = !claimed.copy.isCurrent
@@ -157,6 +170,7 @@ export class Replicator implements StoreReplica {
       stopTicking()
       this.#isRunning = false
       this.#endLagging()
+      this.#recordAcknowledged()
       this.#snapshots.close()
       if (this.#stopped) this.#stopped()
       else store.failed(fault!)
@@ -201,7 +215,12 @@ export class Replicator implements StoreReplica {
     } finally {
       this.#releaseLog()
     }
+    this.#recordAcknowledged()
     if (this.#copied > before) this.#store.progress()
+  }
+
+  #recordAcknowledged(): void {
+    this.#context.folder.acknowledge(Math.min(this.copied, this.#store.log.durable))
   }
 
   *#copySnapshot(): Procedure<void> {
@@ -216,10 +235,11 @@ export class Replicator implements StoreReplica {
       const chunk = yield* snapshots.next(this.#isCurrent)
       if (!snapshots.isValid || (this.#stopped && this.#isLagging)) return
       isLast = snapshots.isRead
-      const publish = isLast ? { ...snapshots.publish(), synced: durable } : undefined
+      const history = this.#hasSentHistory ? undefined : this.#history
+      const publish = isLast ? { ...snapshots.publish(), synced: durable, history } : undefined
       if (!(yield* this.#commit({ chunk, publish, isCurrent: !this.#isLagging && (isLast || this.#isCurrent) }))) return
     }
-    this.#uncheckedEnd = Infinity
+    this.#hasSentHistory = true
     this.#copied = end
   }
 
@@ -245,6 +265,7 @@ export class Replicator implements StoreReplica {
       this.#isDue = true
       return false
     }
+    this.#snapshots.committed(change.chunk, host.clock.now() - startMs)
     this.#counts.commits++
     this.#counts.commitSeconds += (host.clock.now() - startMs) / 1000
     this.#counts.copiedBytes += change.chunk?.bytes.length ?? 0
@@ -260,34 +281,43 @@ export class Replicator implements StoreReplica {
   *#claim(): Procedure<void> {
     const { database, node, host } = this.#context
     const found = yield* this.#ask<Copy | undefined>((done) => database.read(node, done))
-    if (!this.#mayClaim(found)) {
-      this.#isFenced = true
-      const by = found?.standIn === undefined ? 'another process' : `node ${found.standIn}`
-      throw new ReplicaError(`${by} has taken over the replica of "${node}"`)
-    }
-    const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.#leaseMs }
+    if (found && found.holder !== this.#owner.holder) this.#checkEarlier(found, this.#epoch ?? Infinity)
+    const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.#leaseMs, resumes: true }
     const copy = yield* this.#ask<Copy | undefined>((done) => database.claim(claim, done))
-    // A stand-in has to wait for the end of its own lease.
     if (copy === undefined) return yield* pause(host.clock, retryMs)
-    const isNewer = copy.synced > this.#uncheckedEnd
-    if (isNewer)
-      host.log.warn({ node }, 'the broker was started from an older data directory, which replaces the replica')
-    else if (this.#epoch !== undefined)
+    // The previous holder may have committed more before the claim.
+    if (found && found.holder !== copy.holder) this.#checkEarlier({ ...copy, folder: found.folder }, Infinity)
+    if (this.#epoch !== undefined)
       host.log.warn({ node }, 'the database has lost commits of the replica; they are copied again')
-    this.#continue({ ...copy, isCurrent: false, synced: isNewer ? 0 : copy.synced }, false)
+    this.#continue({ ...copy, isCurrent: false }, false)
   }
 
-  /** The copy is missing, or an earlier state of this store. */
-  #mayClaim(found: Copy | undefined): boolean {
-    const { holder, folder, standIn } = this.#owner
-    if (standIn !== undefined && (found?.isCurrent !== true || this.#stopped)) return false
-    if (found === undefined || found.holder === holder) return true
-    return [folder, this.#restoredFrom].includes(found.folder) && found.epoch < (this.#epoch ?? Infinity)
+  /** @throws ReplicaError unless the copy is an earlier state of this store, from before this epoch */
+  #checkEarlier(copy: Copy, epoch: number): void {
+    const relation = this.#relationOf(copy)
+    if (relation === 'contained' && copy.epoch < epoch) return
+    this.#isFenced = true
+    const by = copy.standIn === undefined ? 'another process' : `node ${copy.standIn}`
+    const text = `${by} has taken over the replica of "${this.#context.node}"`
+    const isAhead = relation === 'contained' && (this.#context.folder.acknowledged ?? 0) > logEndOf(copy.files)
+    if (relation !== 'diverged' && !isAhead) throw new ReplicaError(text)
+    throw new DivergedError(`${text}, which lacks messages that were acknowledged here`)
+  }
+
+  #relationOf(copy: Copy): CopyRelation {
+    const { folder, storeId } = this.#owner
+    const history = this.#history
+    if (copy.files.length === 0 && history.some((branch) => branch.folder === copy.folder)) return 'contained'
+    if (copy.storeId !== storeId) return 'diverged'
+    // A copy without a history has nothing of this process.
+    const logEnd = copy.history ? this.disk.logEnd : history.at(-1)!.from
+    return relationOf(copy, { folder, history, logEnd, acknowledged: this.#context.folder.acknowledged })
   }
 
   #continue(copy: Copy, isIdentical: boolean): void {
     this.#position = { epoch: copy.epoch, commit: copy.commit }
     this.#epoch = copy.epoch
+    this.#hasSentHistory = false
     this.#isCurrent = copy.isCurrent
     this.#snapshots.continueCopy(copy, isIdentical)
   }
@@ -339,6 +369,7 @@ export class Replicator implements StoreReplica {
     const { settings, host, node } = this.#context
     this.#wake()
     this.#releaseLog()
+    this.#recordAcknowledged()
     if (this.#isUnreachable || this.#silentTicks++ * tickMs < settings.timeoutSeconds * 1000) return
     this.#isUnreachable = true
     this.#isLagging ||= !this.refuses

@@ -3,8 +3,9 @@ import type { Copy, CopyChange, CopyFile } from './database.ts'
 import { call, type Procedure } from './procedure.ts'
 import { firstLsnOf, type WatchedDisk, type WatchedFile } from './watched-disk.ts'
 
-/** Largest chunk. */
-const chunkBytes = 2 * 1024 * 1024
+/** The limit for a chunk follows the speed of the link, so that commits end in time and renew the lease. */
+const chunkBytes = { least: 16 * 1024, first: 64 * 1024, most: 2 * 1024 * 1024 }
+const commitMs = 1000
 
 interface MissingRange {
   readonly file: WatchedFile
@@ -26,6 +27,7 @@ export class Snapshots {
   readonly #open = new Map<WatchedFile, DiskFile>()
   /** A new buffer for each chunk would cause several major garbage collections a second. */
   #buffer = Buffer.alloc(0)
+  #chunkBytes = chunkBytes.first
   #rewrites = 0
   /** Makes the ids differ from those of all earlier writers. */
   #idPrefix = ''
@@ -105,8 +107,8 @@ export class Snapshots {
     const [range] = this.#missing
     if (range === undefined) return undefined
     const { file, from: position, to } = range
-    const length = Math.min(chunkBytes, to - position)
-    if (length > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(Math.min(chunkBytes, 2 * length))
+    const length = Math.min(this.#chunkBytes, to - position)
+    if (length > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(Math.min(chunkBytes.most, 2 * length))
     const bytes = this.#buffer.subarray(0, length)
     const open = this.#open.get(file)!
     const written = bytes.subarray(0, file.readAppending(bytes, position))
@@ -119,6 +121,15 @@ export class Snapshots {
     range.from += length
     if (range.from === to) this.#missing.shift()
     return { file: file.id!, position, bytes }
+  }
+
+  /** Adapts the size of the next chunks to the time that the commit of this one has taken. */
+  committed(chunk: CopyChange['chunk'], tookMs: number): void {
+    const bytes = chunk?.bytes.length ?? 0
+    if (tookMs > commitMs && bytes > chunkBytes.least)
+      this.#chunkBytes = Math.max(chunkBytes.least, Math.floor((bytes * commitMs) / tookMs / 2))
+    else if (tookMs < commitMs / 2 && bytes === this.#chunkBytes)
+      this.#chunkBytes = Math.min(chunkBytes.most, 2 * bytes)
   }
 
   /** The changes of the list of files since the last call. */

@@ -11,6 +11,11 @@ export function firstLsnOf(name: string): number | undefined {
   return hex === undefined ? undefined : Number(`0x${hex}`)
 }
 
+/** The lsn after the last byte of the log in these files. */
+export function logEndOf(files: readonly { readonly name: string; readonly size: number }[]): number {
+  return files.reduce((end, { name, size }) => Math.max(end, (firstLsnOf(name) ?? -size) + size), 0)
+}
+
 interface WatchedWrite {
   readonly pieces: readonly Uint8Array[]
   readonly position: number
@@ -68,9 +73,8 @@ export class WatchedDisk implements Disk {
     }
   }
 
-  /** The lsn after the last byte of the log. */
   get logEnd(): number {
-    return [...this.files].reduce((end, [name, { size }]) => Math.max(end, (firstLsnOf(name) ?? -size) + size), 0)
+    return logEndOf([...this.files].map(([name, { size }]) => ({ name, size })))
   }
 
   open(name: string, create: boolean): DiskFile {

@@ -164,7 +164,7 @@ test('a user needs only a schema, and no message has the password', async () => 
   await expect(open(url('app:secret')).list()).rejects.toThrow(
     /^[\d.:]+ password authentication failed for user "app"$/,
   )
-  expect(() => open(url(`app:${password}`))).toThrow(/^replica.url must have the form (?!.*cret)/)
+  expect(() => open(url(`app:${password}`))).toThrow(/^replica.url must be a URL like (?!.*cret)/)
 })
 
 test('sslmode checks the certificate and the host as psql does', async () => {

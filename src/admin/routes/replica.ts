@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { Clock } from '../../host.ts'
-import type { CopyState, ReplicaDatabase } from '../../replica/database.ts'
+import type { CopyState, Done } from '../../replica/database.ts'
+import type { DatabaseWarning, PostgresDatabase } from '../../replica/postgres.ts'
 import type { Replicator } from '../../replica/replicator.ts'
 import { AdminProblem } from '../problem.ts'
 import { route, type Route } from '../route.ts'
@@ -9,7 +10,7 @@ import { replicaState } from '../status.ts'
 /** The replication of a node, as far as the admin API needs it. */
 export interface ReplicaControl {
   readonly replicator: Pick<Replicator, 'figures' | 'refuses' | 'rebuild'>
-  readonly database: Pick<ReplicaDatabase, 'list'>
+  readonly database: Pick<PostgresDatabase, 'list' | 'warnings'>
   readonly standIns: readonly string[]
 }
 
@@ -32,6 +33,10 @@ const replica = z.object({
   lastFault: z.string().optional(),
   standIns: z.array(z.string()).describe('Failed nodes that this one has taken over.'),
   copies: z.array(copy).optional().describe('All copies in the database, if it answers.'),
+  warnings: z
+    .array(z.object({ message: z.string(), advice: z.string() }))
+    .optional()
+    .describe('Settings with which the database can lose commits, if it answers.'),
 })
 export type ReplicaReport = z.infer<typeof replica>
 
@@ -67,22 +72,28 @@ export function replicaRoutes(control: ReplicaControl | undefined, name: string,
 
 async function reportOf(control: ReplicaControl, name: string, clock: Clock): Promise<ReplicaReport> {
   const { replicator, database, standIns } = control
-  const listed = replicator.figures.state === 'unreachable' ? undefined : await listCopies(database, clock)
+  const [listed, warnings] =
+    replicator.figures.state === 'unreachable'
+      ? []
+      : await Promise.all([
+          answerOf<readonly CopyState[]>((done) => database.list(done), clock),
+          answerOf<readonly DatabaseWarning[]>((done) => database.warnings(done), clock),
+        ])
   const copies = listed?.map(({ node, epoch, isCurrent, leaseLeftMs, standIn }) => ({
     ...{ node, epoch, standIn },
     current: isCurrent,
     leaseSeconds: leaseLeftMs / 1000,
   }))
-  return { copy: name, ...replicator.figures, standIns: [...standIns], copies }
+  return { copy: name, ...replicator.figures, standIns: [...standIns], copies, warnings: warnings && [...warnings] }
 }
 
-function listCopies(database: ReplicaControl['database'], clock: Clock): Promise<readonly CopyState[] | undefined> {
+function answerOf<T>(ask: (done: Done<T>) => void, clock: Clock): Promise<T | undefined> {
   return new Promise((resolve) => {
-    const end = (copies?: readonly CopyState[]): void => {
+    const end = (answer?: T): void => {
       stop()
-      resolve(copies)
+      resolve(answer)
     }
     const stop = clock.every(listMs, () => end())
-    database.list((_fault, copies) => end(copies))
+    ask((_fault, answer) => end(answer))
   })
 }

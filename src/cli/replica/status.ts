@@ -6,7 +6,7 @@ import { CliError, Exit, type Io, note } from '../io.ts'
 import { bytesText, countText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 
-interface ReplicaResponse {
+export interface ReplicaResponse {
   readonly nodes: readonly { readonly node: string; readonly replica?: ReplicaReport }[]
   readonly unreachable?: readonly string[]
 }
@@ -43,7 +43,13 @@ export function statusCommand(io: Io): Command {
       io.stdout.write(rowsText(rows, columns, flags, io))
       for (const { copy, lastFault } of rows)
         if (lastFault) note(io, escapeControls(`last error of ${copy}: ${lastFault}`))
+      for (const { message, advice } of warningsOf(answer)) note(io, escapeControls(`warning: ${message}; ${advice}`))
     })
+}
+
+/** All nodes use the same database. */
+export function warningsOf({ nodes }: ReplicaResponse): NonNullable<ReplicaReport['warnings']> {
+  return nodes.find(({ replica }) => replica?.warnings)?.replica?.warnings ?? []
 }
 
 function rowsOf({ nodes }: ReplicaResponse): readonly ReplicaRow[] {

@@ -3,15 +3,21 @@ import { join } from 'node:path'
 import type { Disk } from '../../host.ts'
 import { type DataFolder, writeIdentity } from './data-folder.ts'
 import { createFolder, sync } from './file-system.ts'
+import { PositionFile } from './position-file.ts'
 
 const markName = 'replica-id'
+/** Not in the file of the mark, which earlier versions read. Both are valid only for the mark that they contain. */
+const historyName = 'replica-history'
+const acknowledgedName = 'replica-acknowledged'
 const storeEntries = ['log', 'index']
 
 /** A data folder as replication needs it; see `ReplicatedFolder`. */
-export class MarkedFolder {
+export class MarkedFolder<Entry> {
   readonly disk: Disk
   storeId: number
   mark: string | undefined
+  history: readonly Entry[] | undefined
+  #acknowledged: PositionFile
   readonly #root: string
 
   constructor(root: string, { disk, storeId }: DataFolder) {
@@ -20,15 +26,29 @@ export class MarkedFolder {
     this.disk = disk
     this.storeId = storeId
     this.mark = existsSync(file) ? readFileSync(file, 'utf8').trim() : undefined
+    this.history = this.#readHistory()
+    this.#acknowledged = this.#positionFile()
   }
 
-  setMark(mark: string): void {
+  get acknowledged(): number | undefined {
+    return this.#acknowledged.position
+  }
+
+  acknowledge(lsn: number): void {
+    this.#acknowledged.raise(lsn)
+  }
+
+  setMark(mark: string, history?: readonly Entry[]): void {
+    if (history && history !== this.history) this.#replace(historyName, JSON.stringify({ mark, history }))
+    this.history = history
     if (mark === this.mark) return
-    const file = join(this.#root, markName)
-    writeFileSync(`${file}.new`, `${mark}\n`, { mode: 0o600, flush: true })
-    renameSync(`${file}.new`, file)
-    sync(this.#root)
+    this.#replace(markName, mark)
     this.mark = mark
+    this.#acknowledged = this.#positionFile()
+  }
+
+  close(): Promise<void> {
+    return this.#acknowledged.close()
   }
 
   reset(storeId: number, keeps: boolean): void {
@@ -37,6 +57,30 @@ export class MarkedFolder {
     for (const name of storeEntries) removeFolder(join(root, name))
     writeIdentity(root, storeId)
     this.storeId = storeId
+  }
+
+  #positionFile(): PositionFile {
+    return new PositionFile(join(this.#root, acknowledgedName), this.mark ?? '')
+  }
+
+  #readHistory(): readonly Entry[] | undefined {
+    try {
+      const stored = JSON.parse(readFileSync(join(this.#root, historyName), 'utf8')) as {
+        mark: string
+        history: Entry[]
+      }
+      return stored.mark === this.mark ? stored.history : undefined
+    } catch (error) {
+      if (error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+      throw error
+    }
+  }
+
+  #replace(name: string, line: string): void {
+    const file = join(this.#root, name)
+    writeFileSync(`${file}.new`, `${line}\n`, { mode: 0o600, flush: true })
+    renameSync(`${file}.new`, file)
+    sync(this.#root)
   }
 
   /** The result is a data folder of its own. It replaces the one of an earlier time. */
@@ -52,6 +96,14 @@ export class MarkedFolder {
 /** Contains the data folders of stand-ins. Their content is in the replica, so they can be removed. */
 export function standInFolder(data: string, node = ''): string {
   return join(data, 'stand-ins', node && `node-${encodeURIComponent(node)}`)
+}
+
+/** Moves the folder of a stand-in to where no start removes it. @returns its new path */
+export function keepStandInFolder(data: string, node: string): string {
+  const kept = join(data, `diverged-${encodeURIComponent(node)}-${Date.now()}`)
+  renameSync(standInFolder(data, node), kept)
+  sync(data)
+  return kept
 }
 
 export function removeFolder(path: string): void {

@@ -32,11 +32,12 @@ function replace(site: Deployment): void {
 function backUp(site: Deployment): () => void {
   const a = site.machine('a')
   const { folder } = a
+  const { history, acknowledged } = folder
   const names = copiedFolders.flatMap((name) => a.disk.list(name).map((file) => `${name}/${file}`))
   const files = names.map((name) => [name, a.disk.contentOf(name)!] as const)
   return () => {
     site.destroy('a')
-    a.folder = folder
+    a.folder = Object.assign(folder, { history, acknowledged })
     for (const file of files) a.disk.put(...file)
   }
 }
@@ -122,19 +123,25 @@ describe('a start', () => {
     expect(site.boot('a').exits).toEqual([expect.stringContaining('is newer than the data directory')])
   })
 
-  test('without the database does not mix an older folder with the copy', () => {
-    const { site, database } = loaded(continues)
+  test('without the database does not replace the copy with an older folder, however long its log becomes', () => {
+    const { site, a, database } = loaded(continues)
     site.run(500)
     const putBack = backUp(site)
-    site.publish(site.client('a', 'p'), 't/p', ['given up'.padEnd(9000), 'given up'])
+    site.publish(site.client('a', 'p'), 't/p', ['only in the copy'])
     site.run(500)
     putBack()
+    const { files } = database.rows.get('a')!
     database.cut.add('a')
     site.boot('a')
-    site.publish(site.client('a', 'p'), 't/p', ['kept'])
+    site.publish(site.client('a', 'p'), 't/p', ['only on the disk'.padEnd(9000)])
+    site.run(500)
     database.cut.clear()
-    expectCompleteCopy(site)
-    expect(site.devices[0]!.received).toContain('kept')
+    site.until(() => !a.isRunning)
+    expect(site.boot('a').exits).toEqual([
+      expect.stringContaining('lacks messages'),
+      expect.stringContaining('diverged'),
+    ])
+    expect(database.rows.get('a')!.files).toEqual(files)
   })
 })
 

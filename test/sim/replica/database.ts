@@ -57,10 +57,10 @@ export class SimulatedDatabase {
     row = { ...row, commit, isCurrent, leaseEndMs: this.time.now() + leaseMs }
     if (chunk) row = { ...row, chunks: [...row.chunks, { ...chunk, commit }] }
     if (publish) {
-      const { changed, removed, synced } = publish
+      const { changed, removed, synced, history = row.history } = publish
       const kept = row.files.filter(({ id }) => !removed.includes(id) && !changed.some((file) => file.id === id))
       const chunks = row.chunks.filter(({ file }) => !removed.includes(file))
-      row = { ...row, chunks, synced, published: commit, files: [...kept, ...changed] }
+      row = { ...row, chunks, synced, history, published: commit, files: [...kept, ...changed] }
     }
     this.rows.set(node, row)
     return true
@@ -86,7 +86,7 @@ export class SimulatedDatabase {
     return row && { ...row, leaseLeftMs: row.leaseEndMs - this.time.now() }
   }
 
-  #claim({ leaseMs, ...claim }: Claim): Copy | undefined {
+  #claim({ leaseMs, resumes, ...claim }: Claim): Copy | undefined {
     const nowMs = this.time.now()
     const none = {
       epoch: 0,
@@ -100,7 +100,7 @@ export class SimulatedDatabase {
     }
     const row = this.rows.get(claim.node) ?? none
     if (row.epoch !== claim.epoch) return undefined
-    if (claim.standIn !== undefined && (!row.isCurrent || row.leaseEndMs > nowMs)) return undefined
+    if (claim.standIn !== undefined && !resumes && (!row.isCurrent || row.leaseEndMs > nowMs)) return undefined
     const chunks = row.chunks.filter(({ commit }) => commit <= row.published)
     this.rows.set(claim.node, { ...row, ...claim, chunks, epoch: row.epoch + 1, leaseEndMs: nowMs + leaseMs })
     return this.#read(claim.node)

@@ -5,7 +5,7 @@ import { Failover, type StandInRequest } from '../../../src/cluster/failover/fai
 import { Tunnels } from '../../../src/cluster/failover/tunnels.ts'
 import type { Disk, Host, Net } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'
-import { ReplicaError } from '../../../src/replica/database.ts'
+import { type Branch, ReplicaError } from '../../../src/replica/database.ts'
 import { openReplica, type ReplicatedFolder } from '../../../src/replica/open.ts'
 import { run } from '../../../src/replica/procedure.ts'
 import { leaseMs, type Replicator } from '../../../src/replica/replicator.ts'
@@ -18,6 +18,8 @@ import type { Deployment } from './deployment.ts'
 
 class Folder implements ReplicatedFolder {
   mark: string | undefined = undefined
+  history: readonly Branch[] | undefined = undefined
+  acknowledged: number | undefined = undefined
   hasMovedAside = false
 
   constructor(
@@ -25,8 +27,14 @@ class Folder implements ReplicatedFolder {
     public storeId: number,
   ) {}
 
-  setMark(mark: string): void {
+  setMark(mark: string, history?: readonly Branch[]): void {
+    if (mark !== this.mark) this.acknowledged = undefined
     this.mark = mark
+    this.history = history
+  }
+
+  acknowledge(lsn: number): void {
+    this.acknowledged = Math.max(lsn, this.acknowledged ?? 0)
   }
 
   reset(storeId: number, keeps: boolean): void {
