@@ -2,6 +2,7 @@ import { ConnectionRates } from './access/connection-rates.ts'
 import type { Hooks } from './access/hooks.ts'
 import { inSlices } from './access/steps.ts'
 import { singleNodeControl } from './admin/single-node-control.ts'
+import { Alarms } from './admin/alarms/alarms.ts'
 import { AdminApi } from './admin/api.ts'
 import { noOtherNodes } from './admin/across-nodes.ts'
 import { clusterControl, otherNodes } from './admin/cluster-control.ts'
@@ -9,6 +10,7 @@ import type { ConfigurationControl } from './admin/configuration.ts'
 import { createDashboard, type Dashboard } from './admin/dashboard/dashboard.ts'
 import { logInLink } from './admin/dashboard/link.ts'
 import { type AdminOptions, openAdmin, type OpenAdmin } from './admin/listener.ts'
+import { LoopDelays } from './admin/metrics/loop-delays.ts'
 import type { MetricSources } from './admin/metrics/scrape.ts'
 import type { LogComponent } from './admin/log-level.ts'
 import type { LogLevels } from './admin/log-levels.ts'
@@ -39,7 +41,7 @@ import { nodeMemory } from './platform/memory.ts'
 import { PendingConnections } from './platform/net/pending-connections.ts'
 import { PasswordPool } from './platform/passwords/password-pool.ts'
 import { freeAfterRestore, heapBytes, maxSockets } from './platform/process.ts'
-import { ProcessMeter } from './platform/process-figures.ts'
+import { processUsage } from './platform/process-figures.ts'
 import { QueueEntryPages } from './store/queue-entry-pages.ts'
 import { version } from './version.ts'
 
@@ -176,7 +178,8 @@ class BrokerNode implements RunningNode {
   readonly #connectionRates: ConnectionRates
   readonly #pending: PendingConnections
   readonly #clientListeners: ClientListeners
-  readonly #meter = new ProcessMeter()
+  readonly #alarms: Alarms
+  readonly #delays: LoopDelays
   #admin: OpenAdmin | undefined
   #api: AdminApi | undefined
   #dashboard: Dashboard | undefined
@@ -224,6 +227,9 @@ class BrokerNode implements RunningNode {
       policySet,
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
+    const { storeFigures: store, replication: replica } = parts
+    this.#alarms = new Alarms({ broker, log: host.log, store, replica, cluster: parts.cluster?.node })
+    this.#delays = new LoopDelays(clock)
     broker.restore(parts.recovered)
     this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending })
     this.#logs = options.logLevels
@@ -272,6 +278,9 @@ class BrokerNode implements RunningNode {
       await this.close()
       throw fault
     }
+    this.#alarms.start()
+    // Only the admin API reads them.
+    if (this.#api) this.#delays.start()
     const { replication, cluster } = this.#parts
     replication?.start(cluster, this.#host, (config, standIn) =>
       startStandIn(config, standIn, this.#host.log, this.#hooks),
@@ -312,7 +321,8 @@ class BrokerNode implements RunningNode {
       reasons: Object.fromEntries(broker.ledger.refusals),
     })
     const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
-    const shared = { broker, control, refusals, measured: this.#measured(), version, replica: this.#parts.replication }
+    const watched = { measured: this.#measured(), alarms: this.#alarms, replica: this.#parts.replication }
+    const shared = { broker, control, refusals, version, ...watched }
     const listeners = (): readonly string[] => this.#clientListeners.urls
     const dashboard = (this.#dashboard ??= createDashboard({ ...shared, nodes, listeners, api: () => this.api }))
     return {
@@ -332,7 +342,7 @@ class BrokerNode implements RunningNode {
   #measured(): MetricSources {
     const { cluster, storeFigures } = this.#parts
     return {
-      process: () => this.#meter.read(),
+      process: () => ({ ...processUsage(), ...this.#delays.read() }),
       certificates: () => [
         ...this.#clientListeners.certificateExpiries(),
         ...(cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
@@ -396,6 +406,8 @@ class BrokerNode implements RunningNode {
 
   async #stop(): Promise<void> {
     const { cluster, access, tracing, closeStore } = this.#parts
+    this.#alarms.stop()
+    this.#delays.stop()
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)
@@ -410,7 +422,6 @@ class BrokerNode implements RunningNode {
     await this.#admin?.close()
     this.#dashboard?.close()
     this.#logs?.close()
-    this.#meter.close()
     await closeStore()
   }
 }

@@ -27,33 +27,6 @@ groups:
             messages that must be stored. Find what grows: godwit_store_log_bytes is the part of the broker, which
             consists mostly of messages for offline clients. Remove files or old sessions, or enlarge the volume.
 
-      - alert: GodwitDiskFull
-        expr: godwit_store_full == 1
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $labels.instance }} refuses messages: its disk is full'
-          description: >-
-            Messages that must be stored are refused, and so are new persistent sessions. Free space on the volume of the
-            data directory; the broker continues by itself within seconds.
-
-      - alert: GodwitReplicaUnreachable
-        expr: godwit_replica_state{state="unreachable"} == 1
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $labels.instance }} does not reach its replica'
-          description: >-
-            Messages that must be stored are refused, or kept on one disk only. Run godwit replica status for the last
-            error of the database; the broker continues by itself when the database answers.
-
-      - alert: GodwitStandInRunning
-        expr: godwit_replica_stand_ins > 0
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $labels.instance }} has taken over a failed node'
-          description: >-
-            Run godwit replica status for its name. Start or replace that node, or remove it with godwit cluster leave
-            --node NAME.
-
       - alert: GodwitDataLost
         expr: godwit_store_lost_messages_total > 0
         labels: { severity: critical }
@@ -62,19 +35,6 @@ groups:
           description: >-
             Parts of the log were damaged. The log of the broker names the clients; the damaged parts are in the folder
             "quarantine" of the data directory. Check the disk (smartctl, dmesg) and replace it if it reports errors.
-
-      - alert: GodwitMessagesDropped
-        expr: >-
-          sum by (job, instance, reason)
-          (rate(godwit_dropped_messages_total{reason=~"congested|queue-full|too-large|damaged"}[5m])) > 0
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $labels.instance }} drops messages ({{ $labels.reason }})'
-          description: >-
-            {{ $value | humanize }} messages a second do not reach a subscriber. "queue-full": clients are offline for too
-            long or too slow; see limits.queueMessages and limits.queueBytes. "congested": clients read too slowly for
-            QoS 0. "too-large": the client accepts only smaller packets. The log names the clients.
 
       - alert: GodwitCommitsSlow
         expr: >-
@@ -99,16 +59,6 @@ groups:
             rate(godwit_event_loop_active_seconds_total[5m]): near 1 the broker itself is the limit. Then move clients to
             another node, or limit those that send the most (rates).
 
-      - alert: GodwitMemoryShort
-        expr: godwit_memory_step >= 2
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $labels.instance }} refuses clients: memory is short'
-          description: >-
-            New clients, subscriptions and retained topics are refused. godwit_queued_bytes, godwit_retained_bytes and
-            godwit_held_bytes show what needs the memory. Raise memory.limitBytes if the machine has more.
-
       - alert: GodwitQueuesGrow
         expr: godwit_queued_messages > 10000 and delta(godwit_queued_messages[1h]) > 0.2 * godwit_queued_messages
         for: 30m
@@ -129,16 +79,6 @@ groups:
             SIGHUP to the broker. The certificate of the listener "cluster" is renewed automatically: if that fails, the
             log says why.
 
-      - alert: GodwitClusterLinkDown
-        expr: godwit_cluster_link_up == 0
-        for: 2m
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $labels.instance }} has no link to node {{ $labels.node }}'
-          description: >-
-            Messages for that node wait on this one. Check that the other node runs, and that the cluster port is open
-            between both machines. If the node will not return, remove it: godwit cluster evict {{ $labels.node }}.
-
       - alert: GodwitLogInsFail
         expr: sum by (job, instance) (rate(godwit_denied_log_ins_total[5m])) > 1
         for: 10m
@@ -148,3 +88,134 @@ groups:
           description: >-
             {{ $value | humanize }} log-ins a second are denied. Either devices have an old password or token, or somebody
             guesses passwords. The audit log has the addresses and users.
+
+  # One rule for each kind of alarm that `godwit status` shows.
+  - name: godwit-alarms
+    rules:
+      - alert: GodwitDiskFull
+        expr: godwit_alarms{kind="disk"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} refuses messages: its disk is full'
+          description: >-
+            Messages that must be stored are refused, and so are new persistent sessions. Free space on the volume of
+            the data directory; the broker continues by itself within seconds.
+
+      - alert: GodwitReplicaUnreachable
+        expr: godwit_alarms{kind="replica"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The replica of {{ $labels.instance }} is not reachable or not current'
+          description: >-
+            Messages that must be stored are refused, or kept on one disk only. Run godwit replica status for the last
+            error of the database; the broker continues by itself when the database answers.
+
+      - alert: GodwitMemoryShort
+        expr: godwit_alarms{kind="memory"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} is short of memory'
+          description: >-
+            godwit_memory_step shows what is refused. godwit_queued_bytes, godwit_retained_bytes and godwit_held_bytes
+            show what needs the memory. Raise memory.limitBytes if the machine has more.
+
+      - alert: GodwitClusterLinkDown
+        expr: godwit_alarms{kind="node-down"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} does not reach another node'
+          description: >-
+            Messages for that node wait on this one; godwit status names it. Check that it runs, and that the cluster
+            port is open between both machines. If it will not return, remove it with godwit cluster evict NODE.
+
+      - alert: GodwitQueueWithoutNode
+        expr: godwit_alarms{kind="no-node"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A queue or stream that is configured on {{ $labels.instance }} has no node'
+          description: >-
+            Its consumers get no messages; godwit status names it. Start its node, or correct the key "node" in the
+            configuration and reload.
+
+      - alert: GodwitMessagesDropped
+        expr: godwit_alarms{kind="dropped"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has dropped acknowledged messages'
+          description: >-
+            godwit status names the client, queue or node, the reason and the remedy. godwit_dropped_messages_total has
+            the numbers by reason.
+
+      - alert: GodwitReaderOvertaken
+        expr: godwit_alarms{kind="overtaken"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'Retention on {{ $labels.instance }} has removed messages that a reader had not read'
+          description: >-
+            godwit status names the stream and the reader. Start the reader or make it faster, raise the limits of the
+            stream, or remove a group that nobody uses.
+
+      - alert: GodwitDeadLetters
+        expr: godwit_alarms{kind="dead-letters"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has new dead letters'
+          description: >-
+            List them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm.
+
+      - alert: GodwitConsumerStalled
+        expr: godwit_alarms{kind="stalled"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A consumer on {{ $labels.instance }} does not acknowledge its messages'
+          description: >-
+            godwit status names it. Restart or disconnect it; if a consumer of a queue needs more time, raise
+            ackSeconds.
+
+      - alert: GodwitQueuesFillDisk
+        expr: godwit_alarms{kind="disk-filling"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Queues and streams are filling the disk of {{ $labels.instance }}'
+          description: >-
+            Their messages will be refused; godwit status names the largest one. Limit its size or age, consume its
+            messages, or enlarge the volume.
+
+      - alert: GodwitLimitReached
+        expr: godwit_alarms{kind="limit"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A shared limit of {{ $labels.instance }} is nearly reached, or refuses requests'
+          description: >-
+            godwit status names the limit and the user. Raise the limit and reload, or remove what is no longer needed.
+
+      - alert: GodwitStandInRunning
+        expr: godwit_alarms{kind="stand-in"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has taken over a failed node'
+          description: >-
+            Run godwit replica status for its name. Start or replace that node, or remove it with godwit cluster leave
+            --node NAME.
+
+      - alert: GodwitTakeoverLoop
+        expr: godwit_alarms{kind="takeover-loop"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Several clients of {{ $labels.instance }} use the same client id'
+          description: >-
+            They disconnect each other; godwit status names the id and the addresses. Give each client its own id.
+
+      - alert: GodwitClientsSlow
+        expr: godwit_alarms{kind="slow-clients"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Clients of {{ $labels.instance }} are too slow for their messages'
+          description: >-
+            They delay publishers and lose messages; godwit top lists them. Make them faster, or divide their messages
+            with a shared subscription.

@@ -42,6 +42,11 @@ export interface ClusterStatus {
   readonly nodes: readonly NodeStatus[]
 }
 
+/** A member of the cluster to which this node has no link. Version 0 means no link. */
+export function isUnreachable({ state, version }: ClusterStatus['nodes'][number]): boolean {
+  return state === 'suspect' || state === 'dead' || (state === 'alive' && version === 0)
+}
+
 export interface QueueVolume {
   readonly sessions: number
   readonly messages: number

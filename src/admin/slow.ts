@@ -62,6 +62,6 @@ function* behind(sessions: Sessions): Generator<Session> {
   }
 }
 
-function unacknowledgedSeconds({ outbox, lastAckSeconds }: Session, seconds: number): number {
+export function unacknowledgedSeconds({ outbox, lastAckSeconds }: Session, seconds: number): number {
   return outbox === undefined || outbox.unacked === 0 ? 0 : seconds - lastAckSeconds
 }

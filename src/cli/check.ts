@@ -1,4 +1,5 @@
-import { Command } from 'commander'
+import { Command, Option } from 'commander'
+import { kindNames } from '../admin/alarms/kinds.ts'
 import type { ConnectFlags, NodeFlags } from './check/measure.ts'
 import { printResult, type CheckMeasurement, performanceData, stateOf, type Thresholds } from './check/result.ts'
 import { adminCommand } from './admin/client.ts'
@@ -16,6 +17,7 @@ export function checkCommand(io: Io): Command {
     .description('check one aspect of a node, for monitoring systems such as Nagios')
     .helpCommand(false)
     .addHelpText('after', help)
+    .addCommand(alarmsCommand(io))
     .addCommand(connCommand(io))
     .addCommand(clusterCommand(io))
     .addCommand(diskCommand(io))
@@ -28,6 +30,15 @@ type CheckLimits = Omit<Thresholds, 'low'>
 
 const measures = () => import('./check/measure.ts')
 
+function alarmsCommand(io: Io): Command {
+  return adminCommand('alarms', 'list the alarms of all nodes; the state is that of the most urgent one')
+    .option('--node <name>', 'only those of this node')
+    .addOption(new Option('--ignore <kind...>', 'kinds of alarms to leave out').choices(kindNames))
+    .action((flags: NodeFlags & { readonly ignore?: string[] }) =>
+      run('alarms', undefined, io, async () => (await measures()).alarms(flags, io)),
+    )
+}
+
 function connCommand(io: Io): Command {
   const command = new Command('conn')
     .description('connect to the broker as a client, and measure the time')
@@ -38,14 +49,14 @@ function connCommand(io: Io): Command {
     .option('--timeout <seconds>', 'time limit', decimal(0.1, 3600), 10)
   return thresholds(command, 'seconds', decimal(0, 3600), [1, 5]).action(
     (url: string, flags: ConnectFlags & CheckLimits) =>
-      run('conn', flags, false, io, async () => (await measures()).connection(url, flags, io)),
+      run('conn', limitsOf(flags, false), io, async () => (await measures()).connection(url, flags, io)),
   )
 }
 
 function clusterCommand(io: Io): Command {
   const command = nodeCommand('cluster', 'count the nodes that this one cannot reach')
   return thresholds(command, 'nodes', integer(0, 10_000), [1, 2]).action((flags: NodeFlags & CheckLimits) =>
-    run('cluster', flags, false, io, async () => (await measures()).cluster(flags, io)),
+    run('cluster', limitsOf(flags, false), io, async () => (await measures()).cluster(flags, io)),
   )
 }
 
@@ -53,7 +64,7 @@ function diskCommand(io: Io): Command {
   const command = nodeCommand('disk', 'check the free space for the data directory')
   const defaults = [2 * 2 ** 30, 512 * 2 ** 20] as const
   return thresholds(command, 'size', byteSize, defaults, bytesText).action((flags: NodeFlags & CheckLimits) =>
-    run('disk', flags, true, io, async () => (await measures()).disk(flags, io)),
+    run('disk', limitsOf(flags, true), io, async () => (await measures()).disk(flags, io)),
   )
 }
 
@@ -62,21 +73,21 @@ function queueCommand(io: Io): Command {
   command.option('--client <id>', 'only those for this client, on any node')
   return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000]).action(
     (flags: NodeFlags & CheckLimits & { readonly client?: string }) =>
-      run('queue', flags, false, io, async () => (await measures()).queue(flags, io)),
+      run('queue', limitsOf(flags, false), io, async () => (await measures()).queue(flags, io)),
   )
 }
 
 function certCommand(io: Io): Command {
   const command = nodeCommand('cert', 'check when the first certificate of the node expires')
   return thresholds(command, 'days', integer(0, 10_000), [21, 7]).action((flags: NodeFlags & CheckLimits) =>
-    run('cert', flags, true, io, async () => (await measures()).certificate(flags, io)),
+    run('cert', limitsOf(flags, true), io, async () => (await measures()).certificate(flags, io)),
   )
 }
 
 function lagCommand(io: Io): Command {
-  const command = nodeCommand('lag', 'check the event loop delay, which every client waits for')
+  const command = nodeCommand('lag', 'check the event loop delay of the last minute, which every client waits for')
   return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5]).action((flags: NodeFlags & CheckLimits) =>
-    run('lag', flags, false, io, async () => (await measures()).lag(flags, io)),
+    run('lag', limitsOf(flags, false), io, async () => (await measures()).lag(flags, io)),
   )
 }
 
@@ -101,22 +112,24 @@ function thresholds(
 }
 
 /** @param low small values are bad */
+function limitsOf({ warning, critical }: CheckLimits, low: boolean): Thresholds {
+  return { warning, critical, low }
+}
+
 async function run(
   check: string,
-  { warning, critical }: CheckLimits,
-  low: boolean,
+  limits: Thresholds | undefined,
   io: Io,
   measure: () => Promise<CheckMeasurement>,
 ): Promise<void> {
-  const limits = { warning, critical, low }
   let measured: CheckMeasurement
   try {
-    if (low ? critical > warning : critical < warning)
-      throw usageError(`the critical threshold must be ${low ? 'below' : 'above'} the one for warnings`)
+    if (limits && (limits.low ? limits.critical > limits.warning : limits.critical < limits.warning))
+      throw usageError(`the critical threshold must be ${limits.low ? 'below' : 'above'} the one for warnings`)
     measured = await measure()
   } catch (fault) {
     if (fault instanceof CliError && fault.exit === Exit.interrupted) throw fault
     return printResult(io, check, 'unknown', (fault as Error).message)
   }
-  printResult(io, check, stateOf(measured, limits), measured.text, performanceData(measured, limits))
+  printResult(io, check, stateOf(measured, limits), measured.text, performanceData(measured, limits), measured.details)
 }

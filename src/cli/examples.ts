@@ -9,6 +9,7 @@ const examples: Readonly<Record<string, readonly string[]>> = {
   'config show': ['godwit config show godwit.yaml', 'godwit config show -c godwit.yaml --json | grep limits'],
   'config diff': ['godwit config diff old.yaml new.yaml', 'godwit config diff godwit.yaml --data ./godwit-data'],
   'config schema': ['godwit config schema > godwit.schema.json'],
+  'check alarms': ['godwit check alarms', 'godwit check alarms --ignore slow-clients takeover-loop'],
   'check conn': ['godwit check conn mqtts://broker.example -u monitor --pw-file monitor.password -w 0.5 -c 2'],
   'check cluster': ['godwit check cluster -w 1 -c 2'],
   'check disk': ['godwit check disk -w 10G -c 1G'],

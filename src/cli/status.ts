@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { alarmsOf } from '../admin/alarms/kinds.ts'
 import type { BrokerStatus } from '../admin/methods.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
@@ -35,10 +36,8 @@ Examples:
     })
 }
 
-export function screenOf({ nodes }: BrokerStatus, flags: ShowFlags, io: Io): string {
-  const lines = nodes.flatMap((node) =>
-    node.alarms.map(({ text }) => `alarm on ${escapeControls(node.node)}: ${escapeControls(text)}\n`),
-  )
+export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string {
+  const { nodes } = status
   const drops = nodes.flatMap(({ node, messages: { dropped } }) => {
     const reasons = Object.entries(dropped).map(([reason, count]) => `${reason} ${countText(count)}`)
     return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
@@ -46,9 +45,17 @@ export function screenOf({ nodes }: BrokerStatus, flags: ShowFlags, io: Io): str
   const parts = [
     rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io),
     rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join(''),
-    lines.length === 0 ? 'no alarms\n' : lines.join(''),
+    alarmLines(status) || 'no alarms\n',
   ]
   return parts.join('\n')
+}
+
+function alarmLines(status: BrokerStatus): string {
+  const lines = alarmsOf(status).flatMap(({ node, text, remedy }) => [
+    `alarm on ${node}: ${text}`,
+    ...(remedy === undefined ? [] : [`  what to do: ${remedy}`]),
+  ])
+  return lines.map((line) => `${escapeControls(line)}\n`).join('')
 }
 
 const general: readonly Column<Overview>[] = [
@@ -77,7 +84,7 @@ const messages: readonly Column<Overview>[] = [
 
 const alarms: Column<Overview> = {
   head: 'ALARMS',
-  plain: (node) => node.alarms.map(({ alarm }) => alarm).join(','),
+  plain: (node) => [...new Set(node.alarms.map(({ alarm }) => alarm))].join(','),
 }
 
 function replicaColumn(nodes: readonly Overview[]): readonly Column<Overview>[] {

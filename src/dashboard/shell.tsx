@@ -1,8 +1,10 @@
 import type { VNode } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { alarmsOf } from '../admin/alarms/kinds.ts'
 import { loggedOut, request } from './api.ts'
 import { Actions } from './components/action.tsx'
 import { Empty, Problem } from './components/display.tsx'
+import { many } from './format.ts'
 import { useLive } from './live.tsx'
 import { type Scope, useLogin, useScope } from './login.tsx'
 import { Access } from './pages/access.tsx'
@@ -115,9 +117,17 @@ function Connection(): VNode {
   const { isLost, samples } = useLive()
   const isCluster = samples.at(-1)?.nodes.some(({ links }) => links.length > 0)
   const live = isCluster ? `Live · node ${node}` : 'Live'
+  const alarms = alarmsOf(samples.at(-1) ?? { nodes: [] })
   return (
-    <span class={`badge ${isLost ? 'bad' : 'good'}`} aria-live="polite">
-      {isLost ? 'Not live: reconnecting' : live}
-    </span>
+    <>
+      {alarms.length > 0 && (
+        <a class={`badge ${alarms[0]!.severity === 'critical' ? 'bad' : 'warn'}`} href={linkTo('')}>
+          {many(alarms.length, 'alarm')}
+        </a>
+      )}
+      <span class={`badge ${isLost ? 'bad' : 'good'}`} aria-live="polite">
+        {isLost ? 'Not live: reconnecting' : live}
+      </span>
+    </>
   )
 }

@@ -7,7 +7,7 @@ export interface ProcessFigures {
   readonly residentBytes: number
   /** Time in which the event loop was not waiting for events. */
   readonly activeSeconds: number
-  /** Delays of the event loop since the last `read`; 0 at the first one. */
+  /** Delays of the event loop. */
   readonly delayP99Seconds: number
   readonly delayMaxSeconds: number
 }
@@ -15,20 +15,26 @@ export interface ProcessFigures {
 /** The histogram gets the time between two ticks of this length, so the delay is what exceeds it. */
 const tickMs = 10
 
-/** Figures of this process. The delay of the event loop is measured from the first `read` on. */
+export function processUsage(): Omit<ProcessFigures, 'delayP99Seconds' | 'delayMaxSeconds'> {
+  const { user, system } = process.cpuUsage()
+  return {
+    startedSeconds: performance.timeOrigin / 1000,
+    cpuSeconds: (user + system) / 1e6,
+    residentBytes: process.memoryUsage.rss(),
+    activeSeconds: performance.eventLoopUtilization().active / 1000,
+  }
+}
+
+/** Figures of this process for one reader: the delays are those since the last `read`, and 0 at the first one. */
 export class ProcessMeter {
   #delays: IntervalHistogram | undefined
 
   read(): ProcessFigures {
-    const { user, system } = process.cpuUsage()
     const delays = (this.#delays ??= startMonitor())
     const delaySeconds = (nanoseconds: number) =>
       delays.count === 0 ? 0 : Math.max(0, nanoseconds / 1e9 - tickMs / 1000)
     const figures = {
-      startedSeconds: performance.timeOrigin / 1000,
-      cpuSeconds: (user + system) / 1e6,
-      residentBytes: process.memoryUsage.rss(),
-      activeSeconds: performance.eventLoopUtilization().active / 1000,
+      ...processUsage(),
       delayP99Seconds: delaySeconds(delays.percentile(99)),
       delayMaxSeconds: delaySeconds(delays.max),
     }

@@ -27,6 +27,7 @@ export type LossListener = (problem: MessageProblem, clientId: string, message: 
 /** The recipient of a lost message: a session, a shared subscription without a member, or a node. */
 export interface LosingSubscriber {
   readonly clientId: string
+  readonly persistent?: boolean
   losses?: LossCounts | undefined
 }
 
@@ -64,12 +65,16 @@ export class Ledger {
   /** Refused requests and connections closed with an error, by the name of the reason code. */
   readonly refusals = new Map<string, number>()
   listener: LossListener | undefined = undefined
+  /** Called for each lost copy, for alarms. */
+  onLoss: ((loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined) => void) | undefined =
+    undefined
 
   /** Counts a copy that does not reach its subscriber. */
   lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined): void {
     this.lost[loss]++
     ;(subscriber.losses ??= lossCounts())[loss]++
     if (message !== undefined) this.topics.of(message.topic).lost[loss]++
+    this.onLoss?.(loss, subscriber, message)
     this.listener?.(loss, subscriber.clientId, message)
   }
 

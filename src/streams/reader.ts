@@ -4,6 +4,7 @@ import type { Redelivery, Strategy } from '../queues/definition.ts'
 import { Dispatcher, type DispatchPolicy } from '../queues/dispatch/dispatcher.ts'
 import { Lane, type OpenMessage } from '../queues/dispatch/lane.ts'
 import type { MessageLog } from '../queues/log/message-log.ts'
+import { sourcePrefix } from '../queues/source.ts'
 import type { StoredMessages } from '../queues/stored-messages.ts'
 import type { MessageStream } from './stream.ts'
 
@@ -55,6 +56,12 @@ export class StreamReader implements DispatchPolicy {
   /** All messages before it are acknowledged. */
   get offset(): number {
     return this.#lane.committed
+  }
+
+  /** The session key of a single client. */
+  get client(): string {
+    const stored = this.record?.clientId.slice(`${sourcePrefix}${this.#stream.address}/`.length)
+    return stored?.slice(stored.indexOf('/') + 1) ?? this.dispatcher.members.all[0]?.request.client ?? ''
   }
 
   /** Makes a consumer the only one. The node of an earlier connection may not have reported its end yet. */

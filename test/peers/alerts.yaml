@@ -8,16 +8,8 @@ tests:
       - { series: 'up{job="godwit", instance="b"}', values: '0x90' }
       - { series: 'godwit_store_free_bytes{job="godwit", instance="a"}', values: '5e10x90' }
       - { series: 'godwit_store_free_bytes{job="godwit", instance="b"}', values: '2e10-2e8x90' }
-      - { series: 'godwit_replica_state{job="godwit", instance="a", state="unreachable"}', values: '0x90' }
-      - { series: 'godwit_replica_state{job="godwit", instance="b", state="unreachable"}', values: '1x90' }
-      - { series: 'godwit_replica_stand_ins{job="godwit", instance="a"}', values: '0x90' }
-      - { series: 'godwit_replica_stand_ins{job="godwit", instance="b"}', values: '1x90' }
-      - { series: 'godwit_store_full{job="godwit", instance="a"}', values: '0x90' }
-      - { series: 'godwit_store_full{job="godwit", instance="b"}', values: '1x90' }
       - { series: 'godwit_store_lost_messages_total{job="godwit", instance="a"}', values: '0x90' }
       - { series: 'godwit_store_lost_messages_total{job="godwit", instance="b"}', values: '3x90' }
-      - { series: 'godwit_dropped_messages_total{job="godwit", instance="a", reason="offline"}', values: '0+60x90' }
-      - { series: 'godwit_dropped_messages_total{job="godwit", instance="b", reason="queue-full"}', values: '0+60x90' }
       - {
           series: 'godwit_store_commit_duration_seconds_bucket{job="godwit", instance="a", le="0.5"}',
           values: '0+100x90',
@@ -40,8 +32,6 @@ tests:
         }
       - { series: 'godwit_event_loop_delay_p99_seconds{job="godwit", instance="a"}', values: '0.002x90' }
       - { series: 'godwit_event_loop_delay_p99_seconds{job="godwit", instance="b"}', values: '0.3x90' }
-      - { series: 'godwit_memory_step{job="godwit", instance="a"}', values: '1x90' }
-      - { series: 'godwit_memory_step{job="godwit", instance="b"}', values: '2x90' }
       - { series: 'godwit_queued_messages{job="godwit", instance="a"}', values: '500000+10x90' }
       - { series: 'godwit_queued_messages{job="godwit", instance="b"}', values: '20000+1000x90' }
       - {
@@ -52,25 +42,59 @@ tests:
           series: 'godwit_certificate_expiry_timestamp_seconds{job="godwit", instance="b", listener="cluster"}',
           values: '1e6x90',
         }
-      - { series: 'godwit_cluster_link_up{job="godwit", instance="a", node="b"}', values: '1x90' }
-      - { series: 'godwit_cluster_link_up{job="godwit", instance="b", node="a"}', values: '0x90' }
       - { series: 'godwit_denied_log_ins_total{job="godwit", instance="a", source="users"}', values: '0+10x90' }
       - { series: 'godwit_denied_log_ins_total{job="godwit", instance="b", source="users"}', values: '0+120x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="disk"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="disk"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="replica"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="replica"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="memory"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="memory"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="node-down"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="node-down"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="no-node"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="no-node"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="dropped"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="dropped"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="overtaken"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="overtaken"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="dead-letters"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="dead-letters"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="stalled"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="stalled"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="disk-filling"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="disk-filling"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="limit"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="limit"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="stand-in"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="stand-in"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="takeover-loop"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="takeover-loop"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="slow-clients"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="slow-clients"}', values: '1x90' }
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 90m
         exp_samples:
           - { labels: '{instance="b", alertname="GodwitNodeDown"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDiskNearlyFull"}', value: 1 }
-          - { labels: '{instance="b", alertname="GodwitDiskFull"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDataLost"}', value: 1 }
-          - { labels: '{instance="b", alertname="GodwitMessagesDropped"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCommitsSlow"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitEventLoopDelayed"}', value: 1 }
-          - { labels: '{instance="b", alertname="GodwitMemoryShort"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitQueuesGrow"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCertificateExpires"}', value: 1 }
-          - { labels: '{instance="b", alertname="GodwitClusterLinkDown"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitLogInsFail"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDiskFull"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReplicaUnreachable"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitMemoryShort"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitClusterLinkDown"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitQueueWithoutNode"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitMessagesDropped"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitReaderOvertaken"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDeadLetters"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitConsumerStalled"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitQueuesFillDisk"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitLimitReached"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitStandInRunning"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitTakeoverLoop"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitClientsSlow"}', value: 1 }

@@ -49,7 +49,6 @@ const idleMs = 5000
 /** The figures of this node since the previous sample. It reads counters, and visits no session. */
 export class LiveSampler {
   readonly #node: ScrapedNode & { readonly version: string }
-  /** Separate from the meter of the metrics, because reading resets the delays. */
   #meter = new ProcessMeter()
   #latest: { readonly totals: Totals; readonly sample: LiveSample } | undefined
   #stopTimer: (() => void) | undefined
@@ -91,13 +90,13 @@ export class LiveSampler {
   }
 
   #sample(before: Totals, now: Totals): LiveSample {
-    const { broker, version, replica, control } = this.#node
+    const { broker, control } = this.#node
     const { state, nodes } = control.status()
     const { activeSeconds, delayP99Seconds, delayMaxSeconds, residentBytes } = now.process
     // The first sample has the message rates of the last minute, and 0 for the other rates.
     const seconds = (now.traffic.atMs - before.traffic.atMs) / 1000 || Infinity
     return {
-      ...overviewOf(broker, version, replica),
+      ...overviewOf(this.#node),
       ...(before !== now && { rates: ratesBetween(before.traffic, now.traffic) }),
       ...{ state, residentBytes, connections: broker.connections, queuedBytes: broker.sessions.queued.bytes },
       ...(now.commits && { commits: commitsBetween(before.commits!, now.commits, seconds) }),

@@ -3,6 +3,7 @@ import type { TenantFigures } from '../../broker/tenant-figures.ts'
 import type { ProcessFigures } from '../../platform/process-figures.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { DurationHistogram } from '../../store/duration-histogram.ts'
+import type { Alarm } from '../alarms/alarm.ts'
 import type { ClusterStatus } from '../control.ts'
 import type { Refusals } from '../routes/figures.ts'
 
@@ -14,6 +15,7 @@ export interface NodeFigures {
   readonly connections: number
   readonly connects: number
   readonly refusals: Refusals
+  readonly alarms: readonly Alarm[]
   /** Names of listeners, and when their certificates expire in Unix milliseconds. */
   readonly certificates: Iterable<readonly [listener: string, expiresMs: number]>
   readonly tenantCount: number

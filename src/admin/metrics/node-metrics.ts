@@ -1,4 +1,5 @@
 import type { TenantFigures } from '../../broker/tenant-figures.ts'
+import { kindNames } from '../alarms/kinds.ts'
 import { type Metric, metricsFrom, type NodeFigures } from './metric.ts'
 
 const { counter, gauge } = metricsFrom<NodeFigures>()
@@ -6,6 +7,12 @@ const { counter, gauge } = metricsFrom<NodeFigures>()
 /** Metrics that every node has. */
 export const nodeMetrics: readonly Metric<NodeFigures>[] = [
   gauge('godwit_build_info', 'Always 1; the label has the version.', ({ broker }) => [[broker.version, 1]], 'version'),
+  gauge(
+    'godwit_alarms',
+    'Active alarms of the node, by kind. `godwit status` shows their names and remedies.',
+    ({ alarms }) => kindNames.map((kind) => [kind, alarms.filter(({ alarm }) => alarm === kind).length] as const),
+    'kind',
+  ),
 
   gauge('godwit_connections', 'Open connections, before CONNECT and after.', (f) => f.connections),
   gauge('godwit_clients_connected', 'Clients with an accepted CONNECT.', (f) => f.broker.clientsConnected),
@@ -142,12 +149,12 @@ export const nodeMetrics: readonly Metric<NodeFigures>[] = [
   ),
   gauge(
     'godwit_event_loop_delay_p99_seconds',
-    'Delay of the event loop that 99 % of its turns stayed below, since the previous scrape.',
+    'Delay of the event loop that was not exceeded for 99 % of the last minute.',
     (f) => f.process.delayP99Seconds,
   ),
   gauge(
     'godwit_event_loop_delay_max_seconds',
-    'Longest delay of the event loop since the previous scrape.',
+    'Longest delay of the event loop in the last minute.',
     (f) => f.process.delayMaxSeconds,
   ),
 

@@ -2,6 +2,7 @@ import type { Broker } from '../../broker/broker.ts'
 import { busiestTenants } from '../../broker/tenant-figures.ts'
 import type { ProcessFigures } from '../../platform/process-figures.ts'
 import type { StoreFigures } from '../../store/disk-options.ts'
+import type { Alarms } from '../alarms/alarms.ts'
 import type { ClusterControl } from '../control.ts'
 import type { Refusals } from '../routes/figures.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
@@ -27,6 +28,7 @@ export interface ScrapedNode {
   readonly control: ClusterControl
   readonly refusals: () => Refusals
   readonly measured: MetricSources
+  readonly alarms: Pick<Alarms, 'read'>
   readonly replica?: ReplicaControl | undefined
 }
 
@@ -34,7 +36,7 @@ export interface ScrapedNode {
 export const maxTenants = 100
 
 /** The metrics of this node in the text format of Prometheus. */
-export async function scrape({ broker, control, refusals, measured, replica }: ScrapedNode): Promise<string> {
+export async function scrape({ broker, control, refusals, measured, alarms, replica }: ScrapedNode): Promise<string> {
   // Loaded here, because a broker that nobody scrapes does not need it.
   const { MetricsText } = await import('./registry.ts')
   const answer = new MetricsText()
@@ -44,6 +46,7 @@ export async function scrape({ broker, control, refusals, measured, replica }: S
     process: measured.process(),
     broker: broker.figures(),
     refusals: refusals(),
+    alarms: alarms.read(),
     certificates: measured.certificates(),
     tenantCount: tenants.size,
     tenants: busiestTenants(tenants, retained, maxTenants),

@@ -1,4 +1,5 @@
 import type { Broker } from '../../broker/broker.ts'
+import type { Alarms } from '../alarms/alarms.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { ClusterControl } from '../control.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
@@ -42,6 +43,7 @@ export interface AdminParts {
   readonly control: ClusterControl
   readonly refusals: () => Refusals
   readonly measured: MetricSources
+  readonly alarms: Pick<Alarms, 'read'>
   readonly replica?: ReplicaControl | undefined
   /** The name of its copy in the replica. */
   readonly copy?: string | undefined
@@ -64,7 +66,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...healthRoutes(control),
     ...clusterRoutes(control, () => [...broker.sources.hosted.keys()]),
     ...eventRoutes(broker.parts.events, node.name),
-    ...messageRoutes(broker, node.name, version, node.replica),
+    ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
     ...traceRoutes(broker.parts.tracing, node.name),
     ...figureRoutes(() => broker.tenantFigures(), refusals),

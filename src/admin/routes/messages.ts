@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import type { Broker } from '../../broker/broker.ts'
 import { parseTopicName, type QoS } from '../../mqtt/topic.ts'
 import { dateOf } from '../../platform/host.ts'
 import {
@@ -15,10 +14,9 @@ import { BusiestSampler, busiestParts } from '../busiest.ts'
 import { listRoute } from '../pages.ts'
 import { route, type Route } from '../route.ts'
 import { slowClient, slowClients, slowOrders } from '../slow.ts'
-import { nodeOverview, overviewOf } from '../status.ts'
+import { nodeOverview, overviewOf, type OverviewParts } from '../status.ts'
 import { checkNames } from '../verdict.ts'
 import { explainDelivery, explainPublish } from '../why.ts'
-import type { ReplicaControl } from './replica.ts'
 
 const topicName = z.string().refine((text) => {
   try {
@@ -52,12 +50,8 @@ const recentMessage = z.object({
 export type RecentMessageRecord = z.infer<typeof recentMessage>
 
 /** What happens to messages: explanations, sums and slow clients. @param node the name of this one */
-export function messageRoutes(
-  broker: Broker,
-  node: string,
-  version: string,
-  replica?: ReplicaControl,
-): readonly Route[] {
+export function messageRoutes(parts: OverviewParts, node: string): readonly Route[] {
+  const { broker } = parts
   const { sessions, ledger } = broker
   const sampler = new BusiestSampler(broker)
   const topLimit = z.coerce.number().int().min(1).max(100).default(10)
@@ -128,7 +122,7 @@ export function messageRoutes(
       scope: 'read',
       nodes: 'all',
       answer: nodeOverview,
-      handle: () => overviewOf(broker, version, replica),
+      handle: () => overviewOf(parts),
     }),
     route({
       method: 'GET',

@@ -1,4 +1,6 @@
-import type { ClusterStatus } from '../../admin/control.ts'
+import { alarmsOf } from '../../admin/alarms/kinds.ts'
+import { type ClusterStatus, isUnreachable } from '../../admin/control.ts'
+import type { BrokerStatus } from '../../admin/methods.ts'
 import { pathWith } from '../../admin/requests.ts'
 import { parseEndpoint } from '../client/endpoint.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
@@ -41,6 +43,19 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
   return { text: `connected in ${tookMs.toFixed(0)} ms`, name: 'time', value: tookMs / 1000, unit: 's' }
 }
 
+/** The alarms of all nodes. The state is that of the most urgent one. */
+export async function alarms(flags: NodeFlags & { readonly ignore?: string[] }, io: Io): Promise<CheckMeasurement> {
+  const client = await AdminClient.of(flags, io.env)
+  const status = await client.get<BrokerStatus>(pathWith('/v1/status', { node: flags.node }))
+  const active = alarmsOf(status).filter(({ alarm }) => !flags.ignore?.includes(alarm))
+  const kinds = [...new Set(active.map(({ alarm }) => alarm))].join(', ')
+  const details = active.map(
+    ({ alarm, node, text, remedy }) => `${alarm} on ${node}: ${text}${remedy === undefined ? '' : `; ${remedy}`}`,
+  )
+  const text = active.length === 0 ? 'no alarms' : `${plural(active.length, 'alarm')} (${kinds}): ${active[0]!.text}`
+  return { text, details, name: 'alarms', value: active.length, unit: '', state: active[0]?.severity ?? 'ok' }
+}
+
 export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
   const { nodes, state } = await client.get<ClusterStatus>(pathWith('/v1/cluster', { node: flags.node }))
@@ -57,11 +72,6 @@ export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasuremen
     unit: '',
     ...(state === 'evicted' && { state: 'critical' }),
   }
-}
-
-/** A member of the cluster to which this node has no link. Version 0 means no link. */
-export function isUnreachable({ state, version }: ClusterStatus['nodes'][number]): boolean {
-  return state === 'suspect' || state === 'dead' || (state === 'alive' && version === 0)
 }
 
 export async function disk(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
@@ -100,7 +110,7 @@ export async function certificate(flags: NodeFlags, io: Io): Promise<CheckMeasur
 
 export async function lag(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const value = valueOf(await scraped(flags, io), 'godwit_event_loop_delay_p99_seconds', 'this node has no such metric')
-  const text = `99% of the event loop delays are below ${(value * 1000).toFixed(1)} ms`
+  const text = `the event loop delay was at most ${(value * 1000).toFixed(1)} ms for 99% of the last minute`
   return { text, name: 'delay', value, unit: 's' }
 }
 

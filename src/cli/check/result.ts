@@ -10,7 +10,9 @@ export interface CheckMeasurement {
   readonly value: number
   readonly unit: '' | 's' | 'B' | 'd'
   /** Fixed state, whatever the thresholds are. */
-  readonly state?: 'critical'
+  readonly state?: CheckState
+  /** Further lines of the output. */
+  readonly details?: readonly string[]
 }
 
 export interface Thresholds {
@@ -24,27 +26,32 @@ export interface Thresholds {
 const exits = { ok: 0, warning: 1, critical: 2, unknown: 3 } as const
 export type CheckState = keyof typeof exits
 
-export function stateOf({ value, state }: CheckMeasurement, { warning, critical, low }: Thresholds): CheckState {
+export function stateOf({ value, state }: CheckMeasurement, thresholds: Thresholds | undefined): CheckState {
+  if (state !== undefined || thresholds === undefined) return state ?? 'ok'
+  const { warning, critical, low } = thresholds
   const isBeyond = (limit: number): boolean => (low ? value < limit : value >= limit)
-  return state ?? (isBeyond(critical) ? 'critical' : isBeyond(warning) ? 'warning' : 'ok')
+  return isBeyond(critical) ? 'critical' : isBeyond(warning) ? 'warning' : 'ok'
 }
 
 /** `free=13314398617B;2147483648:;524288000:`; a colon behind a threshold means that smaller values are bad. */
 export function performanceData(
   { name, value, unit }: CheckMeasurement,
-  { warning, critical, low }: Thresholds,
+  thresholds: Thresholds | undefined,
 ): string {
-  const range = (limit: number): string => `${limit}${low ? ':' : ''}`
   // `d` is no unit of Nagios.
-  return `${name}=${Number(value.toFixed(6))}${unit === 'd' ? '' : unit};${range(warning)};${range(critical)}`
+  const data = `${name}=${Number(value.toFixed(6))}${unit === 'd' ? '' : unit}`
+  if (thresholds === undefined) return data
+  const { warning, critical, low } = thresholds
+  const range = (limit: number): string => `${limit}${low ? ':' : ''}`
+  return `${data};${range(warning)};${range(critical)}`
 }
 
-/** Prints the line of a check, and sets the exit code. */
-export function printResult(io: Io, check: string, state: CheckState, text: string, data = ''): void {
+/** Prints the lines of a check, and sets the exit code. */
+export function printResult(io: Io, check: string, state: CheckState, text: string, data = '', details: readonly string[] = []): void {
   const tail = data === '' ? '' : ` | ${data}`
   // A bar would begin the performance data.
-  io.stdout.write(
-    `GODWIT ${check.toUpperCase()} ${state.toUpperCase()} - ${escapeControls(text).replaceAll('|', '/')}${tail}\n`,
-  )
+  const plain = (line: string): string => escapeControls(line).replaceAll('|', '/')
+  const first = `GODWIT ${check.toUpperCase()} ${state.toUpperCase()} - ${plain(text)}${tail}`
+  io.stdout.write(`${[first, ...details.map(plain)].join('\n')}\n`)
   if (state !== 'ok') throw new CliError(exits[state], '')
 }

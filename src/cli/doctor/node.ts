@@ -1,12 +1,13 @@
-import type { ClusterStatus } from '../../admin/control.ts'
-import { isUnreachable } from '../check/measure.ts'
+import { alarmsOf } from '../../admin/alarms/kinds.ts'
+import { type ClusterStatus, isUnreachable } from '../../admin/control.ts'
+import type { BrokerStatus } from '../../admin/methods.ts'
 import type { AdminClient } from '../admin/client.ts'
 import { plural } from '../text.ts'
 import type { Finding } from './finding.ts'
 
 const orphanedDays = 30
 
-/** Checks a running node: its sessions, and its links to other nodes. */
+/** Checks a running node: its sessions, its links to other nodes, and the alarms of all nodes. */
 export async function nodeFindings(client: AdminClient): Promise<readonly Finding[]> {
   const { nodes, state } = await client.get<ClusterStatus>('/v1/cluster')
   const offline = `state=offline&offlineSeconds=${orphanedDays * 86_400}&limit=1`
@@ -24,7 +25,21 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
           message: `${plural(total, 'session')} offline for more than ${orphanedDays} days`,
           advice: `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`,
         }
-  return [running, orphaned, ...(nodes.length > 1 ? links(nodes) : [])]
+  const status = await client.get<BrokerStatus>('/v1/status')
+  return [running, orphaned, ...(nodes.length > 1 ? links(nodes) : []), ...alarms(status)]
+}
+
+function alarms(status: BrokerStatus): readonly Finding[] {
+  const active = alarmsOf(status)
+  if (active.length === 0) return [{ level: 'ok', subject: 'alarms', message: 'there are none' }]
+  const isCluster = status.nodes.length > 1
+  return active.map(({ alarm, severity, node, text, summary, reason, remedy }) => ({
+    level: severity === 'critical' ? 'error' : 'warning',
+    subject: `alarm ${alarm}`,
+    message: isCluster ? `on node ${node}: ${text}` : text,
+    redacted: reason === undefined ? summary : `${summary} (${reason})`,
+    ...(remedy !== undefined && { advice: remedy }),
+  }))
 }
 
 export function links(nodes: ClusterStatus['nodes']): readonly Finding[] {

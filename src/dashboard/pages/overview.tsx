@@ -1,8 +1,10 @@
 import type { VNode } from 'preact'
+import { alarmsOf } from '../../admin/alarms/kinds.ts'
+import { AlarmList } from '../components/alarms.tsx'
 import { Chart } from '../components/chart.tsx'
 import { Card, Facts, Loaded } from '../components/display.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { number, sum, visible } from '../format.ts'
+import { number, sum } from '../format.ts'
 import { type LiveNode, type Sample, useLive } from '../live.tsx'
 import { linkTo } from '../router.ts'
 
@@ -14,31 +16,22 @@ export function Overview(): VNode {
   const { samples } = useLive()
   return (
     <Loaded from={{ data: samples.at(-1) }}>
-      {({ nodes }) => (
+      {(sample) => (
         <>
-          <Alarms nodes={nodes} />
-          <Totals nodes={nodes} />
+          <Alarms sample={sample} />
+          <Totals nodes={sample.nodes} />
           <Charts samples={samples} />
-          <Accounting nodes={nodes} />
+          <Accounting nodes={sample.nodes} />
         </>
       )}
     </Loaded>
   )
 }
 
-function Alarms({ nodes }: Nodes): VNode {
-  const alarms = nodes.flatMap(({ node, alarms, links }) => [
-    ...alarms.map(({ text }) => `Node ${node}: ${text}`),
-    ...links.filter(({ state }) => state === 'dead').map((link) => `Node ${node}: node ${link.node} is not reachable`),
-  ])
-  if (alarms.length > 0)
-    return (
-      <Card title="Active alarms">
-        {alarms.map((text) => (
-          <p class="notice bad">{visible(text)}</p>
-        ))}
-      </Card>
-    )
+function Alarms({ sample }: { sample: Sample }): VNode {
+  const { nodes } = sample
+  const alarms = alarmsOf(sample)
+  if (alarms.length > 0) return <AlarmList alarms={alarms} showsNodes={nodes.some(({ links }) => links.length > 0)} />
   const isUnused = nodes.every(({ sessions }) => sessions === 0)
   return (
     <p class="notice good">

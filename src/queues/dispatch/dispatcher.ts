@@ -129,6 +129,7 @@ export class Dispatcher {
       if (dueMs > nowMs) this.#setDue(open, dueMs)
       else if (member === undefined) this.#resume(open)
       else {
+        member.isOverdue = true
         this.#fail(open)
         if (open.keyQueue !== undefined && !member.isStalled) this.#setStalled(member, true)
       }
@@ -277,6 +278,7 @@ export class Dispatcher {
 
   /** An acknowledgement after the time limit counts, unless another member has the message. */
   #settle(member: Member, open: OpenMessage, outcome: Outcome): boolean {
+    member.isOverdue = false
     if (member.isStalled) this.#setStalled(member, false)
     if (!open.isOpen || (open.member !== undefined && open.member !== member)) return false
     if (outcome !== Outcome.acknowledged) {

@@ -5,6 +5,8 @@ import { hashOf, mix } from '../hash.ts'
 export class Member {
   inFlight = 0
   /** It has missed a time limit, and has not answered since. */
+  isOverdue = false
+  /** It is overdue with a message of a key queue. */
   isStalled = false
   readonly hash: number
 

@@ -1,0 +1,103 @@
+import type { Broker } from '../../broker/broker.ts'
+import type { NodeStatus } from '../../cluster/cluster.ts'
+import type { Log } from '../../host.ts'
+import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import { dateOf } from '../../platform/host.ts'
+import type { Ledger } from '../../sessions/ledger.ts'
+import type { StoreFigures } from '../../store/disk-options.ts'
+import type { ReplicaControl } from '../routes/replica.ts'
+import { type Alarm, maxPerKind, type Problem } from './alarm.ts'
+import { ClientAlarms } from './clients.ts'
+import { type AlarmKind, alarmKinds, kindNames } from './kinds.ts'
+import { LimitAlarms } from './limits.ts'
+import { LossAlarms } from './losses.ts'
+import { NodeAlarms } from './node.ts'
+import { SourceAlarms } from './sources.ts'
+
+export interface WatchedNode {
+  readonly broker: Broker
+  readonly log: Log
+  /** Undefined: nothing is stored. */
+  readonly store: (() => StoreFigures) | undefined
+  readonly replica: ReplicaControl | undefined
+  readonly cluster:
+    | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
+    | undefined
+}
+
+interface Check {
+  problems(nowMs: number, nodes: readonly NodeStatus[]): Iterable<Problem>
+}
+
+/**
+ * The alarms of a node. The commands, the dashboard, the metrics and the log all have them from here.
+ *
+ *   checks ──each second, and for each request──▶ problems ──compared with the last ones──▶ alarms that begin and end
+ */
+export class Alarms {
+  readonly #node: WatchedNode
+  readonly #checks: readonly Check[]
+  /** One for each kind, so that many alarms of clients do not hide another one. */
+  readonly #throttles: ReadonlyMap<AlarmKind, LogThrottle>
+  #active = new Map<string, Alarm>()
+  #stopTimer = (): void => {}
+
+  constructor(node: WatchedNode) {
+    const { broker } = (this.#node = node)
+    this.#checks = [
+      new NodeAlarms(node),
+      new LossAlarms(node),
+      new SourceAlarms(broker.sources),
+      new ClientAlarms(broker.parts),
+      new LimitAlarms(broker),
+    ]
+    this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(broker.parts.clock)]))
+  }
+
+  start(): void {
+    this.#stopTimer = this.#node.broker.parts.clock.every(1000, () => void this.read())
+  }
+
+  stop(): void {
+    this.#stopTimer()
+  }
+
+  /** The current alarms, the most urgent kind first. */
+  read(): Alarm[] {
+    const { broker, log } = this.#node
+    const before = this.#active
+    const now = dateOf(broker.parts.clock.wall()).toISOString()
+    this.#active = new Map()
+    for (const problem of this.#problems()) {
+      const id = JSON.stringify([problem.alarm, problem.reason, problem.names])
+      const { severity } = alarmKinds[problem.alarm]
+      this.#active.set(id, { ...problem, severity, since: before.get(id)?.since ?? now })
+    }
+    for (const [id, { alarm, reason, names, since }] of before)
+      if (!this.#active.has(id))
+        this.#throttles
+          .get(alarm)!
+          .log(`end ${id}`, (more) => log.info({ alarm, reason, ...names, since, ...more }, 'an alarm has ended'))
+    for (const [id, { alarm, reason, names, text, remedy }] of this.#active)
+      if (!before.has(id))
+        this.#throttles
+          .get(alarm)!
+          .log(id, (more) => log.warn({ alarm, reason, ...names, text, remedy, ...more }, 'an alarm has begun'))
+    return [...this.#active.values()]
+  }
+
+  #problems(): Problem[] {
+    const { broker, cluster } = this.#node
+    const nowMs = broker.parts.now()
+    const nodes = cluster?.status() ?? []
+    const all = this.#checks.flatMap((check) => [...check.problems(nowMs, nodes)])
+    return kindNames.flatMap((kind) => bounded(all.filter(({ alarm }) => alarm === kind)))
+  }
+}
+
+function bounded(problems: readonly Problem[]): readonly Problem[] {
+  if (problems.length <= maxPerKind + 1) return problems
+  const { alarm, remedy } = problems[maxPerKind]!
+  const text = `there are more alarms of this kind: ${alarmKinds[alarm].summary}`
+  return [...problems.slice(0, maxPerKind), { alarm, text, remedy }]
+}

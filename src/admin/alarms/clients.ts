@@ -1,0 +1,92 @@
+import type { Client } from '../../broker/client.ts'
+import type { BrokerEvent } from '../../broker/events.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import type { Session } from '../../sessions/session.ts'
+import { unacknowledgedSeconds } from '../slow.ts'
+import { clientNames, counted, maxPerKind, namesText, type Problem, shortened } from './alarm.ts'
+
+const stalledSeconds = 30
+/** Connections that one search visits, so that its time does not grow with their number. */
+const searchStep = 5000
+/** Queues and consumer groups have their own time limit, `ackSeconds`. */
+const withTimeLimit = /^(\$share\/[^/]+\/\$stream|(\$share\/[^/]+\/)?\$queue)\//
+
+const loopMs = 60_000
+/** One or two takeovers can be a client that reconnects before its old connection is known to be dead. */
+const loopTakeovers = 3
+
+/** Alarms for connected clients. */
+export class ClientAlarms {
+  readonly #parts: BrokerParts
+  readonly #stalled = new Set<Session>()
+  #search: Iterator<Client, undefined> | undefined = undefined
+
+  constructor(parts: BrokerParts) {
+    this.#parts = parts
+  }
+
+  *problems(): Generator<Problem> {
+    yield* this.#stalledClients()
+    yield* this.#takeoverLoops()
+    const { full } = this.#parts.sessions.backpressure
+    if (full > 0)
+      yield {
+        alarm: 'slow-clients',
+        text: `${full} clients are too slow for their messages: see godwit top`,
+        remedy: 'make them faster, or divide their messages with a shared subscription',
+      }
+  }
+
+  *#stalledClients(): Generator<Problem> {
+    for (const session of this.#stalled) if (!this.#isStalled(session)) this.#stalled.delete(session)
+    this.#continueSearch()
+    for (const session of this.#stalled) {
+      const names = clientNames(session.clientId)
+      const seconds = unacknowledgedSeconds(session, this.#parts.sessions.seconds)
+      const inFlight = counted(session.outbox!.unacked, 'message')
+      yield {
+        ...{ alarm: 'stalled', names },
+        text: `${namesText(names)} has acknowledged nothing for ${seconds} s, with ${inFlight} in flight`,
+        remedy: 'restart the client, or disconnect it (godwit sessions kick ID)',
+      }
+    }
+  }
+
+  #continueSearch(): void {
+    const search = (this.#search ??= this.#parts.watchdogs.keys())
+    for (let step = 0; step < searchStep && this.#stalled.size <= maxPerKind + 1; step++) {
+      const client = search.next().value
+      if (client === undefined) return (this.#search = undefined)
+      if (client.session !== undefined && this.#isStalled(client.session)) this.#stalled.add(client.session)
+    }
+  }
+
+  #isStalled(session: Session): boolean {
+    if (session.connection === undefined) return false
+    if (unacknowledgedSeconds(session, this.#parts.sessions.seconds) < stalledSeconds) return false
+    for (const filter of session.subscriptions.keys()) if (withTimeLimit.test(filter)) return false
+    return true
+  }
+
+  /** Client ids that several clients use at the same time. */
+  *#takeoverLoops(): Generator<Problem> {
+    const { events, clock } = this.#parts
+    const sinceMs = clock.wall() - loopMs
+    const byClient = new Map<string, { count: number; last: BrokerEvent }>()
+    for (const last of events.read({ type: 'taken-over', limit: 1000 }).events) {
+      if (last.wallMs < sinceMs) continue
+      const name = last.tenant === undefined ? last.client : `${last.client} of tenant ${last.tenant}`
+      byClient.set(name, { count: (byClient.get(name)?.count ?? 0) + 1, last })
+    }
+    for (const [name, { count, last }] of byClient) {
+      if (count < loopTakeovers) continue
+      const { client, tenant, remote, by } = last
+      yield {
+        alarm: 'takeover-loop',
+        names: { client: shortened(client), ...(tenant !== undefined && { tenant }) },
+        text: `${name} was taken over ${count} times in a minute, by ${remote} and ${by}`,
+        remedy: 'give each client its own client id',
+      }
+    }
+  }
+}

@@ -1,0 +1,71 @@
+// The dashboard uses this file too, so it imports nothing.
+
+type Severity = 'warning' | 'critical'
+
+/** `deploy/prometheus/alerts.yaml` has a rule for each kind, and `docs/operations.md` a row. */
+export const alarmKinds = {
+  disk: { severity: 'critical', summary: 'the disk is full' },
+  replica: { severity: 'critical', summary: 'the replica is not current' },
+  memory: { severity: 'critical', summary: 'memory is short' },
+  'node-down': { severity: 'critical', summary: 'a node is not reachable' },
+  'no-node': { severity: 'critical', summary: 'a configured queue or stream has no node' },
+  dropped: { severity: 'critical', summary: 'acknowledged messages were dropped' },
+  overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },
+  'dead-letters': { severity: 'warning', summary: 'there are new dead letters' },
+  stalled: { severity: 'warning', summary: 'a consumer does not acknowledge its messages' },
+  'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
+  limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or refuses requests' },
+  'stand-in': { severity: 'warning', summary: 'a stand-in runs for a failed node' },
+  'takeover-loop': { severity: 'warning', summary: 'several clients use the same client id' },
+  'slow-clients': { severity: 'warning', summary: 'clients are too slow for their messages' },
+} as const satisfies Record<string, { readonly severity: Severity; readonly summary: string }>
+
+export type AlarmKind = keyof typeof alarmKinds
+
+/** The most urgent first. */
+export const kindNames = Object.keys(alarmKinds) as [AlarmKind, ...AlarmKind[]]
+
+/** Nodes of older releases send no severity, and newer ones can have other kinds. */
+interface Reported {
+  readonly alarm: string
+  readonly text: string
+  readonly severity?: Severity | undefined
+  readonly reason?: string | undefined
+  readonly names?: { readonly [Name in 'client' | 'tenant' | 'source' | 'node']?: string | undefined } | undefined
+  readonly remedy?: string | undefined
+  readonly since?: string | undefined
+}
+
+/** An alarm, and the node that has it. */
+export interface NodeAlarm extends Reported {
+  readonly node: string
+  readonly severity: Severity
+  /** Without names. */
+  readonly summary: string
+}
+
+/** The alarms of all nodes, the critical ones first. A node that does not answer is one, as its alarms are unknown. */
+export function alarmsOf(status: {
+  readonly nodes: readonly { readonly node: string; readonly alarms: readonly Reported[] }[]
+  readonly unreachable?: readonly string[]
+}): NodeAlarm[] {
+  const reported = status.nodes.flatMap(({ node, alarms }) => alarms.map((alarm) => ofNode(node, alarm)))
+  const down = new Set(reported.filter(({ alarm }) => alarm === 'node-down').map(({ names }) => names?.node))
+  const silent = (status.unreachable ?? [])
+    .filter((node) => !down.has(node))
+    .map((node) =>
+      ofNode(node, {
+        ...{ alarm: 'node-down', names: { node } },
+        text: `node ${node} does not answer, so its alarms are unknown`,
+        remedy: 'see godwit cluster status, and the log of that node',
+      }),
+    )
+  const all = [...reported, ...silent]
+  return ['critical', 'warning'].flatMap((level) => all.filter(({ severity }) => severity === level))
+}
+
+function ofNode(node: string, alarm: Reported): NodeAlarm {
+  const kind = Object.hasOwn(alarmKinds, alarm.alarm) ? alarmKinds[alarm.alarm as AlarmKind] : undefined
+  const severity = alarm.severity ?? kind?.severity ?? 'warning'
+  return { ...alarm, node, severity, summary: kind?.summary ?? alarm.alarm }
+}

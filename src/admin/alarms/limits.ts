@@ -1,0 +1,77 @@
+import type { Broker } from '../../broker/broker.ts'
+import { ownerText, type Quota } from '../../store/quotas.ts'
+import { counted, type Problem, shortened } from './alarm.ts'
+import { Increases, RecentEvents } from './recent.ts'
+
+/** With the default share, one user of a tenant is refused at 81% of a limit. */
+const nearlyFull = 0.75
+const diskKey = 'limits.sourceDiskPercent'
+/** Earlier than for other limits, because more disk space takes longer to get. */
+const diskFilling = 0.5
+const limitRemedy = 'raise the limit in the configuration and reload, or remove what its users no longer need'
+
+/** Alarms for the limits that clients share. */
+export class LimitAlarms {
+  readonly #broker: Broker
+  readonly #increases = new Increases()
+  readonly #refusals = new RecentEvents((count) => ({
+    alarm: 'limit',
+    text: `limits have refused ${counted(count, 'request')} of other users`,
+    remedy: limitRemedy,
+  }))
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  *problems(nowMs: number): Generator<Problem> {
+    const { sessions, ledger } = this.#broker.parts
+    for (const quota of sessions.quotas.all) {
+      this.#countRefusals(quota)
+      const { key, used, limit } = quota
+      if (used === 0 || used < limit * (key === diskKey ? diskFilling : nearlyFull)) continue
+      const percent = limit > 0 ? Math.floor((100 * used) / limit) : 100
+      yield key === diskKey ? this.#diskFilling(percent) : nearlyReached(quota, percent)
+    }
+    // A refusal replaces the alarm for the same limit and owner that is only nearly reached.
+    this.#refusals.add('retained', this.#increases.of(ledger, ledger.notRetained), (count) => ({
+      ...{ alarm: 'limit', reason: 'retained-full' },
+      text: `${counted(count, 'message')} not retained, because a limit was reached`,
+      remedy: 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
+    }))
+    yield* this.#refusals.problems(nowMs)
+  }
+
+  #countRefusals(quota: Quota): void {
+    const { key, refused, lastRefused } = quota
+    const more = this.#increases.of(quota, refused)
+    if (more === 0) return
+    const owner = shortened(ownerText(lastRefused!))
+    this.#refusals.add(`${key} ${owner}`, more, (count) => ({
+      ...{ alarm: 'limit', reason: key, names: { owner }, remedy: limitRemedy },
+      text: `${key} has refused ${counted(count, 'request')}, the last one of ${owner}`,
+    }))
+  }
+
+  #diskFilling(percent: number): Problem {
+    let largest = { address: '', bytes: -1 }
+    for (const { source } of this.#broker.sources.hosted.values()) if (source.bytes > largest.bytes) largest = source
+    const { address: source, bytes } = largest
+    const size = `${(bytes / 2 ** 20).toFixed(1)} MiB`
+    return {
+      ...{ alarm: 'disk-filling', reason: diskKey, names: { source } },
+      text: `queues and streams use ${percent}% of the disk space that they may use; the largest is ${source} with ${size}`,
+      remedy: 'set its maxBytes or the maxAge of a stream, consume or delete its messages, or enlarge the volume',
+    }
+  }
+}
+
+function nearlyReached(quota: Quota, percent: number): Problem {
+  const largest = quota.largest()
+  const owner = largest && shortened(ownerText(largest.owner))
+  return {
+    ...{ alarm: 'limit', reason: quota.key, remedy: limitRemedy },
+    ...(owner !== undefined && { names: { owner } }),
+    text: `${quota.key} is ${percent}% used${owner === undefined ? '' : `, most of it by ${owner}`}`,
+  }
+}

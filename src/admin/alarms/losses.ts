@@ -1,0 +1,122 @@
+import { internalSessionText, outPrefix } from '../../cluster/internal-names.ts'
+import type { Message } from '../../mqtt/message.ts'
+import { isSourceKey } from '../../queues/address.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
+import { type AlarmNames, clientNames, counted, namesText, type Problem, shortened } from './alarm.ts'
+import type { WatchedNode } from './alarms.ts'
+import { Increases, RecentEvents } from './recent.ts'
+
+const checkDisk = 'check the disk (smartctl, dmesg); the damaged data is in the folder quarantine of the data directory'
+
+/** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
+const remedies: Readonly<Record<MessageLoss, string | undefined>> = {
+  // These two are deliveries with QoS 0.
+  offline: undefined,
+  congested: undefined,
+  expired: undefined,
+  purged: undefined,
+  'not-allowed': undefined,
+  'queue-full':
+    'connect the client or make it faster, raise limits.queueMessages and limits.queueBytes, or delete its session ' +
+    '(godwit sessions rm ID)',
+  'too-large': 'raise the Maximum Packet Size of the client, or publish smaller messages',
+  'refused-by-client': 'the client has answered with an error code: see its log',
+  'session-ended':
+    'unless the session was deleted on purpose, let the client connect without Clean Start and with a longer session ' +
+    'expiry (at most limits.sessionExpirySeconds)',
+  damaged: checkDisk,
+  'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',
+}
+const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
+const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
+
+/** Alarms for dropped messages and dead letters. A message that is not lost costs nothing here. */
+export class LossAlarms {
+  readonly #node: WatchedNode
+  readonly #increases = new Increases()
+  readonly #dropped = new RecentEvents((count) => ({
+    alarm: 'dropped',
+    text: `${counted(count, 'acknowledged message')} dropped for other recipients`,
+    remedy: 'list them with godwit events --type dropped',
+  }))
+  readonly #letters = new RecentEvents((count) => ({
+    alarm: 'dead-letters',
+    text: `${counted(count, 'new dead letter')} of other recipients`,
+    remedy: replayRemedy,
+  }))
+
+  constructor(node: WatchedNode) {
+    this.#node = node
+    const { ledger, deadLetters } = node.broker.parts
+    ledger.onLoss = (loss, subscriber, message) => this.#lost(loss, subscriber, message)
+    deadLetters.onLetter = (loss, key, isOfSource) => this.#deadLetter(loss, key, isOfSource)
+    if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)
+    // The ledger counts only the damage that is found after the start.
+    const damaged = node.store?.().lostCopies ?? 0
+    this.#dropped.add('start', damaged, dropped('damaged', {}, checkDisk, 'clients that the log names'))
+  }
+
+  *problems(nowMs: number): Generator<Problem> {
+    const forwarding = this.#node.cluster?.forwarding
+    if (forwarding) {
+      const remedy = 'give the members of shared subscriptions persistent sessions, or use a queue'
+      const describe = dropped('unserved', {}, remedy, 'shared subscriptions without a member')
+      this.#dropped.add('unserved', this.#increases.of(forwarding, forwarding.unserved), describe)
+    }
+    yield* this.#dropped.problems(nowMs)
+    yield* this.#letters.problems(nowMs)
+  }
+
+  #lost(loss: MessageLoss, { clientId: key, persistent }: LosingSubscriber, message: Message | undefined): void {
+    const remedy = remedies[loss]
+    if (remedy === undefined || message?.qos === 0) return
+    // A client without a persistent session has asked that its messages end with its connection.
+    if (loss === 'session-ended' && persistent === false) return
+    const id = `${loss} ${key}`
+    if (this.#dropped.repeat(id, 1)) return
+    const internal = internalSessionText(key)
+    if (internal !== undefined) this.#dropped.begin(id, 1, dropped(loss, {}, remedy, shortened(internal)))
+    else if (!isSourceKey(key)) this.#dropped.begin(id, 1, dropped(loss, clientNames(key), remedy))
+    else {
+      const names = { source: clientIdOf(key) }
+      this.#dropped.begin(id, 1, dropped(loss, names, loss === 'queue-full' ? fullQueueRemedy : remedy))
+    }
+  }
+
+  /** @param key the name of a node, or the internal session of its queue */
+  #notForwarded(loss: MessageLoss, key: string): void {
+    if (loss === 'expired') return
+    const node = key.startsWith(outPrefix) ? key.slice(outPrefix.length, key.lastIndexOf('/')) : key
+    const remedy =
+      loss === 'offline'
+        ? 'start the node or repair its link; only messages for persistent sessions wait for it'
+        : loss === 'session-ended'
+          ? 'the node was removed with messages waiting for it; godwit cluster drain removes a node without loss'
+          : (remedies[loss] ?? 'see godwit cluster status')
+    this.#dropped.add(`node ${loss} ${node}`, 1, dropped(loss, { node }, remedy))
+  }
+
+  #deadLetter(reason: string, key: string, isOfSource: boolean): void {
+    const id = `${reason} ${isOfSource} ${key}`
+    if (this.#letters.repeat(id, 1)) return
+    const names = isOfSource ? consumerNames(key) : clientNames(key)
+    this.#letters.begin(id, 1, (count) => ({
+      ...{ alarm: 'dead-letters', reason, names, remedy: replayRemedy },
+      text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason})`,
+    }))
+  }
+}
+
+function dropped(reason: string, names: AlarmNames, remedy: string, recipient = namesText(names)) {
+  return (count: number): Problem => ({
+    ...{ alarm: 'dropped', reason, names, remedy },
+    text: `${counted(count, 'acknowledged message')} dropped for ${recipient} (${reason})`,
+  })
+}
+
+/** @param address of a queue, or `$share/GROUP/ADDRESS` */
+function consumerNames(address: string): AlarmNames {
+  const [, group, source = address] = /^\$share\/([^/]*)\/(.*)$/s.exec(address) ?? []
+  return { ...(group !== undefined && { group: shortened(group) }), source }
+}

@@ -1,0 +1,77 @@
+import { stepTexts } from '../../broker/memory.ts'
+import type { NodeStatus } from '../../cluster/cluster.ts'
+import type { ReplicaControl } from '../routes/replica.ts'
+import { isUnreachable } from '../control.ts'
+import { counted, type Problem } from './alarm.ts'
+import type { WatchedNode } from './alarms.ts'
+import { Lasting } from './recent.ts'
+
+/** Time in which the nodes of a cluster find each other and agree on the node of a queue. */
+export const graceMs = 10_000
+
+/** Alarms for the disk, the memory, the replica and the other nodes. */
+export class NodeAlarms {
+  readonly #node: WatchedNode
+  readonly #withoutLink = new Lasting(graceMs)
+
+  constructor(node: WatchedNode) {
+    this.#node = node
+  }
+
+  *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+    const { broker, replica } = this.#node
+    const { store, memory } = broker.parts
+    if (store.full && !store.replica?.refuses)
+      yield {
+        alarm: 'disk',
+        text: 'the disk is full: messages and sessions that must be stored are refused',
+        remedy: 'free space on the volume of the data directory; the broker continues by itself',
+      }
+    if (memory.step > 0)
+      yield {
+        alarm: 'memory',
+        text: stepTexts[memory.step]!,
+        remedy: 'raise memory.limitBytes if the machine has more; godwit metrics bytes shows what needs the memory',
+      }
+    if (replica) yield* replicaProblems(replica)
+    yield* this.#nodesDown(nowMs, nodes)
+  }
+
+  *#nodesDown(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+    const unreachable = nodes.filter(isUnreachable)
+    const lasting = this.#withoutLink.of(
+      unreachable.map(({ node }) => node),
+      nowMs,
+    )
+    for (const { node, state, queueMessages } of unreachable)
+      if (state === 'dead' || lasting.has(node))
+        yield {
+          ...{ alarm: 'node-down', names: { node } },
+          text: `node ${node} is not reachable, with ${counted(queueMessages, 'message')} waiting for it`,
+          remedy: 'start it, or check the network; if it will not come back: godwit cluster evict NODE',
+        }
+  }
+}
+
+function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<Problem> {
+  const { state, lastFault = 'no answer' } = replicator.figures
+  const effect = replicator.refuses
+    ? 'messages and sessions that must be stored are refused'
+    : 'messages are acknowledged from the local disk only'
+  const problem = (text: string, remedy: string): Problem => ({ alarm: 'replica', reason: state, text, remedy })
+  if (state === 'unreachable')
+    yield problem(
+      `the replica is not reachable (${lastFault}): ${effect}`,
+      'start the database, or check the network; the broker continues by itself',
+    )
+  if (state === 'copying')
+    yield problem(`the replica is not current yet: ${effect}`, 'wait; godwit replica status shows the progress')
+  if (state === 'fenced')
+    yield problem('another process has taken over the replica', 'stop one of the two processes that use this copy')
+  for (const node of standIns)
+    yield {
+      ...{ alarm: 'stand-in', names: { node } },
+      text: `node ${node} has failed, and this one runs its stand-in`,
+      remedy: 'start or replace that node, or remove it with godwit cluster leave --node NODE',
+    }
+}

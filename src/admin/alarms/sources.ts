@@ -1,0 +1,92 @@
+import type { Sources } from '../../broker/sources/sources.ts'
+import type { NodeStatus } from '../../cluster/cluster.ts'
+import type { Dispatcher } from '../../queues/dispatch/dispatcher.ts'
+import { WorkQueue } from '../../queues/work-queue.ts'
+import type { StreamReader } from '../../streams/reader.ts'
+import { MessageStream } from '../../streams/stream.ts'
+import { isUnreachable } from '../control.ts'
+import { type AlarmNames, clientNames, counted, namesText, type Problem, shortened } from './alarm.ts'
+import { graceMs } from './node.ts'
+import { Increases, Lasting, RecentEvents } from './recent.ts'
+
+const retentionRemedy =
+  'start the reader or make it faster, raise maxAge, maxMessages or maxBytes of the stream, or remove a group that ' +
+  'nobody uses (godwit streams rm NAME --group GROUP)'
+
+/** Alarms for queues, streams and their consumers. */
+export class SourceAlarms {
+  readonly #sources: Sources
+  readonly #increases = new Increases()
+  readonly #withoutNode = new Lasting(graceMs)
+  readonly #overtaken = new RecentEvents((count) => ({
+    alarm: 'overtaken',
+    text: `retention has removed ${counted(count, 'message')} that other readers had not read`,
+    remedy: retentionRemedy,
+  }))
+
+  constructor(sources: Sources) {
+    this.#sources = sources
+  }
+
+  *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+    for (const { source } of this.#sources.hosted.values()) {
+      if (source instanceof WorkQueue) yield* stalled(source.dispatcher, source.address, undefined)
+      if (!(source instanceof MessageStream)) continue
+      for (const reader of source.readers) {
+        this.#countMissed(reader, source.address)
+        if (reader.dispatcher.members.all.length > 0) yield* stalled(reader.dispatcher, source.address, reader.group)
+      }
+    }
+    yield* this.#overtaken.problems(nowMs)
+    yield* this.#configuredWithoutNode(nowMs, nodes)
+  }
+
+  #countMissed(reader: StreamReader, source: string): void {
+    const missed = this.#increases.of(reader, reader.missed)
+    if (missed === 0) return
+    const who: AlarmNames = reader.group === undefined ? clientNames(reader.client) : { group: shortened(reader.group) }
+    const names = { ...who, source }
+    this.#overtaken.add(JSON.stringify(names), missed, (count) => ({
+      ...{ alarm: 'overtaken', names, remedy: retentionRemedy },
+      text: `retention has removed ${counted(count, 'message')} of ${source} that ${namesText(who)} had not read`,
+    }))
+  }
+
+  *#configuredWithoutNode(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+    const { configured, hosted, directory } = this.#sources
+    const running = new Set(nodes.filter((one) => isRunning(one)).map(({ node }) => node))
+    const missing = [...configured.keys()].filter(
+      (address) => !hosted.has(address) && !running.has(directory.nodesOf(address)[0] ?? ''),
+    )
+    for (const source of this.#withoutNode.of(missing, nowMs)) {
+      const [host] = directory.nodesOf(source)
+      const node = host ?? configured.get(source)!.node
+      const where = node === undefined ? 'has no node' : `is configured for node ${node}, which has not created it`
+      yield {
+        alarm: 'no-node',
+        names: { source, ...(node !== undefined && { node }) },
+        text:
+          host === undefined
+            ? `${source} ${where}: its messages are not stored`
+            : `${source} is on node ${host}, which is not reachable: its consumers get no messages`,
+        remedy: 'start that node with the same definition, or correct the key node in the configuration and reload',
+      }
+    }
+  }
+}
+
+function isRunning(node: NodeStatus): boolean {
+  return node.state === 'alive' && !isUnreachable(node)
+}
+
+function* stalled({ members }: Dispatcher, source: string, group: string | undefined): Generator<Problem> {
+  for (const { isOverdue, request } of members.all) {
+    if (!isOverdue) continue
+    const names = { ...clientNames(request.client), ...(group !== undefined && { group: shortened(group) }), source }
+    yield {
+      ...{ alarm: 'stalled', names },
+      text: `${namesText(names)} has not acknowledged a message in time, and has not answered since`,
+      remedy: 'restart the consumer or disconnect it (godwit sessions kick ID); if it needs more time, raise ackSeconds',
+    }
+  }
+}
