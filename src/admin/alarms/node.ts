@@ -11,10 +11,10 @@ export const graceMs = 10_000
 
 /** Alarms for the disk, the memory, the replica and the other nodes. */
 export class NodeAlarms {
-  readonly #node: WatchedNode
+  readonly #node: Pick<WatchedNode, 'broker' | 'replica'>
   readonly #withoutLink = new Lasting(graceMs)
 
-  constructor(node: WatchedNode) {
+  constructor(node: Pick<WatchedNode, 'broker' | 'replica'>) {
     this.#node = node
   }
 

@@ -1,0 +1,162 @@
+import { describe, expect, test, vi } from 'vitest'
+import { maxPerKind } from '../../../src/admin/alarms/alarm.ts'
+import { sessionKey } from '../../../src/sessions/client-key.ts'
+import { losses } from '../../../src/sessions/losses.ts'
+import type { MessageStream } from '../../../src/streams/stream.ts'
+import { godwit } from '../../cli/godwit.ts'
+import { publish } from '../../cli/sources.ts'
+import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { RawClient } from '../../support/raw.ts'
+import { alarmsAt, offline, patient, sources, subscribed, useClock, useCluster } from './kit.ts'
+
+const textsAt = async (broker: TestBroker): Promise<string[]> => (await alarmsAt(broker)).map(({ text }) => text)
+
+function lose({ node }: TestBroker, loss: (typeof losses)[number], clientId: string): void {
+  node.broker.ledger.copies++
+  node.broker.ledger.lose(loss, { clientId }, undefined)
+}
+
+describe('dropped messages', () => {
+  test('each loss raises an alarm, unless somebody has asked for it', async () => {
+    const broker = await startBroker()
+    for (const loss of losses) lose(broker, loss, sessionKey('north', 'ann', 'lamp'))
+    const alarms = await alarmsAt(broker)
+    const silent = losses.filter((loss) => !alarms.some(({ reason }) => reason === loss))
+    expect(silent).toEqual(['offline', 'congested', 'expired', 'purged', 'not-allowed'])
+    for (const { names } of alarms) expect(names).toEqual({ client: 'lamp', tenant: 'north' })
+  })
+
+  test('QoS 0 and the end of a clean session raise none; the expiry of a persistent session does', async () => {
+    const pass = useClock()
+    const broker = await startBroker()
+    const clean = await subscribed(broker, 'clean', 'a', { clean: true, properties: { maximumPacketSize: 100 } })
+    await offline(broker, 'kept', 'a')
+    clean.publish('a', 'x'.repeat(200))
+    await publish(broker, 'a', '1')
+    await clean.expect('publish')
+    await clean.disconnect()
+    await expect.poll(() => broker.node.broker.ledger.lost).toMatchObject({ 'too-large': 1, 'session-ended': 1 })
+    expect(await textsAt(broker)).toEqual([])
+    pass(86_401)
+    await expect
+      .poll(() => textsAt(broker), patient)
+      .toEqual(['1 acknowledged message dropped for client kept (session-ended)'])
+  })
+
+  test('a queue that drops its oldest messages is named, and so are its dead letters', async () => {
+    const broker = await startBroker({ config: sources({ '$queue/q': { maxMessages: 1, overflow: 'dead-letter' } }) })
+    await publish(broker, '$queue/q', '1', '2', '3')
+    await expect
+      .poll(() => textsAt(broker), patient)
+      .toEqual([
+        '2 acknowledged messages dropped for $queue/q (queue-full)',
+        '2 new dead letters of $queue/q (queue-full)',
+      ])
+  })
+
+  test('an alarm lasts until five minutes after the last loss, and the next one counts from the start', async () => {
+    const pass = useClock()
+    const broker = await startBroker()
+    lose(broker, 'queue-full', 'lamp')
+    const [{ since } = {}] = await alarmsAt(broker)
+    pass(200)
+    lose(broker, 'queue-full', 'lamp')
+    await alarmsAt(broker)
+    pass(200)
+    expect(await alarmsAt(broker)).toMatchObject([{ since, text: expect.stringMatching(/^2 /) as string }])
+    pass(100)
+    expect(await alarmsAt(broker)).toEqual([])
+    lose(broker, 'queue-full', 'lamp')
+    expect(await textsAt(broker)).toEqual([expect.stringMatching(/^1 /)])
+  })
+
+  test('many clients with long ids: the alarms are bounded, and count every loss', async () => {
+    const broker = await startBroker()
+    for (let client = 0; client < 1000; client++) lose(broker, 'queue-full', `${client}${'x'.repeat(5000)}`)
+    const texts = await textsAt(broker)
+    expect(texts).toHaveLength(maxPerKind + 1)
+    expect(texts.at(-1)).toBe('980 acknowledged messages dropped for other recipients')
+    expect(Math.max(...texts.map(({ length }) => length))).toBeLessThan(300)
+  })
+
+  test('an alarm is logged when nobody asks for it', async () => {
+    const broker = await startBroker()
+    lose(broker, 'damaged', 'lamp')
+    await expect.poll(() => broker.log.map(({ message }) => message), patient).toContain('an alarm has begun')
+  })
+})
+
+describe('stalled consumers', () => {
+  test('subscribers that acknowledge nothing, in a bounded list, but not a consumer within its ackSeconds', async () => {
+    const pass = useClock()
+    const broker = await startBroker({ config: sources({ '$queue/slow': { filter: 'a', ackSeconds: 600 } }) })
+    const worker = await subscribed(broker, 'worker', '$queue/slow')
+    const clients = []
+    for (let count = 0; count < 30; count++) clients.push(await subscribed(broker, `c${count}`, 'a'))
+    await publish(broker, 'a', '1')
+    await worker.expect('publish')
+    expect(await alarmsAt(broker)).toEqual([])
+    pass(31)
+    await expect.poll(() => alarmsAt(broker), patient).toHaveLength(maxPerKind + 1)
+    for (const client of clients.slice(0, -1))
+      client.send({ cmd: 'puback', messageId: (await client.expect('publish')).messageId! })
+    await expect.poll(() => alarmsAt(broker), patient).toMatchObject([{ alarm: 'stalled', names: { client: 'c29' } }])
+  })
+})
+
+describe('retention', () => {
+  const payloads = ['1', '2', '3', '4', '5']
+
+  test('counts what an offline reader has missed once, and nothing for one that has got all', async () => {
+    const broker = await startBroker({ config: sources({ '$stream/s': { maxMessages: 2 } }) })
+    await offline(broker, 'away', '$stream/s')
+    const present = await subscribed(broker, 'present', '$stream/s')
+    for (const payload of payloads) {
+      await publish(broker, '$stream/s', payload)
+      await present.expect('publish')
+    }
+    await expect
+      .poll(() => textsAt(broker), patient)
+      .toEqual(['retention has removed 3 messages of $stream/s that client away had not read'])
+  })
+
+  test('compaction raises no alarm', async () => {
+    const broker = await startBroker({ config: sources({ '$stream/s': { compact: true, compactAfterSeconds: 0 } }) })
+    await offline(broker, 'away', '$stream/s')
+    await publish(broker, '$stream/s', ...payloads)
+    await expect.poll(() => (broker.node.broker.sources.hosted.get('$stream/s')!.source as MessageStream).messages).toBe(1)
+    expect(await alarmsAt(broker)).toEqual([])
+  })
+})
+
+describe('limits', () => {
+  test('a refusal is an alarm with the key of the limit', async () => {
+    const broker = await startBroker({ limits: { clientQueues: 1 } })
+    const client = await RawClient.connect(broker, 5, { clientId: 'c' })
+    for (const name of 'abc') await client.subscribe(`$queue/${name}/#`, 1)
+    expect(await textsAt(broker)).toEqual([
+      'limits.clientQueues has refused 2 requests, the last one of anonymous clients',
+    ])
+  })
+})
+
+test('in a cluster each node shows the alarms of all, and the losses for a node that is gone', async () => {
+  const pass = useClock()
+  const start = await useCluster()
+  const config = sources({ '$queue/jobs': { node: 'b' } })
+  const [a, b] = [await start('a', config), await start('b', config)]
+  const check = async () => (await godwit(['check', 'alarms', '--data', a.data])).out
+  lose(b.broker, 'queue-full', 'lamp')
+  await expect.poll(check, patient).toContain('dropped on b: 1 acknowledged message dropped for client lamp')
+
+  await offline(b.broker, 'sleeper', 't')
+  await b.broker.node.close()
+  await vi.waitFor(async () => {
+    pass(0.5)
+    expect(await check()).toContain('no-node on a: $queue/jobs is on node b, which is not reachable')
+  }, patient)
+  await publish(a.broker, 't', '1')
+  expect(await check()).toContain('node-down on a: node b is not reachable, with 1 message waiting for it')
+  await godwit(['cluster', 'evict', 'b', '--yes', '--data', a.data])
+  expect(await check()).toContain('dropped on a: 1 acknowledged message dropped for node b (session-ended)')
+})

@@ -1,0 +1,193 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test, vi } from 'vitest'
+import { parse } from 'yaml'
+import type { AlarmNames } from '../../../src/admin/alarms/alarm.ts'
+import { type AlarmKind, alarmKinds, alarmsOf, kindNames } from '../../../src/admin/alarms/kinds.ts'
+import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
+import type { BrokerStatus } from '../../../src/admin/methods.ts'
+import type { ReplicaControl } from '../../../src/admin/routes/replica.ts'
+import type { Finding } from '../../../src/cli/doctor/finding.ts'
+import { godwit } from '../../cli/godwit.ts'
+import { publish } from '../../cli/sources.ts'
+import { samplesOf, scrape } from '../../support/metrics.ts'
+import { root } from '../../support/program.ts'
+import { RawClient } from '../../support/raw.ts'
+import { liveEvents, openLink } from '../dashboard/kit.ts'
+import { type AdminNode, adminNode } from '../node.ts'
+import { alarmsAt, offline, patient, sources, subscribed, useClock, useCluster } from './kit.ts'
+
+interface Raised {
+  readonly node: AdminNode
+  readonly names?: AlarmNames
+  /** Removes the cause, or lets enough time pass. */
+  readonly end: () => unknown
+}
+type Cause = (pass: (seconds: number) => void) => Promise<Raised>
+
+/** For states that need a full disk or a machine under load. */
+function pretending(pretend: (parts: AdminNode['broker']['node']['broker']['parts']) => unknown): Cause {
+  return async () => {
+    const node = await adminNode()
+    pretend(node.broker.node.broker.parts)
+    return { node, end: () => vi.restoreAllMocks() }
+  }
+}
+
+/** `test/postgres` tests with a database that a replica gets into these states. */
+function withReplica(state: string, standIns: readonly string[]): Cause {
+  return async () => {
+    const node = await adminNode()
+    const replica = { replicator: { figures: { state }, refuses: true }, standIns } as ReplicaControl
+    const found = [...new NodeAlarms({ broker: node.broker.node.broker, replica }).problems(0, [])]
+    vi.spyOn(NodeAlarms.prototype, 'problems').mockImplementation(function* () {
+      yield* found
+    })
+    return { node, ...(standIns[0] && { names: { node: standIns[0] } }), end: () => vi.restoreAllMocks() }
+  }
+}
+
+const causes: Record<AlarmKind, Cause> = {
+  disk: pretending(({ store }) => vi.spyOn(store, 'full', 'get').mockReturnValue(true)),
+  memory: pretending(({ memory }) => vi.spyOn(memory, 'step', 'get').mockReturnValue(1)),
+  'slow-clients': pretending(({ sessions }) => vi.spyOn(sessions.backpressure, 'full', 'get').mockReturnValue(2)),
+  replica: withReplica('unreachable', []),
+  'stand-in': withReplica('replicating', ['node-b']),
+  async 'node-down'(pass) {
+    const start = await useCluster()
+    const node = await start('node-a')
+    const other = await start('node-b')
+    const state = async () => JSON.stringify(await node.ask('GET', '/v1/cluster'))
+    await expect.poll(state, patient).toContain('"alive"')
+    await other.broker.node.close()
+    await vi.waitFor(async () => {
+      pass(0.5)
+      expect(await state()).toContain('"dead"')
+    }, patient)
+    const end = () => godwit(['cluster', 'evict', 'node-b', '--yes', '--data', node.data])
+    return { node, names: { node: 'node-b' }, end }
+  },
+  async 'no-node'(pass) {
+    const node = await (await useCluster())('node-a', sources({ '$queue/jobs': { node: 'node-z' } }))
+    expect(await alarmsAt(node.broker)).toEqual([])
+    pass(10)
+    const end = () => node.broker.reload(undefined, sources({ '$queue/jobs': { node: 'node-a' } }))
+    return { node, names: { source: '$queue/jobs', node: 'node-z' }, end }
+  },
+  async dropped(pass) {
+    const node = await adminNode({ limits: { queueMessages: 1 } })
+    await offline(node.broker, 'lamp-7', 'a')
+    await publish(node.broker, 'a', '1', '2')
+    return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
+  },
+  async overtaken(pass) {
+    const node = await adminNode({ config: sources({ '$stream/log': { maxMessages: 2 } }) })
+    await offline(node.broker, 'reader', '$share/billing/$stream/log')
+    await publish(node.broker, '$stream/log', '1', '2', '3')
+    return { node, names: { group: 'billing', source: '$stream/log' }, end: () => pass(300) }
+  },
+  async 'dead-letters'(pass) {
+    const node = await adminNode({ config: { deadLetters: { filters: ['#'], messages: 10, seconds: 3600 } } })
+    await offline(node.broker, 'lamp-7', 'a')
+    const publisher = await RawClient.connect(node.broker, 5, { clientId: 'switch' })
+    await publisher.publish('a', '', { qos: 1, messageId: 1, properties: { messageExpiryInterval: 5 } }).expect('puback')
+    pass(10)
+    return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
+  },
+  async stalled(pass) {
+    const node = await adminNode({ config: sources({ '$queue/jobs': { retrySeconds: 60 } }) })
+    const worker = await subscribed(node.broker, 'worker-1', '$queue/jobs')
+    await publish(node.broker, '$queue/jobs', '1')
+    const { messageId } = await worker.expect('publish')
+    pass(31)
+    const end = () => worker.send({ cmd: 'puback', messageId: messageId! })
+    return { node, names: { client: 'worker-1', source: '$queue/jobs' }, end }
+  },
+  async 'disk-filling'() {
+    const node = await adminNode({ config: { durability: 'fsync', ...sources({ '$stream/log': {}, '$queue/a': {} }) } })
+    const disk = node.broker.node.broker.sessions.quotas.all.find(({ key }) => key === 'limits.sourceDiskPercent')!
+    vi.spyOn(disk, 'limit', 'get').mockReturnValue(100_000)
+    await publish(node.broker, '$stream/log', 'x'.repeat(30_000))
+    const end = () => godwit(['streams', 'trim', 'log', '--before', 'latest', '--yes', '--data', node.data])
+    return { node, names: { source: '$stream/log' }, end }
+  },
+  async limit() {
+    const node = await adminNode({ limits: { clientQueues: 4 } })
+    for (const name of 'abc') await offline(node.broker, name, `$queue/${name}/#`)
+    return { node, names: { owner: 'anonymous clients' }, end: () => node.ask('DELETE', '/v1/queues/a') }
+  },
+  async 'takeover-loop'(pass) {
+    const node = await adminNode()
+    for (let times = 0; times < 4; times++) await RawClient.connect(node.broker, 5, { clientId: 'twin-1' })
+    return { node, names: { client: 'twin-1' }, end: () => pass(61) }
+  },
+}
+
+const { groups } = parse(readFileSync(join(root, 'deploy/prometheus/alerts.yaml'), 'utf8')) as {
+  groups: { rules: { expr: string; labels: { severity: string } }[] }[]
+}
+const rules = groups.flatMap((group) => group.rules)
+
+test.each(kindNames)('%s: all tools show the alarm, the log has its begin and its end', async (kind) => {
+  const { node, names, end } = await causes[kind](useClock())
+  const { broker, data } = node
+  const run = (...args: string[]) => godwit([...args, '--data', data], { terminal: args.length === 1 })
+  const kinds = async () => (await alarmsAt(broker)).map(({ alarm }) => alarm)
+  await expect.poll(kinds, patient).toEqual([kind])
+  const [alarm] = (JSON.parse((await run('status', '--json')).out) as BrokerStatus).nodes[0]!.alarms
+  const { text, remedy = '' } = alarm!
+  const { severity } = alarmKinds[kind]
+  expect([alarm!.names, alarm!.severity, remedy === '']).toEqual([names, severity, false])
+  const isCritical = severity === 'critical'
+
+  expect((await run('status')).out).toContain(`: ${text}\n  what to do: ${remedy}\n`)
+
+  const check = await run('check', 'alarms')
+  expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${remedy}\n`)])
+  expect((await run('check', 'alarms', '--ignore', kind)).code).toBe(0)
+
+  const bundle = join(data, 'bundle.json')
+  const lines = (await run('doctor', '--json', '--bundle', bundle)).out.trim().split('\n')
+  expect(lines.map((line) => JSON.parse(line) as Finding).filter(({ subject }) => /^alarm/.test(subject))).toEqual([
+    { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, message: text, advice: remedy },
+  ])
+  const { findings } = JSON.parse(readFileSync(bundle, 'utf8')) as { findings: Finding[] }
+  const inBundle = findings.find(({ subject }) => subject === `alarm ${kind}`)!.message
+  expect(inBundle).toContain(alarmKinds[kind].summary)
+  for (const name of Object.values(names ?? {}))
+    expect([text, inBundle, remedy].map((one) => one.includes(name!))).toEqual([true, false, false])
+
+  const { url, cookie } = await openLink(broker.node.dashboardLink()!)
+  for await (const nodes of liveEvents(url, cookie)) {
+    expect(alarmsOf({ nodes })).toMatchObject([alarm])
+    break
+  }
+
+  const series = `godwit_alarms{kind="${kind}"}`
+  const samples = [...samplesOf(await scrape(broker, data))]
+  expect(samples.filter(([name, value]) => name.startsWith('godwit_alarms') && value > 0)).toEqual([[series, 1]])
+  expect(rules.filter(({ expr }) => expr === `${series} > 0`)).toMatchObject([{ labels: { severity } }])
+  expect(readFileSync(join(root, 'docs/operations.md'), 'utf8')).toMatch(new RegExp(`\\| \`${kind}\` +\\| ${severity} `))
+
+  await end()
+  await expect.poll(kinds, patient).toEqual([])
+  expect(broker.log.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
+    { level: 'warn', message: 'an alarm has begun', fields: { ...names, remedy } },
+    { level: 'info', message: 'an alarm has ended', fields: { ...names } },
+  ])
+})
+
+test('alarms of older and newer releases, and a node that does not answer', () => {
+  const alarms = [
+    { alarm: 'new-kind', text: '' },
+    { alarm: 'disk', text: '' },
+    { alarm: 'node-down', text: '', names: { node: 'b' } },
+  ]
+  const listed = alarmsOf({ nodes: [{ node: 'a', alarms }], unreachable: ['b', 'c'] })
+  expect(listed.map(({ node, alarm, severity }) => `${node} ${alarm} ${severity}`)).toEqual([
+    'a disk critical',
+    'a node-down critical',
+    'c node-down critical',
+    'a new-kind warning',
+  ])
+})

@@ -1,0 +1,64 @@
+import { join } from 'node:path'
+import { onTestFinished, vi } from 'vitest'
+import type { Alarm } from '../../../src/admin/alarms/alarm.ts'
+import type { BrokerStatus } from '../../../src/admin/methods.ts'
+import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
+import type { Config } from '../../../src/config/config.ts'
+import { clock } from '../../../src/platform/host.ts'
+import { initCluster } from '../../../src/platform/identity/cluster-directory.ts'
+import { type Definition, queueDefaults, streamDefaults } from '../../../src/queues/definition.ts'
+import { temporaryFolder, type TestBroker, type TestBrokerOptions } from '../../support/broker.ts'
+import { RawClient } from '../../support/raw.ts'
+import { type AdminNode, adminNode } from '../node.ts'
+
+export const patient = { timeout: 60_000, interval: 20 }
+export const persistent = { clean: false, properties: { sessionExpiryInterval: 86_400 } }
+
+/** Returns a function that moves the clocks of all brokers forward, until the test ends. */
+export function useClock(): (seconds: number) => void {
+  const { now, wall } = { ...clock }
+  let aheadMs = 0
+  Object.assign(clock, { now: () => now() + aheadMs, wall: () => wall() + aheadMs })
+  onTestFinished(() => {
+    Object.assign(clock, { now, wall })
+    vi.restoreAllMocks()
+  })
+  return (seconds) => void (aheadMs += seconds * 1000)
+}
+
+export async function alarmsAt({ node }: TestBroker): Promise<readonly Alarm[]> {
+  return ((await node.api.call('GET', '/v1/status')) as BrokerStatus).nodes[0]!.alarms
+}
+
+export function sources(definitions: Record<string, Partial<Definition>>): Pick<Config, 'sources'> {
+  const complete = Object.entries(definitions).map(([address, given]) => {
+    const defaults = address.startsWith('$queue/') ? queueDefaults : streamDefaults
+    return [address, { ...defaults, ...given } as Definition] as const
+  })
+  return { sources: new Map(complete) }
+}
+
+export async function subscribed(broker: TestBroker, clientId: string, filter: string, more = {}): Promise<RawClient> {
+  const client = await RawClient.connect(broker, 5, { clientId, keepalive: 0, ...persistent, ...more })
+  await client.subscribe(filter, 1)
+  return client
+}
+
+export async function offline(broker: TestBroker, clientId: string, filter: string): Promise<void> {
+  await (await subscribed(broker, clientId, filter)).disconnect()
+}
+
+/** Returns a function that starts a node of one cluster. */
+export async function useCluster() {
+  const directory = join(temporaryFolder(), 'identity')
+  await initCluster(directory)
+  const listen = { host: '127.0.0.1', port: 0 }
+  let seeds: (typeof listen)[] = []
+  return async (node: string, config: TestBrokerOptions['config'] = {}): Promise<AdminNode> => {
+    const unset = { joinToken: undefined, advertise: undefined, clientAddress: undefined }
+    const cluster = { directory, node, listen, settings: defaultClusterSettings, join: seeds, ...unset }
+    const started = await adminNode({ config: { ...config, cluster } })
+    if (seeds.length === 0) seeds = [{ ...listen, port: Number(started.broker.node.cluster!.address.split(':')[1]) }]
+    return started
+  }
+}
