@@ -65,9 +65,10 @@ export class Ledger {
   /** Refused requests and connections closed with an error, by the name of the reason code. */
   readonly refusals = new Map<string, number>()
   listener: LossListener | undefined = undefined
-  /** Called for each lost copy, for alarms. */
-  onLoss: ((loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined) => void) | undefined =
-    undefined
+  /** For alarms: called for each lost copy, and with its publisher for a withdrawn message. */
+  onLoss:
+    | ((loss: MessageLoss | 'withdrawn', subscriber: LosingSubscriber, message: Message | undefined) => void)
+    | undefined = undefined
 
   /** Counts a copy that does not reach its subscriber. */
   lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined): void {
@@ -90,6 +91,7 @@ export class Ledger {
     account.published++
     account.refused++
     this.refusal(reason)
+    if (problem === 'withdrawn') this.onLoss?.(problem, { clientId }, message)
     this.listener?.(problem, clientId, message)
   }
 

@@ -7,10 +7,12 @@ import { type AlarmNames, clientNames, counted, namesText, type Problem, shorten
 import type { WatchedNode } from './alarms.ts'
 import { Increases, RecentEvents } from './recent.ts'
 
+type Loss = MessageLoss | 'withdrawn'
+
 const checkDisk = 'check the disk (smartctl, dmesg); the damaged data is in the folder quarantine of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
-const remedies: Readonly<Record<MessageLoss, string | undefined>> = {
+const remedies: Readonly<Record<Loss, string | undefined>> = {
   // These two are deliveries with QoS 0.
   offline: undefined,
   congested: undefined,
@@ -26,9 +28,11 @@ const remedies: Readonly<Record<MessageLoss, string | undefined>> = {
     'unless the session was deleted on purpose, let the client connect without Clean Start and with a longer session ' +
     'expiry (at most limits.sessionExpirySeconds)',
   damaged: checkDisk,
+  withdrawn: 'its publisher has lost the permission, or its queue is gone: restore that, and publish the message again',
   'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',
 }
 const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
+const abandonedRemedy = 'nobody had read the queue: define it in the configuration, or raise limits.unusedSeconds'
 const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
 
 /** Alarms for dropped messages and dead letters. A message that is not lost costs nothing here. */
@@ -68,8 +72,8 @@ export class LossAlarms {
     yield* this.#letters.problems(nowMs)
   }
 
-  #lost(loss: MessageLoss, { clientId: key, persistent }: LosingSubscriber, message: Message | undefined): void {
-    const remedy = remedies[loss]
+  #lost(loss: Loss, { clientId: key, persistent }: LosingSubscriber, message: Message | undefined): void {
+    const remedy = (isSourceKey(key) ? sourceRemedy(loss, message) : undefined) ?? remedies[loss]
     if (remedy === undefined || message?.qos === 0) return
     // A client without a persistent session has asked that its messages end with its connection.
     if (loss === 'session-ended' && persistent === false) return
@@ -77,15 +81,13 @@ export class LossAlarms {
     if (this.#dropped.repeat(id, 1)) return
     const internal = internalSessionText(key)
     if (internal !== undefined) this.#dropped.begin(id, 1, dropped(loss, {}, remedy, shortened(internal)))
-    else if (!isSourceKey(key)) this.#dropped.begin(id, 1, dropped(loss, clientNames(key), remedy))
-    else {
-      const names = { source: clientIdOf(key) }
-      this.#dropped.begin(id, 1, dropped(loss, names, loss === 'queue-full' ? fullQueueRemedy : remedy))
-    }
+    else if (isSourceKey(key)) this.#dropped.begin(id, 1, dropped(loss, { source: clientIdOf(key) }, remedy))
+    else if (loss === 'withdrawn') this.#dropped.begin(id, 1, withdrawn(key, remedy))
+    else this.#dropped.begin(id, 1, dropped(loss, clientNames(key), remedy))
   }
 
   /** @param key the name of a node, or the internal session of its queue */
-  #notForwarded(loss: MessageLoss, key: string): void {
+  #notForwarded(loss: Loss, key: string): void {
     if (loss === 'expired') return
     const node = key.startsWith(outPrefix) ? key.slice(outPrefix.length, key.lastIndexOf('/')) : key
     const remedy =
@@ -106,6 +108,22 @@ export class LossAlarms {
       text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason})`,
     }))
   }
+}
+
+function sourceRemedy(loss: Loss, message: Message | undefined): string | undefined {
+  if (loss === 'queue-full') return fullQueueRemedy
+  // The queue has expired, not the message.
+  return loss === 'expired' && message === undefined ? abandonedRemedy : undefined
+}
+
+/** @param key of the publisher; empty if it is not known */
+function withdrawn(key: string, remedy: string) {
+  const names = clientIdOf(key) === '' ? {} : clientNames(key)
+  const publisher = namesText(names) || 'a publisher'
+  return (count: number): Problem => ({
+    ...{ alarm: 'dropped', reason: 'withdrawn', names, remedy },
+    text: `${counted(count, 'delayed message')} of ${publisher} refused when due (withdrawn)`,
+  })
 }
 
 function dropped(reason: string, names: AlarmNames, remedy: string, recipient = namesText(names)) {

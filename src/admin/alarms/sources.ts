@@ -30,6 +30,7 @@ export class SourceAlarms {
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
     for (const { source } of this.#sources.hosted.values()) {
+      if (source.rejects) yield full(source.address)
       if (source instanceof WorkQueue) yield* stalled(source.dispatcher, source.address, undefined)
       if (!(source instanceof MessageStream)) continue
       for (const reader of source.readers) {
@@ -75,6 +76,14 @@ export class SourceAlarms {
   }
 }
 
+function full(source: string): Problem {
+  return {
+    ...{ alarm: 'limit', reason: 'queue-full', names: { source } },
+    text: `${source} is full, and refuses messages`,
+    remedy: 'add consumers, or raise maxMessages and maxBytes of the queue',
+  }
+}
+
 function isRunning(node: NodeStatus): boolean {
   return node.state === 'alive' && !isUnreachable(node)
 }
@@ -86,7 +95,8 @@ function* stalled({ members }: Dispatcher, source: string, group: string | undef
     yield {
       ...{ alarm: 'stalled', names },
       text: `${namesText(names)} has not acknowledged a message in time, and has not answered since`,
-      remedy: 'restart the consumer or disconnect it (godwit sessions kick ID); if it needs more time, raise ackSeconds',
+      remedy:
+        'restart the consumer or disconnect it (godwit sessions kick ID); if it needs more time, raise ackSeconds',
     }
   }
 }

@@ -34,10 +34,7 @@ export function stateOf({ value, state }: CheckMeasurement, thresholds: Threshol
 }
 
 /** `free=13314398617B;2147483648:;524288000:`; a colon behind a threshold means that smaller values are bad. */
-export function performanceData(
-  { name, value, unit }: CheckMeasurement,
-  thresholds: Thresholds | undefined,
-): string {
+export function performanceData({ name, value, unit }: CheckMeasurement, thresholds: Thresholds | undefined): string {
   // `d` is no unit of Nagios.
   const data = `${name}=${Number(value.toFixed(6))}${unit === 'd' ? '' : unit}`
   if (thresholds === undefined) return data
@@ -47,7 +44,14 @@ export function performanceData(
 }
 
 /** Prints the lines of a check, and sets the exit code. */
-export function printResult(io: Io, check: string, state: CheckState, text: string, data = '', details: readonly string[] = []): void {
+export function printResult(
+  io: Io,
+  check: string,
+  state: CheckState,
+  text: string,
+  data = '',
+  details: readonly string[] = [],
+): void {
   const tail = data === '' ? '' : ` | ${data}`
   // A bar would begin the performance data.
   const plain = (line: string): string => escapeControls(line).replaceAll('|', '/')

@@ -54,6 +54,20 @@ describe('dropped messages', () => {
       ])
   })
 
+  test('a queue that is deleted because nobody reads it', async () => {
+    const pass = useClock()
+    const broker = await startBroker({ limits: { unusedSeconds: 60 } })
+    await (await subscribed(broker, 'once', '$queue/q/a', { properties: {} })).disconnect()
+    await publish(broker, 'a', '1')
+    await vi.waitFor(
+      async () => {
+        pass(20)
+        expect(await textsAt(broker)).toEqual(['1 acknowledged message dropped for $queue/q (expired)'])
+      },
+      { ...patient, interval: 250 },
+    )
+  })
+
   test('an alarm lasts until five minutes after the last loss, and the next one counts from the start', async () => {
     const pass = useClock()
     const broker = await startBroker()
@@ -124,12 +138,20 @@ describe('retention', () => {
     const broker = await startBroker({ config: sources({ '$stream/s': { compact: true, compactAfterSeconds: 0 } }) })
     await offline(broker, 'away', '$stream/s')
     await publish(broker, '$stream/s', ...payloads)
-    await expect.poll(() => (broker.node.broker.sources.hosted.get('$stream/s')!.source as MessageStream).messages).toBe(1)
+    await expect
+      .poll(() => (broker.node.broker.sources.hosted.get('$stream/s')!.source as MessageStream).messages)
+      .toBe(1)
     expect(await alarmsAt(broker)).toEqual([])
   })
 })
 
 describe('limits', () => {
+  test('a queue that rejects messages', async () => {
+    const broker = await startBroker({ config: sources({ '$queue/q': { maxMessages: 1 } }) })
+    await publish(broker, '$queue/q', '1')
+    expect(await textsAt(broker)).toEqual(['$queue/q is full, and refuses messages'])
+  })
+
   test('a refusal is an alarm with the key of the limit', async () => {
     const broker = await startBroker({ limits: { clientQueues: 1 } })
     const client = await RawClient.connect(broker, 5, { clientId: 'c' })

@@ -90,7 +90,9 @@ const causes: Record<AlarmKind, Cause> = {
     const node = await adminNode({ config: { deadLetters: { filters: ['#'], messages: 10, seconds: 3600 } } })
     await offline(node.broker, 'lamp-7', 'a')
     const publisher = await RawClient.connect(node.broker, 5, { clientId: 'switch' })
-    await publisher.publish('a', '', { qos: 1, messageId: 1, properties: { messageExpiryInterval: 5 } }).expect('puback')
+    await publisher
+      .publish('a', '', { qos: 1, messageId: 1, properties: { messageExpiryInterval: 5 } })
+      .expect('puback')
     pass(10)
     return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
   },
@@ -107,7 +109,7 @@ const causes: Record<AlarmKind, Cause> = {
     const node = await adminNode({ config: { durability: 'fsync', ...sources({ '$stream/log': {}, '$queue/a': {} }) } })
     const disk = node.broker.node.broker.sessions.quotas.all.find(({ key }) => key === 'limits.sourceDiskPercent')!
     vi.spyOn(disk, 'limit', 'get').mockReturnValue(100_000)
-    await publish(node.broker, '$stream/log', 'x'.repeat(30_000))
+    await publish(node.broker, '$stream/log', 'x'.repeat(60_000))
     const end = () => godwit(['streams', 'trim', 'log', '--before', 'latest', '--yes', '--data', node.data])
     return { node, names: { source: '$stream/log' }, end }
   },
@@ -167,7 +169,9 @@ test.each(kindNames)('%s: all tools show the alarm, the log has its begin and it
   const samples = [...samplesOf(await scrape(broker, data))]
   expect(samples.filter(([name, value]) => name.startsWith('godwit_alarms') && value > 0)).toEqual([[series, 1]])
   expect(rules.filter(({ expr }) => expr === `${series} > 0`)).toMatchObject([{ labels: { severity } }])
-  expect(readFileSync(join(root, 'docs/operations.md'), 'utf8')).toMatch(new RegExp(`\\| \`${kind}\` +\\| ${severity} `))
+  expect(readFileSync(join(root, 'docs/operations.md'), 'utf8')).toMatch(
+    new RegExp(`\\| \`${kind}\` +\\| ${severity} `),
+  )
 
   await end()
   await expect.poll(kinds, patient).toEqual([])
