@@ -7,7 +7,8 @@ import { type AlarmKind, alarmKinds, alarmsOf, kindNames } from '../../../src/ad
 import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
 import type { BrokerStatus } from '../../../src/admin/methods.ts'
 import type { ReplicaControl } from '../../../src/admin/routes/replica.ts'
-import type { Finding } from '../../../src/cli/doctor/finding.ts'
+import { AdminClient } from '../../../src/cli/admin/client.ts'
+import { nodeFindings } from '../../../src/cli/doctor/node.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/sources.ts'
 import { samplesOf, scrape } from '../../support/metrics.ts'
@@ -108,8 +109,8 @@ const causes: Record<AlarmKind, Cause> = {
   async 'disk-filling'() {
     const node = await adminNode({ config: { durability: 'fsync', ...sources({ '$stream/log': {}, '$queue/a': {} }) } })
     const disk = node.broker.node.broker.sessions.quotas.all.find(({ key }) => key === 'limits.sourceDiskPercent')!
-    vi.spyOn(disk, 'limit', 'get').mockReturnValue(100_000)
-    await publish(node.broker, '$stream/log', 'x'.repeat(60_000))
+    vi.spyOn(disk, 'limit', 'get').mockReturnValue(2000)
+    await publish(node.broker, '$stream/log', 'x'.repeat(500))
     const end = () => godwit(['streams', 'trim', 'log', '--before', 'latest', '--yes', '--data', node.data])
     return { node, names: { source: '$stream/log' }, end }
   },
@@ -148,20 +149,19 @@ test.each(kindNames)('%s: all tools show the alarm, the log has its begin and it
   expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${remedy}\n`)])
   expect((await run('check', 'alarms', '--ignore', kind)).code).toBe(0)
 
-  const bundle = join(data, 'bundle.json')
-  const lines = (await run('doctor', '--json', '--bundle', bundle)).out.trim().split('\n')
-  expect(lines.map((line) => JSON.parse(line) as Finding).filter(({ subject }) => /^alarm/.test(subject))).toEqual([
+  // The whole command takes a second, as it measures the disk.
+  const findings = await nodeFindings(await AdminClient.of({ data }, {}))
+  const ofAlarms = findings.filter(({ subject }) => subject.startsWith('alarm'))
+  expect(ofAlarms).toMatchObject([
     { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, message: text, advice: remedy },
   ])
-  const { findings } = JSON.parse(readFileSync(bundle, 'utf8')) as { findings: Finding[] }
-  const inBundle = findings.find(({ subject }) => subject === `alarm ${kind}`)!.message
-  expect(inBundle).toContain(alarmKinds[kind].summary)
+  const inBundle = ofAlarms[0]!.redacted!
   for (const name of Object.values(names ?? {}))
     expect([text, inBundle, remedy].map((one) => one.includes(name!))).toEqual([true, false, false])
 
   const { url, cookie } = await openLink(broker.node.dashboardLink()!)
   for await (const nodes of liveEvents(url, cookie)) {
-    expect(alarmsOf({ nodes })).toMatchObject([alarm])
+    expect(alarmsOf({ nodes: nodes.map((one) => ({ ...one, node: '' })) })).toMatchObject([alarm])
     break
   }
 
@@ -179,6 +179,15 @@ test.each(kindNames)('%s: all tools show the alarm, the log has its begin and it
     { level: 'warn', message: 'an alarm has begun', fields: { ...names, remedy } },
     { level: 'info', message: 'an alarm has ended', fields: { ...names } },
   ])
+})
+
+test('doctor fails for a critical alarm, and its bundle has the alarm without the name', async () => {
+  const { data } = (await causes.dropped(useClock())).node
+  const bundle = join(data, 'bundle.json')
+  const { code, out } = await godwit(['doctor', '--bundle', bundle, '--data', data])
+  expect([code, out]).toEqual([1, expect.stringMatching(/^error\talarm dropped\t.*client lamp-7/m)])
+  expect(readFileSync(bundle, 'utf8')).toContain('acknowledged messages were dropped (queue-full)')
+  expect(readFileSync(bundle, 'utf8')).not.toContain('lamp-7')
 })
 
 test('alarms of older and newer releases, and a node that does not answer', () => {

@@ -53,12 +53,12 @@ export async function useCluster() {
   const directory = join(temporaryFolder(), 'identity')
   await initCluster(directory)
   const listen = { host: '127.0.0.1', port: 0 }
-  let seeds: (typeof listen)[] = []
+  let seeds: string[] = []
   return async (node: string, config: TestBrokerOptions['config'] = {}): Promise<AdminNode> => {
     const unset = { joinToken: undefined, advertise: undefined, clientAddress: undefined }
     const cluster = { directory, node, listen, settings: defaultClusterSettings, join: seeds, ...unset }
     const started = await adminNode({ config: { ...config, cluster } })
-    if (seeds.length === 0) seeds = [{ ...listen, port: Number(started.broker.node.cluster!.address.split(':')[1]) }]
+    if (seeds.length === 0) seeds = [started.broker.node.cluster!.address]
     return started
   }
 }
