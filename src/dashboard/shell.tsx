@@ -121,7 +121,7 @@ function Connection(): VNode {
   return (
     <>
       {alarms.length > 0 && (
-        <a class={`badge ${alarms[0]!.severity === 'critical' ? 'bad' : 'warn'}`} href={linkTo('')}>
+        <a class={`badge alarm-count ${alarms[0]!.severity === 'critical' ? 'bad' : 'warn'}`} href={linkTo('')}>
           {many(alarms.length, 'alarm')}
         </a>
       )}
