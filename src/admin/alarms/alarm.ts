@@ -25,7 +25,7 @@ export const alarm = z.object({
 export type Alarm = z.infer<typeof alarm>
 
 /** What a check has found. While kind, reason and names stay the same, it is the same alarm. */
-export interface Problem {
+export interface AlarmCause {
   readonly alarm: AlarmKind
   readonly text: string
   readonly reason?: string

@@ -6,7 +6,7 @@ import { dateOf } from '../../platform/host.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { StoreFigures } from '../../store/disk-options.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
-import { type Alarm, maxPerKind, type Problem } from './alarm.ts'
+import { type Alarm, maxPerKind, type AlarmCause } from './alarm.ts'
 import { ClientAlarms } from './clients.ts'
 import { type AlarmKind, alarmKinds, kindNames } from './kinds.ts'
 import { LimitAlarms } from './limits.ts'
@@ -25,8 +25,8 @@ export interface WatchedNode {
     | undefined
 }
 
-interface Check {
-  problems(nowMs: number, nodes: readonly NodeStatus[]): Iterable<Problem>
+interface AlarmCheck {
+  problems(nowMs: number, nodes: readonly NodeStatus[]): Iterable<AlarmCause>
 }
 
 /**
@@ -36,7 +36,7 @@ interface Check {
  */
 export class Alarms {
   readonly #node: WatchedNode
-  readonly #checks: readonly Check[]
+  readonly #checks: readonly AlarmCheck[]
   /** One for each kind, so that many alarms of clients do not hide another one. */
   readonly #throttles: ReadonlyMap<AlarmKind, LogThrottle>
   #active = new Map<string, Alarm>()
@@ -86,7 +86,7 @@ export class Alarms {
     return [...this.#active.values()]
   }
 
-  #problems(): Problem[] {
+  #problems(): AlarmCause[] {
     const { broker, cluster } = this.#node
     const nowMs = broker.parts.now()
     const nodes = cluster?.status() ?? []
@@ -95,7 +95,7 @@ export class Alarms {
   }
 }
 
-function bounded(problems: readonly Problem[]): readonly Problem[] {
+function bounded(problems: readonly AlarmCause[]): readonly AlarmCause[] {
   if (problems.length <= maxPerKind + 1) return problems
   const { alarm, remedy } = problems[maxPerKind]!
   const text = `there are more alarms of this kind: ${alarmKinds[alarm].summary}`

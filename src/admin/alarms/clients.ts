@@ -3,7 +3,7 @@ import type { BrokerEvent } from '../../broker/events.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import type { Session } from '../../sessions/session.ts'
 import { unacknowledgedSeconds } from '../slow.ts'
-import { clientNames, counted, maxPerKind, namesText, type Problem, shortened } from './alarm.ts'
+import { clientNames, counted, maxPerKind, namesText, type AlarmCause, shortened } from './alarm.ts'
 
 const stalledSeconds = 30
 /** Connections that one search visits, so that its time does not grow with their number. */
@@ -25,7 +25,7 @@ export class ClientAlarms {
     this.#parts = parts
   }
 
-  *problems(): Generator<Problem> {
+  *problems(): Generator<AlarmCause> {
     yield* this.#stalledClients()
     yield* this.#takeoverLoops()
     const { full } = this.#parts.sessions.backpressure
@@ -37,7 +37,7 @@ export class ClientAlarms {
       }
   }
 
-  *#stalledClients(): Generator<Problem> {
+  *#stalledClients(): Generator<AlarmCause> {
     for (const session of this.#stalled) if (!this.#isStalled(session)) this.#stalled.delete(session)
     this.#continueSearch()
     for (const session of this.#stalled) {
@@ -69,7 +69,7 @@ export class ClientAlarms {
   }
 
   /** Client ids that several clients use at the same time. */
-  *#takeoverLoops(): Generator<Problem> {
+  *#takeoverLoops(): Generator<AlarmCause> {
     const { events, clock } = this.#parts
     const sinceMs = clock.wall() - loopMs
     const byClient = new Map<string, { count: number; last: BrokerEvent }>()

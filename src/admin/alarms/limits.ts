@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts'
 import { ownerText, type Quota } from '../../store/quotas.ts'
-import { counted, type Problem, shortened } from './alarm.ts'
+import { counted, type AlarmCause, shortened } from './alarm.ts'
 import { Increases, RecentEvents } from './recent.ts'
 
 /** With the default share, one user of a tenant is refused at 81% of a limit. */
@@ -16,7 +16,7 @@ export class LimitAlarms {
   readonly #increases = new Increases()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
-    text: `limits have refused ${counted(count, 'request')} of other users`,
+    text: `other users reached limits ${counted(count, 'time')}, so requests were refused`,
     remedy: limitRemedy,
   }))
 
@@ -24,7 +24,7 @@ export class LimitAlarms {
     this.#broker = broker
   }
 
-  *problems(nowMs: number): Generator<Problem> {
+  *problems(nowMs: number): Generator<AlarmCause> {
     const { sessions, ledger } = this.#broker.parts
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
@@ -49,11 +49,11 @@ export class LimitAlarms {
     const owner = shortened(ownerText(lastRefused!))
     this.#refusals.add(`${key} ${owner}`, more, (count) => ({
       ...{ alarm: 'limit', reason: key, names: { owner }, remedy: limitRemedy },
-      text: `${key} has refused ${counted(count, 'request')}, the last one of ${owner}`,
+      text: `${owner} reached ${key} or a share of it ${counted(count, 'time')}, so requests were refused`,
     }))
   }
 
-  #diskFilling(percent: number): Problem {
+  #diskFilling(percent: number): AlarmCause {
     let largest = { address: '', bytes: -1 }
     for (const { source } of this.#broker.sources.hosted.values()) if (source.bytes > largest.bytes) largest = source
     const { address: source, bytes } = largest
@@ -66,7 +66,7 @@ export class LimitAlarms {
   }
 }
 
-function nearlyReached(quota: Quota, percent: number): Problem {
+function nearlyReached(quota: Quota, percent: number): AlarmCause {
   const largest = quota.largest()
   const owner = largest && shortened(ownerText(largest.owner))
   return {

@@ -3,7 +3,7 @@ import type { Message } from '../../mqtt/message.ts'
 import { isSourceKey } from '../../queues/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
-import { type AlarmNames, clientNames, counted, namesText, type Problem, shortened } from './alarm.ts'
+import { type AlarmNames, clientNames, counted, namesText, type AlarmCause, shortened } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Increases, RecentEvents } from './recent.ts'
 
@@ -61,7 +61,7 @@ export class LossAlarms {
     this.#dropped.add('start', damaged, dropped('damaged', {}, checkDisk, 'clients that the log names'))
   }
 
-  *problems(nowMs: number): Generator<Problem> {
+  *problems(nowMs: number): Generator<AlarmCause> {
     const forwarding = this.#node.cluster?.forwarding
     if (forwarding) {
       const remedy = 'give the members of shared subscriptions persistent sessions, or use a queue'
@@ -120,14 +120,14 @@ function sourceRemedy(loss: Loss, message: Message | undefined): string | undefi
 function withdrawn(key: string, remedy: string) {
   const names = clientIdOf(key) === '' ? {} : clientNames(key)
   const publisher = namesText(names) || 'a publisher'
-  return (count: number): Problem => ({
+  return (count: number): AlarmCause => ({
     ...{ alarm: 'dropped', reason: 'withdrawn', names, remedy },
     text: `${counted(count, 'delayed message')} of ${publisher} refused when due (withdrawn)`,
   })
 }
 
 function dropped(reason: string, names: AlarmNames, remedy: string, recipient = namesText(names)) {
-  return (count: number): Problem => ({
+  return (count: number): AlarmCause => ({
     ...{ alarm: 'dropped', reason, names, remedy },
     text: `${counted(count, 'acknowledged message')} dropped for ${recipient} (${reason})`,
   })

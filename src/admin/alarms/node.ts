@@ -2,7 +2,7 @@ import { stepTexts } from '../../broker/memory.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { isUnreachable } from '../control.ts'
-import { counted, type Problem } from './alarm.ts'
+import { counted, type AlarmCause } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Lasting } from './recent.ts'
 
@@ -18,7 +18,7 @@ export class NodeAlarms {
     this.#node = node
   }
 
-  *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+  *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     const { broker, replica } = this.#node
     const { store, memory } = broker.parts
     if (store.full && !store.replica?.refuses)
@@ -37,7 +37,7 @@ export class NodeAlarms {
     yield* this.#nodesDown(nowMs, nodes)
   }
 
-  *#nodesDown(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+  *#nodesDown(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     const unreachable = nodes.filter(isUnreachable)
     const lasting = this.#withoutLink.of(
       unreachable.map(({ node }) => node),
@@ -53,12 +53,12 @@ export class NodeAlarms {
   }
 }
 
-function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<Problem> {
+function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<AlarmCause> {
   const { state, lastFault = 'no answer' } = replicator.figures
   const effect = replicator.refuses
     ? 'messages and sessions that must be stored are refused'
     : 'messages are acknowledged from the local disk only'
-  const problem = (text: string, remedy: string): Problem => ({ alarm: 'replica', reason: state, text, remedy })
+  const problem = (text: string, remedy: string): AlarmCause => ({ alarm: 'replica', reason: state, text, remedy })
   if (state === 'unreachable')
     yield problem(
       `the replica is not reachable (${lastFault}): ${effect}`,

@@ -1,9 +1,9 @@
-import { maxPerKind, type Problem } from './alarm.ts'
+import { maxPerKind, type AlarmCause } from './alarm.ts'
 
 /** An alarm for an event ends after this time without a repetition. Nagios checks every five minutes by default. */
 export const recentMs = 5 * 60_000
 
-type Describe = (count: number) => Problem
+type Describe = (count: number) => AlarmCause
 
 interface Tally {
   count: number
@@ -41,7 +41,7 @@ export class RecentEvents {
     if (count > 0 && !this.repeat(key, count)) this.begin(key, count, describe)
   }
 
-  *problems(nowMs: number): Generator<Problem> {
+  *problems(nowMs: number): Generator<AlarmCause> {
     for (const [key, tally] of this.#tallies)
       if (isRecent(tally, nowMs)) yield tally.describe(tally.count)
       else this.#tallies.delete(key)

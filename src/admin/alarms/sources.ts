@@ -1,11 +1,12 @@
 import type { Sources } from '../../broker/sources/sources.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Dispatcher } from '../../queues/dispatch/dispatcher.ts'
+import type { Source } from '../../queues/source.ts'
 import { WorkQueue } from '../../queues/work-queue.ts'
 import type { StreamReader } from '../../streams/reader.ts'
 import { MessageStream } from '../../streams/stream.ts'
 import { isUnreachable } from '../control.ts'
-import { type AlarmNames, clientNames, counted, namesText, type Problem, shortened } from './alarm.ts'
+import { type AlarmNames, clientNames, counted, namesText, type AlarmCause, shortened } from './alarm.ts'
 import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'
 
@@ -28,9 +29,9 @@ export class SourceAlarms {
     this.#sources = sources
   }
 
-  *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
-    for (const { source } of this.#sources.hosted.values()) {
-      if (source.rejects) yield full(source.address)
+  *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
+    for (const { source, isFull } of this.#sources.hosted.values()) {
+      if (isFull) yield full(source)
       if (source instanceof WorkQueue) yield* stalled(source.dispatcher, source.address, undefined)
       if (!(source instanceof MessageStream)) continue
       for (const reader of source.readers) {
@@ -53,7 +54,7 @@ export class SourceAlarms {
     }))
   }
 
-  *#configuredWithoutNode(nowMs: number, nodes: readonly NodeStatus[]): Generator<Problem> {
+  *#configuredWithoutNode(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     const { configured, hosted, directory } = this.#sources
     const running = new Set(nodes.filter((one) => isRunning(one)).map(({ node }) => node))
     const missing = [...configured.keys()].filter(
@@ -76,11 +77,13 @@ export class SourceAlarms {
   }
 }
 
-function full(source: string): Problem {
+function full({ address: source, rejects }: Source): AlarmCause {
   return {
     ...{ alarm: 'limit', reason: 'queue-full', names: { source } },
     text: `${source} is full, and refuses messages`,
-    remedy: 'add consumers, or raise maxMessages and maxBytes of the queue',
+    remedy: rejects
+      ? 'add consumers, or raise maxMessages and maxBytes of the queue'
+      : 'it has used its share of the space for queues and streams: consume or delete its messages, or add space',
   }
 }
 
@@ -88,7 +91,7 @@ function isRunning(node: NodeStatus): boolean {
   return node.state === 'alive' && !isUnreachable(node)
 }
 
-function* stalled({ members }: Dispatcher, source: string, group: string | undefined): Generator<Problem> {
+function* stalled({ members }: Dispatcher, source: string, group: string | undefined): Generator<AlarmCause> {
   for (const { isOverdue, request } of members.all) {
     if (!isOverdue) continue
     const names = { ...clientNames(request.client), ...(group !== undefined && { group: shortened(group) }), source }

@@ -157,7 +157,7 @@ describe('limits', () => {
     const client = await RawClient.connect(broker, 5, { clientId: 'c' })
     for (const name of 'abc') await client.subscribe(`$queue/${name}/#`, 1)
     expect(await textsAt(broker)).toEqual([
-      'limits.clientQueues has refused 2 requests, the last one of anonymous clients',
+      'anonymous clients reached limits.clientQueues or a share of it 2 times, so requests were refused',
     ])
   })
 })

@@ -16,11 +16,11 @@ export const persistent = { clean: false, properties: { sessionExpiryInterval: 8
 
 /** Returns a function that moves the clocks of all brokers forward, until the test ends. */
 export function useClock(): (seconds: number) => void {
-  const { now, wall } = { ...clock }
+  const real = { ...clock }
   let aheadMs = 0
-  Object.assign(clock, { now: () => now() + aheadMs, wall: () => wall() + aheadMs })
+  Object.assign(clock, { now: () => real.now() + aheadMs, wall: () => real.wall() + aheadMs })
   onTestFinished(() => {
-    Object.assign(clock, { now, wall })
+    Object.assign(clock, real)
     vi.restoreAllMocks()
   })
   return (seconds) => void (aheadMs += seconds * 1000)
