@@ -108,8 +108,12 @@ export interface GodwitBroker extends AdminMethods {
   readonly listeners: readonly { readonly url: string }[]
   /** Number of connected clients. */
   readonly clients: number
-  /** Publishes as the broker itself, without permission checks. @throws MqttError for an invalid topic. */
-  publish(message: PublishOptions): void
+  /**
+   * Publishes as the broker itself, without permission checks.
+   * @returns false if it is refused: a queue or the disk is full, or the queue or stream in its topic does not exist
+   * @throws MqttError for an invalid topic
+   */
+  publish(message: PublishOptions): boolean
   /** Adds a listener for an event. @returns a function that removes it */
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void
   /** Closes the listeners, disconnects all clients and closes the store. */

@@ -14,6 +14,9 @@ import { TopicLines } from './topic-lines.ts'
 // accepted, and messages that may not be read are not delivered. `#` begins a comment only at the start of a line.
 // There are no quotes. After an access type, spaces belong to the topic. Tabs do not separate words.
 //
+// Queues and streams, which Mosquitto does not have, need a line that allows reading `$queue/NAME` or `$stream/NAME`, and a
+// consumer group one for `$share/GROUP/$stream/NAME`.
+//
 // One difference is stricter: a pattern that allows something does not apply to a client whose id or user name contains
 // a slash, or begins with "$" where the topic begins. Patterns that deny do apply.
 
@@ -57,7 +60,7 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
       if (keyword === 'user') user = userOf(rest)
       else if (keyword === 'topic') topics.add({ user, text: line, number: at, ...accessOf(rest) })
       else if (keyword === 'pattern') patterns.push(patternLine(rest, { source, line: at }, line))
-      else throw new Error(`a line begins with topic, pattern or user, not with ${JSON.stringify(keyword)}`)
+      else throw new Error(`a line begins with topic, pattern or user${notWith(keyword)}`)
     } catch (fault) {
       isValid = false
       problems.push({ line: at, message: (fault as Error).message })
@@ -65,6 +68,11 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
   }
   if (!isValid) return undefined
   return { stages: [topics, yield* RuleStage.of(patterns)], always: Act.subscribe | Act.shared }
+}
+
+/** Only a plain word is quoted: the file may be a password file that was named by mistake. */
+function notWith(keyword: string): string {
+  return /^[a-z]{1,12}$/i.test(keyword) ? `, not with "${keyword}"` : ''
 }
 
 function patternLine(rest: string, place: Statement['place'], text: string): Statement {

@@ -1,6 +1,14 @@
 import { isUsable, type Subject } from './placeholders.ts'
 import { RequestedTopic } from './rule-tree.ts'
-import { Act, type Action, type Policy, type RulePlace, type Statement, unusable } from './rules.ts'
+import {
+  Act,
+  type Action,
+  allowsEverySubscription,
+  type Policy,
+  type RulePlace,
+  type Statement,
+  unusable,
+} from './rules.ts'
 
 /** Why an action is allowed or denied. */
 export interface RuleExplanation {
@@ -36,6 +44,28 @@ export function explain(policies: readonly Policy[], subject: Subject, action: A
     }
   const always = policies.some((policy) => (policy.always & Act[action]) !== 0)
   return { action, allowed: always, rule: undefined, why: always ? alwaysSubscribes : 'no rule allows it' }
+}
+
+/** Explains `ClientPermissions.mayConsume`. */
+export function explainConsuming(
+  policies: readonly Policy[],
+  subject: Subject,
+  filter: string,
+  group: string | undefined,
+): RuleExplanation[] {
+  const actions: Action[] = group === undefined ? ['subscribe'] : ['subscribe', 'shared']
+  const files = policies.filter(allowsEverySubscription)
+  if (files.length === 0) return actions.map((action) => explain(policies, subject, action, filter))
+  const rules = policies.filter((policy) => !files.includes(policy))
+  const line = group === undefined ? filter : `$share/${group}/${filter}`
+  const ofAddress = explain(files, subject, 'receive', filter)
+  const ofFile = ofAddress.rule?.allows === false ? ofAddress : explain(files, subject, 'receive', line)
+  return actions.map((action) => {
+    const found = [explain(rules, subject, action, filter), ofFile].filter(({ rule }) => rule !== undefined)
+    const decisive = found.find(({ allowed }) => !allowed) ?? found[0]
+    const why = `no rule allows it: an acl_file needs a line such as "topic read ${line}"`
+    return { ...(decisive ?? { allowed: false, rule: undefined, why }), action }
+  })
 }
 
 /** The statement of a policy that decides about the action. */

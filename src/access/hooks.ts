@@ -21,6 +21,8 @@ export interface PublishRequest {
   readonly retain: boolean
   /** True for a will. It is checked when the client connects and when the will is published. */
   readonly will: boolean
+  /** Set when a delayed message is due, or a transaction is committed: it was allowed once, and its client may be gone. */
+  readonly stored?: true
 }
 
 export interface SubscribeRequest {

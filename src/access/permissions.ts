@@ -1,13 +1,27 @@
+import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic, TopicFilter } from '../mqtt/topic.ts'
 import { Decisions } from './decisions.ts'
 import type { Identity } from './identity.ts'
 import type { Pattern, Subject } from './placeholders.ts'
 import { RequestedTopic } from './rule-tree.ts'
-import { Act, compileRules, everyAction, granted, type Policy, type Statement, unusable, verdict } from './rules.ts'
+import {
+  Act,
+  allowsEverySubscription,
+  compileRules,
+  everyAction,
+  granted,
+  type Policy,
+  type Statement,
+  unusable,
+  verdict,
+} from './rules.ts'
 
 /** The parts of an identity that permissions depend on. */
-export type Holder = Pick<Identity, 'user' | 'groups' | 'permissions'> & Partial<Pick<Identity, 'source'>>
+export interface Holder extends Pick<Identity, 'user' | 'groups' | 'permissions'>, Partial<Pick<Identity, 'source'>> {
+  /** Instead of `permissions`, for one stored message: the actions (bits of `Act`) that they allowed on its topics. */
+  readonly granted?: number
+}
 
 export interface PermissionEffects {
   /** A rule has no effect for this client, because its id or user name cannot be inserted into the rule's topics. */
@@ -55,7 +69,8 @@ export class Permissions {
 
   /** As `for`, but undefined when the client has no restrictions. */
   limiting(identity: Holder | undefined, clientId: string): ClientPermissions | undefined {
-    if (this.#policies.length === 0 && identity?.permissions === undefined) return undefined
+    if (this.#policies.length === 0 && identity?.permissions === undefined && identity?.granted === undefined)
+      return undefined
     return this.for(identity, clientId)
   }
 
@@ -63,6 +78,7 @@ export class Permissions {
   for(identity: Holder | undefined, clientId: string): ClientPermissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
     const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
+    if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
     const hasExternalRules = identity?.source === 'jwt' || identity?.source === 'http'
     return new ClientPermissions(this, subject, own, hasExternalRules)
   }
@@ -142,10 +158,40 @@ export class ClientPermissions {
     return (this.#granted(new RequestedTopic(clientFilter(filter))) & wanted) === wanted
   }
 
+  /** Whether a rule explicitly denies one of these actions on a topic, or on all topics of a filter. */
+  denies(actions: number, topic: string): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    return ((this.#verdicts(new RequestedTopic(topic)) >> 8) & actions) !== 0
+  }
+
+  /**
+   * As `mayFilter`, for the address of a queue or stream, or the filter that creates one. Such a subscription takes messages from
+   * others, or disk space, so an `acl_file` must have a line for it.
+   */
+  mayConsume(filter: string, group: string | undefined): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    if (this.#policies.length === 0) return true
+    const requested = new RequestedTopic(filter)
+    const wanted = Act.subscribe | (group === undefined ? 0 : Act.shared)
+    let verdicts = 0
+    for (const policy of this.#policies)
+      verdicts |= allowsEverySubscription(policy)
+        ? this.#verdictByReading(policy, filter, group)
+        : verdict(policy, this.#subject, requested)
+    return (granted(verdicts) & wanted) === wanted
+  }
+
+  /** The actions that the rules of its token or HTTP hook allow on a topic; undefined: it has none. */
+  ownActions(topic: Topic): number | undefined {
+    const [own] = this.#own
+    return own && granted(verdict(own, this.#subject, this.#all.requested(topic)))
+  }
+
   /** Whether all messages that match the filter are allowed. If so, they need no checks until the next reload. */
   receivesAll(filter: TopicFilter): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
     if (this.#policies.length === 0) return true
+    if (isAboutDeadLetters(clientFilter(filter))) return false
     const requested = new RequestedTopic(clientFilter(filter))
     let allowed = false
     for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
@@ -156,15 +202,37 @@ export class ClientPermissions {
   }
 
   #decide(topic: Topic): number {
-    const bits = this.#policies.length === 0 ? everyAction : this.#granted(this.#all.requested(topic))
+    let bits = this.#policies.length === 0 ? everyAction : this.#granted(this.#all.requested(topic))
+    if ((bits & Act.receive) !== 0 && !this.#receivesOriginal(topic.shown)) bits &= ~Act.receive
     this.#decisions.keep(this.#number, topic, bits)
     return bits
   }
 
+  /** A dead letter has the payload of the lost message, so it needs the permission for that message too. */
+  #receivesOriginal(topic: string): boolean {
+    if (this.#policies.length === 0 || !isAboutDeadLetters(topic)) return true
+    const original = originalOf(topic)
+    if (original === '#') return this.receivesAll(original as TopicFilter)
+    return (this.#granted(new RequestedTopic(original)) & Act.receive) !== 0 && this.#receivesOriginal(original)
+  }
+
+  /** The verdict on subscribing, by the lines for reading. A group needs a line for `$share/GROUP/ADDRESS`. */
+  #verdictByReading(policy: Policy, filter: string, group: string | undefined): number {
+    const reading = (topic: string): number => verdict(policy, this.#subject, new RequestedTopic(topic))
+    const plain = reading(filter)
+    const bits = group === undefined ? plain : reading(`$share/${group}/${filter}`) | (plain & (Act.receive << 8))
+    const subscribing = Act.subscribe | Act.shared
+    return (bits & Act.receive ? subscribing : 0) | (bits & (Act.receive << 8) ? subscribing << 8 : 0)
+  }
+
   #granted(requested: RequestedTopic): number {
+    return granted(this.#verdicts(requested))
+  }
+
+  #verdicts(requested: RequestedTopic): number {
     let verdicts = 0
     for (const policy of this.#policies) verdicts |= verdict(policy, this.#subject, requested)
-    return granted(verdicts)
+    return verdicts
   }
 
   #renew(): void {

@@ -67,6 +67,11 @@ export interface Policy {
   readonly always: number
 }
 
+/** An `acl_file` has no rules for subscriptions: it only says which topics a client may read. */
+export function allowsEverySubscription({ always }: Policy): boolean {
+  return (always & Act.subscribe) !== 0
+}
+
 /**
  * Statements of equal priority; a denial wins. They are indexed by client and by topic, so that statements for others
  * cost no time.

@@ -1,10 +1,14 @@
 import { z } from 'zod'
 import { Slices } from '../access/steps.ts'
+import { invalidTopic, isReserved } from '../broker/admission/address.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
+import { MqttError, Reason } from '../mqtt/reason.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import type { Topic } from '../mqtt/topic.ts'
 import { type Lsn, type Store, whyFull } from '../store/port.ts'
 import { messageFields, RequestMessageReader, tenantName } from './messages.ts'
-import { AdminProblem, checkedBy } from './problem.ts'
+import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
 
 /** A message to publish, with its topic. */
 export const publication = z.strictObject({
@@ -38,7 +42,7 @@ export interface AcceptOptions {
   readonly skipInvalid: boolean
 }
 
-/** Publishes messages for operators. Permissions and limits of clients do not apply. */
+/** Publishes messages for operators. Permissions and rates of clients do not apply. */
 export class AdminPublishing {
   readonly #broker: Broker
   readonly #reader: RequestMessageReader
@@ -59,7 +63,7 @@ export class AdminPublishing {
   /**
    * Publishes a message.
    * @returns for `untilDurable`
-   * @throws AdminProblem when the disk is full, or a limit of retained messages is reached
+   * @throws AdminProblem when the disk or a queue is full, or a limit of retained messages is reached
    */
   publish(message: Message): Lsn {
     const { store, retained } = this.#broker.parts
@@ -67,13 +71,41 @@ export class AdminPublishing {
     const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
     if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
     const { next } = store
-    this.#broker.publishOwn(message)
+    const refused = this.#broker.admission.submit('admin', message)
+    if (refused?.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', refused.message)
+    if (refused) throw malformed(`topic: ${refused.message}`)
+    return store.next > next ? next : 0
+  }
+
+  /** Deletes a retained message. @returns for `untilDurable` @throws AdminProblem when the disk is full */
+  clearRetained(name: string): Lsn {
+    const { store, topics } = this.#broker.parts
+    if (store.full) throw storeFull(store)
+    const { next } = store
+    this.#broker.clearRetained(topics.named(name))
     return store.next > next ? next : 0
   }
 
   #read(value: unknown): Message | undefined {
     const { topic, tenant, retain, ...content } = checkedBy(publication, value)
-    return this.#reader.message(this.#reader.topic(topic, tenant), retain, content)
+    return this.#reader.message(this.#topic(topic, tenant), retain, content)
+  }
+
+  /** @throws AdminProblem for a topic that no client could publish to */
+  #topic(name: string, tenant: string | undefined): Topic {
+    const { admission, parts } = this.#broker
+    return parseField('topic', () => {
+      // With the prefix of a tenant, an empty topic would look valid.
+      const plain = parts.topics.named(name)
+      const sent = tenant === undefined ? plain : parts.topics.named(new TenantTopicPrefix(tenant).topic(name))
+      const address = admission.address('admin', sent)
+      if (address instanceof MqttError) throw address
+      if (isReserved(address.topic, false, tenant !== undefined))
+        throw invalidTopic(`${JSON.stringify(name)} belongs to the broker`)
+      const missing = admission.missingSource(address)
+      if (missing) throw missing
+      return sent
+    })
   }
 }
 

@@ -3,7 +3,6 @@ import type { Broker } from '../broker/broker.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter, type QoS, type TopicFilter } from '../mqtt/topic.ts'
-import { clearingMessage } from '../retain/tombstones.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
 import type { PackedRetained } from '../store/records/packed-message.ts'
@@ -137,7 +136,7 @@ export class RetainedAdmin {
   }
 
   #clear({ name }: PackedRetained): Lsn {
-    return this.#publishing.publish(clearingMessage(this.#broker.parts.topics.named(name), undefined))
+    return this.#publishing.clearRetained(name)
   }
 
   #find(topic: string, tenant: string | undefined): PackedRetained {

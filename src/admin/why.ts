@@ -1,11 +1,15 @@
 import { explain } from '../access/explain.ts'
 import { ClientPermissions } from '../access/permissions.ts'
-import type { Action } from '../access/rules.ts'
+import { addressed } from '../broker/admission/admission.ts'
+import type { Address } from '../broker/admission/address.ts'
+import { publishActions, publishDenial } from '../broker/admission/permission-checks.ts'
+import { explainPublishing } from '../broker/admission/rule-test.ts'
 import type { Broker } from '../broker/broker.ts'
 import { durabilityClass } from '../broker/durability.ts'
 import type { Limits } from '../broker/limits.ts'
-import { isReserved, reservedTopic, retaining } from '../broker/publishing.ts'
+import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'
+import { MqttError } from '../mqtt/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
 import { parseSourceFilter } from '../queues/address.ts'
 import type { Delivery } from '../routing/delivery.ts'
@@ -56,7 +60,10 @@ export function explainDelivery(
   const session = sessionOf(broker, clientId, tenant)
   const publisher =
     possible.from === undefined ? undefined : findSession(broker, possible.from, tenantOf(session.clientId))
-  const message = messageOf(broker, session, publisher, possible)
+  const sent = messageOf(broker, session, publisher, possible)
+  // The client gets a delayed or half message under its final topic.
+  const address = broker.admission.address('publish', sent.topic)
+  const message = address instanceof MqttError ? sent : addressed(sent, address)
   const checks = [...deliveryChecks(broker, session, message, possible.from === clientId)]
   return { checks, recent: recentMessages(broker, session, message.topic.shown) }
 }
@@ -89,16 +96,21 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       found: `its packet exceeds ${limits.packetBytes} bytes`,
       change: 'raise limits.packetBytes',
     }
-  if (isReserved(topic, retain, tenant?.topicPrefix))
-    yield { check: 'publish', result: 'no', found: reservedTopic.message }
-  else yield permission(publisher, message, retain ? ['publish', 'retain'] : ['publish'])
+  const address = broker.admission.address('publish', topic)
+  if (address instanceof MqttError) return yield { check: 'publish', result: 'no', found: address.message }
+  yield publishPermission(publisher, address, retain)
+  const missing = broker.admission.missingSource(address)
+  if (missing)
+    yield { check: 'publish', result: 'no', found: missing.message, change: 'create it, or correct the topic' }
   if (hooks.authorizePublish)
     yield {
       check: 'publish',
       result: 'note',
       found: 'the host program decides about each message, which cannot be predicted',
     }
-  yield* roomChecks(broker, publisher, message)
+  if (address.kind === 'delayed') yield* delayChecks(broker, publisher, message)
+  else if (address.kind === 'plain') yield* roomChecks(broker, publisher, message)
+  if (address.kind !== 'plain') return
   const refusal = retain && payloadLength > 0 ? retained.refusal(message, tenant?.limits.retained) : undefined
   if (refusal)
     yield {
@@ -132,22 +144,53 @@ function* roomChecks(broker: Broker, publisher: Session, message: Message): Gene
   yield { check: 'room', result: 'no', found, change: `raise limits.${limit} (${limits[limit]}), or purge the queue` }
 }
 
-function permission(session: Session, { topic, retain }: Message, actions: readonly Action[]): Check {
-  const check = actions[0] === 'receive' ? 'receive' : 'publish'
-  const { rights } = session
-  if (rights === undefined) return { check, result: 'ok', found: 'there are no rules for it' }
-  const isAllowed =
-    check === 'receive'
-      ? session.mayReceive(topic)
-      : rights.publishes(topic) && (!retain || rights.may(retaining, topic))
-  if (!(rights instanceof ClientPermissions))
-    return { check, result: isAllowed ? 'ok' : 'no', found: 'its permissions are not known before its next log-in' }
-  const { policies, subject } = rights.basis
-  const decisions = actions.map((action) => explain(policies, subject, action, topic.shown))
+function* delayChecks({ parts }: Broker, { owner }: Session, message: Message): Generator<Check, void, void> {
+  const why = parts.delayed.refusalFor(message, owner)
+  if (why !== undefined) yield { check: 'room', result: 'no', found: why }
+}
+
+const beforeLogIn = 'its permissions are not known before its next log-in'
+
+function publishPermission(session: Session, address: Address, retain: boolean): Check {
+  const { rights, tenant } = session
+  const permitted = { rights, hasTenant: tenant !== undefined }
+  const actions = publishActions(retain, false)
+  const denial = publishDenial(permitted, address, actions)
+  const check = 'publish'
+  if (rights === undefined)
+    return { check, result: denial ? 'no' : 'ok', found: denial?.message ?? 'there are no rules for it' }
+  if (!(rights instanceof ClientPermissions)) return { check, result: denial ? 'no' : 'ok', found: beforeLogIn }
+  const { decisions } = explainPublishing({ ...permitted, ...rights.basis }, address, actions)
   const { action, why } = decisions.find(({ allowed }) => !allowed) ?? decisions[0]!
-  if (isAllowed) return { check, result: 'ok', found: why }
-  const change = `allow ${action} on ${topic.shown} for ${clientIdOf(session.clientId)}`
-  return { check, result: 'no', found: `${action} is not permitted: ${why}`, change }
+  return denial ? notPermitted(session, action, address.topic.shown, why) : { check, result: 'ok', found: why }
+}
+
+function receivePermission(session: Session, { topic }: Message): Check {
+  const { rights } = session
+  const check = 'receive'
+  if (rights === undefined) return { check, result: 'ok', found: 'there are no rules for it' }
+  if (!(rights instanceof ClientPermissions)) return { check, result: 'ok', found: beforeLogIn }
+  const { policies, subject } = rights.basis
+  const { allowed, why } = explain(policies, subject, 'receive', topic.shown)
+  if (rights.receives(topic)) return { check, result: 'ok', found: why }
+  if (!allowed || !isAboutDeadLetters(topic.shown)) return notPermitted(session, 'receive', topic.shown, why)
+  const original = originalOf(topic.shown)
+  return notPermitted(
+    session,
+    'receive',
+    original,
+    `on the original topic, ${explain(policies, subject, 'receive', original).why}`,
+  )
+}
+
+function notPermitted({ clientId }: Session, action: string, topic: string, why: string): Check {
+  const change = `allow ${action} on ${topic} for ${clientIdOf(clientId)}`
+  return {
+    check: action === 'receive' ? 'receive' : 'publish',
+    result: 'no',
+    found: `${action} is not permitted: ${why}`,
+    change,
+  }
 }
 
 // ── the subscriber ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -175,7 +218,7 @@ function* deliveryChecks(
   const own = picked.find(({ next }) => next?.subscriber === session)?.next
   if (plain !== undefined && delivery === undefined && own === undefined)
     yield { check: 'subscriptions', result: 'no', found: 'it is its own message, and the subscription has No Local' }
-  yield permission(session, message, ['receive'])
+  yield receivePermission(session, message)
   const isElsewhere = delivery === undefined && own === undefined
   for (const { group, next } of picked) {
     const isOnly = delivery === undefined && next?.subscriber === session
@@ -193,7 +236,7 @@ function unsubscribedChecks(broker: Broker, session: Session, message: Message):
   const consumed = [...subscriptions.keys()].flatMap(
     (filter) => consumerCheck(broker.sources, filter, topic.name) ?? [],
   )
-  if (consumed.length > 0) return [...consumed, permission(session, message, ['receive'])]
+  if (consumed.length > 0) return [...consumed, receivePermission(session, message)]
   const count = subscriptions.size
   const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
   return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]

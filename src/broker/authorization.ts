@@ -1,7 +1,8 @@
 import { ClientPermissions, type Holder, Permissions } from '../access/permissions.ts'
 import type { Policy } from '../access/rules.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
+import type { StoredPublisher } from '../queues/stored-publisher.ts'
+import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Client } from './client.ts'
@@ -13,6 +14,8 @@ export interface PolicySet {
   readonly policies: readonly Policy[]
   /** Whose permissions a user has who is not connected; undefined: they may depend on the next log-in. */
   named(user: string): Holder | undefined
+  /** Whether a users or password file has this user, with this tenant. Default: there are no such files. */
+  lists?(user: string, tenant: string | undefined): boolean
 }
 
 export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
@@ -33,6 +36,7 @@ const sessionsPerTick = 1000
  *
  *   log-in                ─▶ of(client)         by its identity, with the rules of its token
  *   restart, other node   ─▶ #ofOffline         by user name: as the files say, else nothing until the next log-in
+ *   stored message        ─▶ ofStored           as the files say, else with the groups and rules of its log-in
  *   reload                ─▶ renewed            on first use, and in the following ticks for all other sessions
  */
 export class SessionPermissions {
@@ -66,6 +70,19 @@ export class SessionPermissions {
     return holder === undefined ? untilLogIn : this.#permissions.limiting(holder, clientId)
   }
 
+  lists(user: string, tenant: string | undefined): boolean {
+    return this.#policySet.lists?.(user, tenant) === true
+  }
+
+  ofStored({ client, username: user, verifiedBy, groups = [], granted }: StoredPublisher): Rights | undefined {
+    const clientId = clientIdOf(client)
+    if (user === undefined || verifiedBy === undefined) return this.#permissions.limiting(undefined, clientId)
+    if (verifiedBy === 'other')
+      return this.#permissions.limiting({ user, groups, ...(granted !== undefined && { granted }) }, clientId)
+    if (!this.lists(user, tenantOf(client))) return untilLogIn
+    return this.#permissions.limiting(this.#policySet.named(user), clientId)
+  }
+
   reload(policySet: PolicySet, sessions: Iterable<Session>): void {
     this.#policySet = policySet
     this.#permissions.reload(policySet.policies)
@@ -82,10 +99,12 @@ export class SessionPermissions {
   }
 }
 
-/** The will is not published. Queued messages are checked again after the log-in. */
+/** For a user who is in no file. Nothing is published for it. Queued messages are checked again after the log-in. */
 const untilLogIn: Rights = {
   may: () => false,
   mayFilter: () => false,
+  mayConsume: () => false,
+  denies: () => false,
   publishes: () => false,
   receives: () => true,
   receivesAll: () => true,

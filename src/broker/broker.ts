@@ -26,6 +26,7 @@ import type { SessionEffects } from '../sessions/session-context.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, Recovered, RecoveredSession, StateSource } from '../store/port.ts'
+import type { Admission } from './admission/admission.ts'
 import { ClientAuthentication, type LogInCounts } from './authentication.ts'
 import type { PolicySet } from './authorization.ts'
 import type { Client } from './client.ts'
@@ -86,6 +87,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /** Queues and streams, and their consumers. */
   readonly sources: Sources
   readonly consuming: Consuming
+  readonly admission: Admission
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
@@ -126,10 +128,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     }
     const authentication = (this.#authentication = new ClientAuthentication(parts))
     const publishing = (this.#publishing = new Publishing(parts))
-    parts.delayed.publish = parts.deadLetters.publish = (message) => publishing.inject(message)
+    const admission = (this.admission = publishing.admission)
+    parts.deadLetters.publish = (message) => void admission.submit('dead-letter', message)
     parts.deadLetters.policy = options.deadLetters
-    const wills = (this.#wills = new Wills({ ...parts, publishing }))
-    this.sources = new Sources(parts, options.sources)
+    const wills = (this.#wills = new Wills(parts, publishing))
+    const sources = (this.sources = new Sources(parts, options.sources))
+    admission.hasSource = (address) => sources.configured.has(address) || sources.directory.nodesOf(address).length > 0
     const consuming = (this.consuming = new Consuming(parts, this.sources))
     this.#subscribing = new Subscribing(parts, consuming)
     this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, consuming })
@@ -137,7 +141,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
     this.#sys = new SysTopics((topic, payload) =>
-      this.#inject({ topic, payload: Buffer.from(payload), qos: 0, retain: true }, 'memory'),
+      publishing.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
     )
     store.setStateSource(this.#stateSource())
     parts.cluster.setBroker(this)
@@ -361,30 +365,29 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /**
    * Publishes a message of the host program. Permissions do not apply.
+   * @returns false if it is refused because a recipient or the disk has no room
    * @throws MqttError 0x90 for an invalid topic, and for a topic of a tenant that its clients cannot have
    */
-  inject(own: OwnMessage): void {
-    const { name, hiddenBytes, shown } = this.#context.topics.named(own.topic)
-    // A filter "#" of the tenant would match such topics.
+  inject({ topic, payload, qos, retain }: OwnMessage): boolean {
+    const message = new Message(this.#context.topics.named(topic), qos, retain, payload).keep()
+    const address = this.admission.address('library', message.topic)
+    if (address instanceof MqttError) throw address
+    const { name, hiddenBytes, shown } = address.topic
     if (isTenantTopic(name) && (hiddenBytes === 0 || shown === '' || shown.startsWith('$')))
       throw new MqttError(
         Reason.topicNameInvalid,
         'MQTT-4.7.2-1',
         'a tenant has no topics that are empty or begin with "$"',
       )
-    this.#inject(own, undefined)
+    const refusal = this.admission.submit('library', message)
+    if (refusal === undefined) return true
+    this.#publishing.refusals.refuseLater('library', { client: '', username: undefined }, message, refusal)
+    return false
   }
 
-  /** Publishes a message whose topic was checked. Permissions do not apply. */
-  publishOwn(message: Message): void {
-    this.#publishing.inject(message.keep())
-  }
-
-  #inject(own: OwnMessage, durability: Durability | undefined): void {
-    const topic = this.#context.topics.named(own.topic)
-    const { qos, retain, payload } = own
-    const message = new Message(topic, qos, retain, payload)
-    this.#publishing.inject(message.keep(), durability)
+  /** Deletes a retained message as clients do it, with an empty one. Earlier releases could retain any topic. */
+  clearRetained(topic: Topic): void {
+    this.#publishing.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
   }
 
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {

@@ -137,8 +137,18 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
   })
   const { entryPages } = options
   const sessions = new Sessions({ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel })
+  retained.share(sessions.quotas, limits)
   const stored = new StoredSessions()
-  const delayed = new DelayedMessages({ queues: sessions, stored, topics, wheel, clock, limits, tenants })
+  const delayed = new DelayedMessages({
+    queues: sessions,
+    stored,
+    topics,
+    wheel,
+    clock,
+    limits,
+    tenants,
+    quotas: sessions.quotas,
+  })
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })

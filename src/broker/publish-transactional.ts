@@ -1,16 +1,16 @@
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties } from '../mqtt/message-properties.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { Topic } from '../mqtt/topic.ts'
 import { withTopic } from '../queues/delayed.ts'
-import { isDelayed } from '../queues/delayed-topic.ts'
 import type { AddReceipt } from '../queues/receipts.ts'
 import { ClusterTransactions } from '../queues/transactions/cluster-transactions.ts'
 import { LocalTransactions } from '../queues/transactions/local-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from '../queues/transactions/requests.ts'
-import { isTransactional, maxIdBytes, parseTransactional } from '../queues/transactions/topic.ts'
+import { parseTransactional } from '../queues/transactions/topic.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
+import { type Address, isTransactionId } from './admission/address.ts'
+import { addressed } from './admission/admission.ts'
 import { type Client, holdWhileConnected } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import type { PublishOnce } from './publish-once.ts'
@@ -24,14 +24,14 @@ interface Received {
   readonly request: TransactionRequest
 }
 
+type Producer = Pick<TransactionRequest, 'client' | 'scope'>
+
 const error = (reason: Reason, text: string): MqttError => new MqttError(reason, 'godwit', text)
-const wrongTopic = error(
-  Reason.topicNameInvalid,
-  `a transaction has the topics $tx/ID/TOPIC, $tx/ID/$commit and $tx/ID/$abort, with an ID of 1 to ${maxIdBytes} bytes`,
-)
-const nested = error(Reason.topicNameInvalid, 'topics in a transaction cannot begin with $tx or $delayed')
 const wrongCount = error(Reason.payloadFormatInvalid, 'the payload of $commit must be empty or the number of messages')
-const unavailable = error(Reason.unspecifiedError, 'a node that may have the transaction does not answer: try again')
+const unavailable = error(
+  Reason.unspecifiedError,
+  'a hook, or a node that may have the transaction, does not answer: try again',
+)
 const failures = new Map<TransactionOutcome, MqttError>([
   [TransactionOutcome.unknown, error(Reason.implementationError, 'the transaction is not known')],
   [TransactionOutcome.committed, error(Reason.implementationError, 'the transaction is already committed')],
@@ -48,6 +48,7 @@ const failures = new Map<TransactionOutcome, MqttError>([
     TransactionOutcome.noRoom,
     error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
   ],
+  [TransactionOutcome.forbidden, error(Reason.notAuthorized, 'aborted: a message may no longer be published')],
   [
     TransactionOutcome.tooMany,
     error(Reason.quotaExceeded, 'aborted: limits.transactions or limits.transactionsPerUser is reached'),
@@ -60,7 +61,7 @@ const failures = new Map<TransactionOutcome, MqttError>([
     TransactionOutcome.storeFull,
     error(
       Reason.quotaExceeded,
-      'aborted: the disk is full, the replica is not reachable, or limits.queueBytesTotal is reached',
+      'aborted: the disk is full, the replica is not reachable, or the share of limits.transactionBytesTotal is used up',
     ),
   ],
 ])
@@ -85,54 +86,59 @@ export class PublishTransactional {
     this.#local = new LocalTransactions({
       ...parts,
       queues: parts.sessions,
+      quotas: parts.sessions.quotas,
       deduplication: once.deduplication,
-
-      hasRoomFor: (message) => !store.full && steps.refusal(message, undefined) === undefined,
-      publish: (message, client, addReceipt) => this.#deliver(message, client, addReceipt),
-      inject: (message) => steps.inject(message),
+      authorize: (origin, publisher, message, then) =>
+        steps.admission.authorizeStored(origin, publisher, message, then),
+      hasRoomFor: (half, producer) =>
+        !store.full && steps.refusal(this.#sentBy(half, producer), undefined) === undefined,
+      publish: (half, producer, addReceipt) => this.#deliver(half, producer, addReceipt),
+      sendCheck: (message) => void steps.admission.submit('tx-check', message),
     })
     this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })
   }
 
-  /** @param refused the packet is refused already, which may abort its transaction */
-  publish(from: Client, message: Message, packetId: number, refused?: MqttError): void {
-    const { prefix, id, rest } = parseTransactional(message.topic)
+  /** @param address an error: the packet is refused already, which may abort its transaction */
+  publish(from: Client, message: Message, packetId: number, address: Address | MqttError): void {
+    const { admission } = this.#steps
+    const { id, rest } = parseTransactional(message.topic)
     const action = decisions.get(rest) ?? Action.add
     const producer = { scope: this.#once.scopeOf(from), client: from.session!.clientId }
     const request = { action, id, ...producer, count: 0, checkTopic: '', message: undefined }
     const received = { from, message, packetId, request }
-    if (id === '' || Buffer.byteLength(id) > maxIdBytes) return this.#refuse(received, wrongTopic)
-    if (action !== Action.add) return refused ? this.#refuse(received, refused) : this.#decide(received)
-    if (refused || rest === '') return this.#fail(received, refused ?? wrongTopic)
-    this.#authorize(received, prefix, rest)
-  }
-
-  /** The client needs the permission for the topic of the message, and for its response topic, which gets the checks. */
-  #authorize(received: Received, prefix: string, name: string): void {
-    const { from, message, request } = received
-    const responseTopic = decodeMessageProperties(message.properties)?.responseTopic
-    const topic = this.#topic(prefix + name)
-    const checkTopic = responseTopic === undefined ? undefined : this.#topic(prefix + responseTopic)
-    if (topic instanceof MqttError) return this.#fail(received, topic)
-    if (checkTopic instanceof MqttError) return this.#fail(received, checkTopic)
-    const half = withTopic(message, topic, message.expiresAtMs)
-    const add = (): void =>
-      this.#add({ ...received, request: { ...request, message: half, checkTopic: checkTopic?.name ?? '' } })
-    this.#steps.authorize(from, half, (denied) => {
+    const isHalf = action === Action.add && isTransactionId(id)
+    if (address instanceof MqttError) return isHalf ? this.#fail(received, address) : this.#refuse(received, address)
+    const half = addressed(message, address)
+    admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
+      if (!isHalf) return denied ? this.#refuse(received, denied) : this.#decide(received)
       if (denied) return this.#fail({ ...received, message: half }, denied)
-      if (checkTopic === undefined) return add()
-      const id = Buffer.from(request.id)
-      const check = new Message(checkTopic, 1, false, id)
-      this.#steps.authorize(from, check, (fault) =>
-        fault ? this.#fail(received, error(fault.reason, `response topic: ${fault.message}`)) : add(),
-      )
+      const publisher = JSON.stringify(admission.publishers.remember(from, half.topic))
+      this.#authorizeChecks({ ...received, request: { ...request, message: half, publisher } })
     })
   }
 
-  #topic(name: string): Topic | MqttError {
+  /** The checks go to the response topic, so the client needs the permission to publish there. */
+  #authorizeChecks(received: Received): void {
+    const { admission } = this.#steps
+    const { from, message, request } = received
+    const responseTopic = decodeMessageProperties(message.properties)?.responseTopic
+    if (responseTopic === undefined) return this.#add(received)
+    const fail = ({ reason, message }: MqttError): void =>
+      this.#fail(received, error(reason, `response topic: ${message}`))
+    const address = this.#checkAddress(message.topic.tenantPrefix + responseTopic)
+    if (address instanceof MqttError) return fail(address)
+    const { topic } = address
+    const check = new Message(topic, 1, false, Buffer.from(request.id))
+    admission.authorize('publish', admission.publishers.connected(from), address, check, (denied) => {
+      if (denied) return fail(denied)
+      const checkPublisher = JSON.stringify(admission.publishers.remember(from, topic))
+      this.#add({ ...received, request: { ...request, checkTopic: topic.name, checkPublisher } })
+    })
+  }
+
+  #checkAddress(name: string): Address | MqttError {
     try {
-      const topic = this.#parts.topics.named(name)
-      return isDelayed(topic) || isTransactional(topic) ? nested : topic
+      return this.#steps.admission.address('tx-check', this.#parts.topics.named(name))
     } catch (fault) {
       if (fault instanceof MqttError) return fault
       throw fault
@@ -203,7 +209,7 @@ export class PublishTransactional {
     )
   }
 
-  /** A 3.x client gets an acknowledgement only if its commit will fail. Otherwise its connection is closed. */
+  /** A 3.x client gets an acknowledgement only if its commit will fail, and its address is valid. Otherwise its connection is closed. */
   #refuse({ from, message, packetId, request }: Received, fault: MqttError, outcome?: TransactionOutcome): void {
     const { refusals } = this.#steps
     if (
@@ -215,14 +221,18 @@ export class PublishTransactional {
     else refusals.reject(from, message, packetId, fault.message, fault.reason)
   }
 
-  #deliver(half: Message, client: string, addReceipt: AddReceipt): Lsn {
-    const { sessions, tenants, observer } = this.#parts
-    const tenant = tenantOf(client)
-    // The limits of the tenant hold also when the session has ended or is on another node.
-    const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant) }
-    const message = withTopic(half, half.topic, half.expiresAtMs, publisher).keep()
-    observer.published?.(message, clientIdOf(client))
+  #deliver(half: Message, producer: Producer, addReceipt: AddReceipt): Lsn {
+    const message = this.#sentBy(half, producer).keep()
+    this.#parts.observer.published?.(message, clientIdOf(producer.client))
     return this.#steps.route(message, undefined, 0, addReceipt)
+  }
+
+  /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
+  #sentBy(half: Message, { client, scope }: Producer): Message {
+    const { sessions, tenants } = this.#parts
+    const tenant = tenantOf(client)
+    const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant), owner: scope }
+    return withTopic(half, half.topic, half.expiresAtMs, publisher)
   }
 }
 

@@ -1,22 +1,20 @@
-import { Act } from '../access/rules.ts'
 import type { Message } from '../mqtt/message.ts'
-import { isDelayed } from '../queues/delayed-topic.ts'
 import type { AddReceipt } from '../queues/receipts.ts'
 import { isTransactional } from '../queues/transactions/topic.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import type { Overflow, DeliveryOptions } from '../sessions/outbox-context.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
-import { type Client, clientInfo } from './client.ts'
+import { type Address, beginsWithDollar, isReserved as isReservedTopic } from './admission/address.ts'
+import { Admission, withoutBrokerProperties } from './admission/admission.ts'
+import { publishActions, publishDenial } from './admission/permission-checks.ts'
+import type { Client } from './client.ts'
 import type { ForwardedMessage, Forwarded } from './cluster-port.ts'
 import type { AckSender } from './ack-gate.ts'
 import { type DurabilityClass, durabilityClass, type DurabilityRules } from './durability.ts'
-import { notAllowed } from './authorization.ts'
 import type { BrokerParts } from './parts.ts'
 import { whenMatched } from './slow-match.ts'
 import { PublishDelayed } from './publish-delayed.ts'
@@ -41,6 +39,8 @@ export interface DurabilityPolicy {
  *                                                       └─ adds persistent sessions and queues to other nodes to the record
  */
 export class Publishing {
+  readonly admission: Admission
+  readonly refusals: PublishRefusals
   readonly #parts: BrokerParts
   /** Keeps V8 from removing the prefetch reads as dead code. */
   #prefetched = 0
@@ -58,7 +58,6 @@ export class Publishing {
   #isTracing = false
   /** For the last routed message. */
   #forwarded: Forwarded = notForwarded
-  readonly #refusals: PublishRefusals
   readonly #once: PublishOnce
   readonly #delayed: PublishDelayed
   readonly #transactional: PublishTransactional
@@ -75,7 +74,8 @@ export class Publishing {
       if (this.#slowed.length === 0 || parts.store.behind) return
       for (const client of this.#slowed.splice(0)) client.release()
     })
-    this.#refusals = new PublishRefusals(parts)
+    this.refusals = new PublishRefusals(parts)
+    this.admission = new Admission(parts, this, this.refusals)
     const steps = this.#steps()
     this.#once = new PublishOnce(parts, steps)
     this.#delayed = new PublishDelayed(parts, steps, this.#once)
@@ -83,19 +83,13 @@ export class Publishing {
   }
 
   #steps(): PublishSteps {
-    const { hooks, store, memory } = this.#parts
+    const { store, memory } = this.#parts
     return {
-      refusals: this.#refusals,
-      authorize: (from, message, then) => {
-        if (isReserved(message.topic, message.retain, from.topicPrefix)) return then(reservedTopic)
-        const forbidden = notPermitted(from, message)
-        if (forbidden === undefined && hooks.authorizePublish) this.#askHost(from, message, then)
-        else then(forbidden)
-      },
+      refusals: this.refusals,
+      admission: this.admission,
       refusal: (message, publisher) => this.refusal(message, publisher, 'fsync'),
       route: (message, from, packetId, addReceipt) =>
         this.#route(message, from?.session, packetId, 'fsync', addReceipt),
-      inject: (message) => this.inject(message),
       record: (from, message, packetId, durability, hasRecipients) =>
         this.#record(message, hasRecipients, false, from.session, packetId, durability, undefined),
       acknowledge: (from, message, packetId, durability, lsn, wait) => {
@@ -108,70 +102,67 @@ export class Publishing {
   }
 
   /** A client has sent PUBLISH. */
-  publish(from: Client, message: Message, packetId: number): void {
+  publish(from: Client, sent: Message, packetId: number): void {
     // A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10].
-    const before = message.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
-    const isWithinRate = from.allowance === undefined || from.allowance.admits(message)
+    const before = sent.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
+    const isWithinRate = from.allowance === undefined || from.allowance.admits(sent)
     if (before !== undefined) return this.#parts.gate.sendWhenDurable(from, before, pubrecAgain, packetId)
-    if (!isWithinRate) return this.#overRate(from, message, packetId)
-    if (message.topic.bytes[0] === dollar) {
-      if (isDelayed(message.topic)) return this.#delayed.publish(from, message, packetId)
-      if (isTransactional(message.topic)) return this.#transactional.publish(from, message, packetId)
-      if (isReserved(message.topic, message.retain, from.topicPrefix))
-        return this.#refusals.deny(from, message, packetId, reservedTopic)
-    }
-    const forbidden = notPermitted(from, message)
-    if (forbidden !== undefined) return this.#refusals.deny(from, message, packetId, forbidden)
-    if (this.#parts.tree.mayBeSlow(message.topic)) this.#matchFirst(from, message, packetId)
-    else if (this.#parts.hooks.authorizePublish) this.#authorize(from, message, packetId)
-    else this.#accept(from, message, packetId)
+    if (!isWithinRate) return this.#overRate(from, sent, packetId)
+    const message = sent.properties === undefined ? sent : withoutBrokerProperties(sent)
+    // The usual case, in which all that `Admission` checks is one cached permission.
+    const { tree, hooks } = this.#parts
+    const { topic } = message
+    if (
+      beginsWithDollar(topic, from.topicPrefix !== undefined) ||
+      hooks.authorizePublish !== undefined ||
+      tree.mayBeSlow(topic)
+    )
+      this.#admit(from, message, packetId)
+    else if (mayPublish(from.session!, message)) this.#accept(from, message, packetId)
+    else this.#deny(from, message, packetId)
   }
 
-  #matchFirst(from: Client, message: Message, packetId: number): void {
-    whenMatched(this.#parts, from, message.topic, () => {
-      // A reload may have changed the permissions meanwhile.
-      const denied = notPermitted(from, message)
-      if (denied) this.#refusals.deny(from, message, packetId, denied)
-      else if (!this.#parts.hooks.authorizePublish) this.#accept(from, message, packetId)
-      else this.#authorize(from, message, packetId)
-    })
+  #deny(from: Client, message: Message, packetId: number): void {
+    const permitted = { rights: from.session!.rights, hasTenant: from.topicPrefix !== undefined }
+    const denied = publishDenial(
+      permitted,
+      { kind: 'plain', topic: message.topic },
+      publishActions(message.retain, false),
+    )
+    this.refusals.deny(from, message, packetId, denied!)
+  }
+
+  #admit(from: Client, message: Message, packetId: number): void {
+    const address = this.admission.address('publish', message.topic)
+    if (isTransactional(message.topic)) this.#transactional.publish(from, message, packetId, address)
+    else if (address instanceof MqttError) this.refusals.deny(from, message, packetId, address)
+    else if (address.kind === 'delayed') this.#delayed.publish(from, message, packetId, address)
+    else if (this.#parts.tree.mayBeSlow(message.topic)) this.#matchFirst(from, message, packetId, address)
+    else this.#authorize(from, message, packetId, address)
+  }
+
+  #matchFirst(from: Client, message: Message, packetId: number, address: Address): void {
+    // A denied message is not worth the match.
+    if (!mayPublish(from.session!, message)) this.#deny(from, message, packetId)
+    else whenMatched(this.#parts, from, message.topic, () => this.#authorize(from, message, packetId, address))
   }
 
   #overRate(from: Client, message: Message, packetId: number): void {
     if (isTransactional(message.topic)) this.#transactional.publish(from, message, packetId, tooFast)
-    else this.#refusals.reject(from, message, packetId, tooFast.message, tooFast.reason)
+    else this.refusals.reject(from, message, packetId, tooFast.message, tooFast.reason)
   }
 
-  /** Separate from `publish`, which would otherwise allocate a context for this closure each time. */
-  #authorize(from: Client, message: Message, packetId: number): void {
-    this.#askHost(from, message, (denied) => {
-      if (denied !== undefined) this.#refusals.deny(from, message, packetId, denied)
+  #authorize(from: Client, message: Message, packetId: number, address: Address): void {
+    const { admission } = this
+    admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
+      if (denied !== undefined) this.refusals.deny(from, message, packetId, denied)
       else this.#accept(from, message, packetId)
     })
   }
 
-  #askHost(from: Client, message: Message, then: (denied: MqttError | undefined) => void): void {
-    const { hooks, hookRunner } = this.#parts
-    const request = {
-      topic: message.topic.name,
-      payload: message.payload(),
-      qos: message.qos,
-      retain: message.retain,
-      will: false,
-    }
-    hookRunner.run(
-      from,
-      () => hooks.authorizePublish!(clientInfo(from), request),
-      (verdict) => {
-        // A reload may have changed the permissions meanwhile.
-        then('denied' in verdict ? verdict.denied : notPermitted(from, message))
-      },
-    )
-  }
-
-  /** Publishes a message of the host program, a will or a `$SYS` topic. @param durability default: that of its topic */
-  inject(message: Message, durability?: Durability): void {
-    this.#route(message, undefined, 0, durability ?? this.durabilityOf(message.topic), undefined)
+  /** Routes a message that no connection waits for. It must have passed `Admission`, unless it is the broker's own. */
+  inject(message: Message, durability: Durability): void {
+    this.#route(message, undefined, 0, durability, undefined)
   }
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
@@ -254,9 +245,9 @@ export class Publishing {
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
     const durability = isStored ? this.#durability(message.topic, from.durability) : 'memory'
-    if (this.#full || limits.overflow === 'reject' || this.#clustered || fullQueues.any) {
+    if (this.#full || limits.overflow === 'reject' || this.#clustered || fullQueues.any || message.retain) {
       const why = this.refusal(message, session, durability)
-      if (why !== undefined) return this.#refusals.reject(from, message, packetId, why)
+      if (why !== undefined) return this.refusals.reject(from, message, packetId, why)
     }
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
@@ -465,9 +456,12 @@ export class Publishing {
     durability: Durability,
     isPublished = true,
   ): string | undefined {
-    const { tree, store, cluster, limits, warnings, fullQueues } = this.#parts
+    const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     const queue = fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name) : undefined
     if (queue !== undefined) return `${queue} is full`
+    const share =
+      message.retain && message.qos > 0 ? retained.shareRefusal(message, publisher?.owner, isPublished) : undefined
+    if (share !== undefined) return share
     const match = tree.match(message.topic)
     const why = this.#clustered && isPublished ? cluster.refusal(message, durability, match) : undefined
     if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
@@ -511,12 +505,10 @@ function deliver(message: Message, delivery: Delivery<Session>): boolean {
 const prefetchMinimum = 64
 const prefetchCount = 16
 
-export const retaining = Act.publish | Act.retain
+const retaining = publishActions(true, false)
 
-function notPermitted(from: Client, message: Message): MqttError | undefined {
-  const session = from.session!
-  if (!message.retain) return session.mayPublish(message.topic) ? undefined : notAllowed.publish
-  return session.rights?.may(retaining, message.topic) === false ? notAllowed.retain : undefined
+function mayPublish(session: Session, { topic, retain }: Message): boolean {
+  return retain ? session.rights?.may(retaining, topic) !== false : session.mayPublish(topic)
 }
 
 const tooFast = new MqttError(
@@ -569,24 +561,6 @@ function pubcomp(client: Client, packetId: number, reason: number): void {
   client.pubcomp(packetId, reason)
 }
 
-const dollar = 0x24
-export const reservedTopic = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'such topics belong to the broker')
-
-/** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$". */
-export function isReserved(
-  { name, wire }: Topic,
-  retain: boolean,
-  topicPrefix: TenantTopicPrefix | undefined,
-): boolean {
-  if (topicPrefix !== undefined) return wire[0] === dollar
-  return (
-    (isBelow(name, '$SYS') && !(retain && bridgeState.test(name))) || isBelow(name, '$share') || isTenantTopic(name)
-  )
-}
-
-/** Mosquitto's bridges publish their connection state here, and leave a will for it. */
-const bridgeState = /^\$SYS\/broker\/connection\/.+\/state$/
-
-function isBelow(topic: string, level: string): boolean {
-  return topic === level || topic.startsWith(`${level}/`)
+export function isReserved(topic: Topic, retain: boolean, prefix: object | undefined): boolean {
+  return isReservedTopic(topic, retain, prefix !== undefined)
 }

@@ -1,8 +1,11 @@
 import type { Identity } from '../access/identity.ts'
 import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
+import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
+import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
+import { subscribeDenial } from './admission/permission-checks.ts'
 import { type PolicySet, SessionPermissions } from './authorization.ts'
 import { type Client, lacksLogIn } from './client.ts'
 import type { BrokerParts } from './parts.ts'
@@ -74,9 +77,11 @@ function refusedSubscriptions(session: Session, permissions: SessionPermissions)
   if (afterReload === undefined) return 0
   let refused = 0
   for (const text of session.subscriptions.keys()) {
-    const { filter, group } = parseFilter(text)
-    const isShared = group !== undefined
-    if ((current?.mayFilter(filter, isShared) ?? true) && !afterReload.mayFilter(filter, isShared)) refused++
+    const parsed = parseFilter(text)
+    const asSent = { ...parsed, filter: clientFilter(parsed.filter) }
+    const isAllowed = (rights: Rights | undefined): boolean =>
+      subscribeDenial({ rights, hasTenant: session.tenant !== undefined }, asSent) === undefined
+    if (isAllowed(current) && !isAllowed(afterReload)) refused++
   }
   return refused
 }

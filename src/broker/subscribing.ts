@@ -1,7 +1,6 @@
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
-import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { isTenantTopic } from '../mqtt/tenant-name.ts'
+import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
 import { parseSourceFilter } from '../queues/address.ts'
 import type { StreamStart } from '../queues/consumer.ts'
@@ -12,7 +11,7 @@ import type { Session } from '../sessions/session.ts'
 import { type Lsn, whyFull } from '../store/port.ts'
 import { parseStart, startRule } from '../streams/start.ts'
 import { type Client, clientInfo } from './client.ts'
-import { notAllowed } from './authorization.ts'
+import { neededFilters, subscribeDenial } from './admission/permission-checks.ts'
 import { RemoteAckCounter } from './cluster-port.ts'
 import type { BrokerParts } from './parts.ts'
 import { type Consuming, grantedQos } from './sources/consuming.ts'
@@ -34,8 +33,6 @@ interface RequestedFilter {
   readonly source?: {
     readonly start: StreamStart | undefined
     readonly create: string | undefined
-    /** The client must be allowed to subscribe to these: the address, and the filter that creates the source. */
-    readonly needs: readonly RequestedFilter[]
   }
 }
 
@@ -62,14 +59,13 @@ export class Subscribing {
 
   subscribe(from: Client, packet: SubscribePacket): void {
     from.allowance?.charge(packet.entries.map(({ filter }) => filter))
-    const wanted = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet, from))
-    const requests = wanted.flatMap((request) => request.source?.needs ?? request)
+    const requests = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet))
     checkPermissions(from, requests)
-    if (!this.#parts.hooks.authorizeSubscribe) return this.#grant(from, packet, wanted)
+    if (!this.#parts.hooks.authorizeSubscribe) return this.#grant(from, packet, requests)
     this.#authorize(from, requests, () => {
       // A reload may have changed the permissions meanwhile.
       checkPermissions(from, requests)
-      this.#grant(from, packet, wanted)
+      this.#grant(from, packet, requests)
     })
   }
 
@@ -80,12 +76,12 @@ export class Subscribing {
   #authorize(from: Client, requests: readonly RequestedFilter[], then: () => void): void {
     const { hooks, hookRunner } = this.#parts
     const info = clientInfo(from)
+    const questions = requests.flatMap((request) => hookFilters(request, from).map((asked) => ({ request, ...asked })))
     let at = 0
     const proceed = (): void => {
-      while (at < requests.length) {
-        const request = requests[at++]!
-        if (!request.parsed || request.denied) continue
-        const { filter, group } = request.parsed
+      while (at < questions.length) {
+        const { request, filter, group } = questions[at++]!
+        if (request.denied) continue
         let state: 'asking' | 'answered' | 'later' = 'asking'
         hookRunner.run(
           from,
@@ -141,8 +137,7 @@ export class Subscribing {
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, source } = request
-    const denied =
-      request.denied ?? source?.needs.find((need) => need.denied)?.denied ?? this.#limitRefusal(session, filter)
+    const denied = request.denied ?? this.#limitRefusal(session, filter)
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
@@ -236,6 +231,8 @@ export class Subscribing {
       warnings.subscriptionRefused(session, filter, 'subscriptionsPerSession')
       return tooMany(`a session may have ${most} subscriptions`)
     }
+    const noRoom = this.#parts.sessions.refuseSubscription(session, filter)
+    if (noRoom !== undefined) return tooMany(noRoom)
     const { tenant } = session
     if (tenant === undefined || tenant.subscriptions < tenant.limits.subscriptions) return undefined
     warnings.subscriptionRefused(session, filter, 'subscriptions')
@@ -243,16 +240,25 @@ export class Subscribing {
   }
 }
 
-function checkPermissions(from: Client, requests: readonly RequestedFilter[]): void {
-  const { rights } = from.session!
-  if (rights === undefined) return
+function checkPermissions({ session, topicPrefix }: Client, requests: readonly RequestedFilter[]): void {
+  const permitted = { rights: session!.rights, hasTenant: topicPrefix !== undefined }
   for (const request of requests)
-    if (
-      request.parsed &&
-      !request.denied &&
-      !rights.mayFilter(request.parsed.filter, request.parsed.group !== undefined)
-    )
-      request.denied = notAllowed.subscribe
+    if (request.parsed && !request.denied)
+      request.denied = subscribeDenial(permitted, topicPrefix ? parseFilter(request.entry.filter) : request.parsed)
+}
+
+/** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
+function hookFilters(
+  { parsed, denied }: RequestedFilter,
+  { topicPrefix }: Client,
+): { filter: string; group?: string | undefined }[] {
+  if (parsed === undefined || denied) return []
+  const prefix = topicPrefix?.text ?? ''
+  const withOriginals = (filter: string): string[] =>
+    isAboutDeadLetters(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
+  return neededFilters(parsed).flatMap(({ filter, group }) =>
+    withOriginals(filter.slice(prefix.length)).map((one) => ({ filter: prefix + one, group })),
+  )
 }
 
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
@@ -267,7 +273,6 @@ function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): Req
   const { filter } = entry
   try {
     const asSent = parseFilter(filter)
-    if (isReserved(asSent.filter, topicPrefix)) return { entry, filter, parsed: asSent, denied: reserved }
     if (!topicPrefix) return { entry, filter, parsed: asSent, denied: undefined }
     const within = topicPrefix.filter(filter)
     return { entry, filter: within, parsed: parseFilter(within), denied: undefined }
@@ -277,18 +282,13 @@ function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): Req
 }
 
 /** Adds what the user properties of SUBSCRIBE and the address of a queue or stream ask for. */
-function withOptions(
-  request: RequestedFilter,
-  { userProperties = [] }: SubscribePacket,
-  from: Client,
-): RequestedFilter {
-  const { entry, filter, parsed } = request
+function withOptions(request: RequestedFilter, { userProperties = [] }: SubscribePacket): RequestedFilter {
+  const { filter, parsed } = request
   if (request.denied || !parsed) return request
   const invalid = (why: string): RequestedFilter => ({
     ...request,
     denied: new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why),
   })
-  if (isPropertyEntry(parsed.filter)) return { ...request, denied: reserved }
   const source = parseSourceFilter(parsed.filter)
   const conditions = propertyEntry(filter, userProperties)
   if (conditions !== undefined && conditions.length > maxEntryLength)
@@ -303,9 +303,7 @@ function withOptions(
   const offset = userProperties.find(([name]) => name === 'stream-offset')?.[1]
   const start = offset === undefined ? undefined : parseStart(offset)
   if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
-  const needed = create === undefined ? [filter] : [filter.slice(0, -create.length - 1), create]
-  const needs = needed.map((one) => requestOf({ ...entry, filter: one }, from))
-  return { ...request, conditions, source: { start, create, needs } }
+  return { ...request, conditions, source: { start, create } }
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */
@@ -330,10 +328,3 @@ function refusalOf(fault: unknown, version: ProtocolVersion): MqttError {
   if (fault instanceof MqttError && isRefused(fault.reason)) return fault
   throw fault
 }
-
-/** Clients without a tenant cannot subscribe to topics of tenants. Tenants have no topics that begin with "$". */
-function isReserved(filter: string, topicPrefix: TenantTopicPrefix | undefined): boolean {
-  return topicPrefix === undefined ? isTenantTopic(filter) : filter.startsWith('$')
-}
-
-const reserved = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'topics that begin with this belong to the broker')

@@ -146,9 +146,7 @@ const slash = 0x2f
 
 /** Whether a checked filter matches a checked name (MQTT 5.0, 4.7), without allocation. */
 export function topicMatches(filter: string, name: string): boolean {
-  const first = filter.charCodeAt(0)
-  // A filter that starts with a wildcard does not match a topic that starts with "$" [MQTT-4.7.2-1].
-  if (name.charCodeAt(0) === dollar && (first === plus || first === hash)) return false
+  if (name.charCodeAt(0) === dollar && !namesDollarLevels(filter, name)) return false
   // At the start of each round, `f` and `n` are at the start of a level.
   for (let f = 0, n = 0; ; f++, n++) {
     const char = filter.charCodeAt(f)
@@ -165,6 +163,15 @@ export function topicMatches(filter: string, name: string): boolean {
     if (n === name.length) return f === filter.length || (f + 2 === filter.length && filter.endsWith('/#'))
     if (filter.charCodeAt(f) !== slash || name.charCodeAt(n) !== slash) return false
   }
+}
+
+/** No wildcard matches the start of a topic that starts with "$" [MQTT-4.7.2-1], also behind the prefix of a tenant. */
+function namesDollarLevels(filter: string, name: string): boolean {
+  if (filter.charCodeAt(0) !== dollar) return false
+  const start = hiddenPrefixLength(name)
+  if (start === 0 || name.charCodeAt(start) !== dollar) return true
+  const secondSlash = filter.indexOf('/', filter.indexOf('/') + 1)
+  return secondSlash > 0 && filter.charCodeAt(secondSlash + 1) === dollar
 }
 
 function levelsOf(text: string): number {

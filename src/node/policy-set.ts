@@ -9,6 +9,10 @@ export function policySetOf(config: Config, hooks: Hooks): PolicySet {
   const policies = policiesOf(config)
   return {
     policies,
+    lists(user, tenant) {
+      const known = auth?.users?.users.get(user)
+      return known ? known.tenant === tenant : auth?.mosquitto?.has(user) === true
+    },
     named(user) {
       const known = auth?.users?.users.get(user)
       if (known) return { user, ...(known.groups && { groups: known.groups }) }

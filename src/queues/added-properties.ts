@@ -1,4 +1,5 @@
 import { Message } from '../mqtt/message.ts'
+import { withoutUserProperties } from '../mqtt/user-properties.ts'
 
 /** The encoded beginning of a user property: its type and name. */
 export function propertyName(name: string): Uint8Array {
@@ -6,6 +7,9 @@ export function propertyName(name: string): Uint8Array {
 }
 
 const deliveryCount = propertyName('delivery-count')
+/** What a queue adds, and what a stream adds. A publisher's properties with these names are left out. */
+const queueNames = [Buffer.from('delivery-count')]
+const streamNames = [...queueNames, Buffer.from('stream-offset'), Buffer.from('ts')]
 /** Room for the added properties. */
 const addedBytes = 128
 const billion = 1e9
@@ -16,6 +20,8 @@ export class AddedProperties {
   /** Views of `#buffer` by length, because creating a view takes longer than all other work here. */
   readonly #views = new Array<Uint8Array | undefined>(this.#buffer.length + 1).fill(undefined)
   #length = 0
+  /** How many bytes of properties the last `to` has added. */
+  lastBytes = 0
 
   /** @param value a whole number, 0 or more */
   add(name: Uint8Array, value: number): this {
@@ -39,10 +45,13 @@ export class AddedProperties {
    * @param failures earlier deliveries
    */
   to(message: Message, failures: number): Message {
+    const names = this.#length === 0 ? queueNames : streamNames
+    const own = message.properties && withoutUserProperties(message.properties, names)
     if (failures > 0) this.add(deliveryCount, failures + 1)
-    if (this.#length === 0) return message
+    this.lastBytes = this.#length
+    if (this.#length === 0 && own === message.properties) return message
     const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = message
-    const properties = this.#followedBy(message.properties)
+    const properties = this.#length === 0 ? own : this.#followedBy(own)
     return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
   }
 

@@ -1,17 +1,20 @@
 import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
-import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic, TopicTable } from '../mqtt/topic.ts'
 import { sessionKey } from '../sessions/client-key.ts'
 import type { Tenant } from '../sessions/tenant.ts'
 import type { TimingWheel } from '../sessions/wheel.ts'
-import type { Lsn } from '../store/port.ts'
+import { Entry } from '../store/port.ts'
+import { anonymous, type Quota, type Quotas } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
+import { DelayedSchedule, type DueMessage, type DueTarget } from './delayed-schedule.ts'
 import { dueTime, parseDelayed, storedTopic } from './delayed-topic.ts'
 import { type StoredContext, StoredMessages } from './stored-messages.ts'
+import { ownerOfPublisher, parsePublisher, type StoredPublisher } from './stored-publisher.ts'
 
-/** Messages that are published in one turn of the event loop. */
-const messagesPerTurn = 100
+/** Messages whose owners are read in one turn of the event loop. */
+const ownersPerTurn = 1000
 /** `#moveOldest` does nothing in a shorter queue. */
 const minimumSlots = 4096
 
@@ -20,7 +23,8 @@ export interface DelayedContext extends StoredContext {
   readonly wheel: TimingWheel
   readonly clock: Clock
   readonly tenants: { get(name: string): Tenant }
-  readonly limits: { readonly delayedMessages: number }
+  readonly quotas: Quotas
+  readonly limits: { readonly delayedMessages: number; readonly delayedBytes: number }
 }
 
 /** A delayed message as the admin API lists it. */
@@ -39,40 +43,45 @@ export interface DelayedMessage {
  * Messages for later. The store keeps them as the queue of an internal session.
  *
  *   client    PUBLISH $delayed/60/a/b                       message expiry 30 s
- *   stored    topic $delayed/30/a/b, expiry = the time when it is due
+ *   stored    topic $delayed/30/a/b, expiry = the time when it is due, note = its publisher
  *   due       PUBLISH a/b                                   message expiry 30 s
  *
  * The store has the expiry of each queue entry in memory after a start, so no message must be read to know when it is
  * due. A message is published twice if the broker crashes before its removal is recorded.
  */
 export class DelayedMessages extends StoredMessages {
-  /** Publishes a message that is due. Set before the first message. */
-  publish!: (message: Message) => void
+  /** Set before the first message. */
+  target!: DueTarget
   readonly #context: DelayedContext
-  /** By the second in which they are due, of the store's time. */
-  readonly #bySecond = new Map<number, number[]>()
-  /** Messages that are due. Those before `#readyAt` are published. */
-  #ready: number[] = []
-  #readyAt = 0
-  #isRunning = false
+  readonly #schedule: DelayedSchedule
+  readonly #countQuota: Quota
+  readonly #bytesQuota: Quota
+  /** Of the messages that do not belong to `anonymous`. */
+  readonly #owners = new Map<number, string>()
 
   constructor(context: DelayedContext) {
     super('\0delayed', context)
-    context.stored.onRestore('\0delayed', ([session]) => session && this.restore(session))
-    this.#context = context
+    const { wheel, clock, quotas, limits } = (this.#context = context)
+    this.#countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
+    this.#bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
+    const { store } = this.context
+    this.#schedule = new DelayedSchedule({ wheel, clock, store, messages: this, target: () => this.target })
+    context.stored.onRestore('\0delayed', ([session]) => {
+      if (session === undefined) return
+      this.restore(session)
+      if (quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))
+    })
   }
 
-  get full(): boolean {
-    const { queued, limits } = this.context
-    return this.size >= this.#context.limits.delayedMessages || queued.bytes >= limits.queueBytesTotal
+  /** Why there is no room for a message. The refusal is counted. */
+  refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
+    const owner = ownerOfPublisher(publisher)
+    return this.#countQuota.refuse(owner) ?? this.#bytesQuota.refuse(owner, message.bytes)
   }
 
-  /**
-   * The message that a client publishes by `$delayed/SECONDS/TOPIC`, as its topic will get it.
-   * @throws MqttError 0x90 for a wrong topic
-   */
-  target(message: Message): Message {
-    return withTopic(message, this.#context.topics.named(parseDelayed(message.topic).name), message.expiresAtMs)
+  /** As `refusal`, but only to explain. */
+  refusalFor(message: Message, owner: string): string | undefined {
+    return this.#countQuota.refusal(owner) ?? this.#bytesQuota.refusal(owner, message.bytes)
   }
 
   /** The message in the form in which it is stored. @throws MqttError 0x90 when its topic is too long for that */
@@ -90,13 +99,22 @@ export class DelayedMessages extends StoredMessages {
    * Keeps a message whose expiry is the time when it is due.
    * @returns true when it was added to the store's record, which the caller must then complete with `store.message`
    */
-  add(message: Message): boolean {
+  add(message: Message, publisher: StoredPublisher | undefined): boolean {
     this.#moveOldest()
-    return this.#append(message)
+    return this.#append(message, publisher)
   }
 
-  #append(message: Message): boolean {
-    return this.addMessage(message, dropSeconds(message.expiresAtMs + this.context.store.offsetMs))
+  #append(message: Message, publisher: StoredPublisher | undefined): boolean {
+    const seq = this.next
+    const dueSeconds = dropSeconds(message.expiresAtMs + this.context.store.offsetMs)
+    const isRecorded = this.addMessage(message, dueSeconds, publisher && JSON.stringify(publisher))
+    this.#assign(seq, ownerOfPublisher(publisher))
+    return isRecorded
+  }
+
+  override remove(seq: number): boolean {
+    if (this.has(seq)) this.#release(seq)
+    return super.remove(seq)
   }
 
   /** All delayed messages, with the seconds in which they are due (Unix time). */
@@ -121,78 +139,92 @@ export class DelayedMessages extends StoredMessages {
     const { store } = this.context
     const seq = this.head
     const lsn = this.lsnOf(seq)
-    const message = this.read(seq)
-    if (message === undefined) return store.fetch(lsn, () => {})
+    const copy = this.copyOf(seq, false)
+    if (copy === undefined) return store.fetch(lsn, () => {})
+    const { message, note } = copy
     message.persistent = lsn !== 0
-    if (this.#append(message)) store.message(message, false, 0, 0, 'fsync')
+    if (this.#append(message, parsePublisher(note))) store.message(message, false, 0, 0, 'fsync')
     this.remove(seq)
   }
 
   protected override added(seq: number): void {
-    const second = this.expiryOf(seq)
-    const due = this.#bySecond.get(second)
-    if (due) return void due.push(seq)
-    const messages = [seq]
-    this.#bySecond.set(second, messages)
-    this.#context.wheel.at(second * 1000 - this.context.store.offsetMs, () => {
-      this.#bySecond.delete(second)
-      for (const ready of messages) this.#ready.push(ready)
-      this.#run()
-    })
+    this.#take(seq, anonymous)
+    this.#schedule.add(this.expiryOf(seq), seq)
   }
 
-  /** Publishes what is due, some messages in each turn. */
-  #run(): void {
-    if (this.#isRunning) return
-    for (let count = 0; count < messagesPerTurn && this.#readyAt < this.#ready.length; count++) {
-      const seq = this.#ready[this.#readyAt]!
-      if (this.has(seq)) {
-        const message = this.read(seq)
-        if (message === undefined) return this.#fetch(seq, this.lsnOf(seq))
-        this.publish(this.#published(message))
-        this.remove(seq)
-      }
-      this.#readyAt++
-    }
-    if (this.#readyAt === this.#ready.length) {
-      this.#ready = []
-      this.#readyAt = 0
-      return
-    }
-    this.#isRunning = true
-    this.#context.clock.endOfTurn(() => {
-      this.#isRunning = false
-      this.#run()
-    })
+  // ── shares ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  #take(seq: number, owner: string): void {
+    this.#bytesQuota.take(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    const share = this.#countQuota.take(owner, 1)
+    if (owner !== anonymous) this.#owners.set(seq, share.owner)
   }
 
-  #fetch(seq: number, lsn: Lsn): void {
-    this.#isRunning = true
+  #release(seq: number): void {
+    const owner = this.#owners.get(seq) ?? anonymous
+    this.#owners.delete(seq)
+    this.#bytesQuota.release(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    this.#countQuota.release(owner, 1)
+  }
+
+  #assign(seq: number, owner: string): void {
+    if (owner === anonymous) return
+    this.#release(seq)
+    this.#take(seq, owner)
+  }
+
+  /** The owners are stored with the messages. They are read after the start, which then need not wait for them. */
+  #readOwners(from: number, end: number, isFetched = false): void {
+    const stop = Math.min(end, from + ownersPerTurn)
+    for (let seq = from; seq < stop; seq++) {
+      if (!this.has(seq)) continue
+      const copy = this.copyOf(seq, false)
+      if (copy !== undefined) this.#assign(seq, ownerOfPublisher(parsePublisher(copy.note)))
+      else if (!(isFetched && seq === from))
+        return this.context.store.fetch(this.lsnOf(seq), () => this.#readOwners(seq, end, true))
+    }
+    if (stop < end) this.#context.clock.endOfTurn(() => this.#readOwners(stop, end))
+  }
+
+  // ── messages that are due ──────────────────────────────────────────────────────────────────────────────────────
+
+  /** See `ScheduleContext`. */
+  due(seq: number, fetched: () => void): DueMessage | undefined {
+    const copy = this.copyOf(seq, false)
+    if (copy !== undefined) {
+      const publisher = parsePublisher(copy.note)
+      return { message: this.#published(copy.message, publisher), publisher }
+    }
+    const lsn = this.lsnOf(seq)
     this.context.store.fetch(lsn, (found) => {
-      this.#isRunning = false
       // The message may have been cancelled, or copied to another lsn, meanwhile.
       if (!found && this.has(seq) && this.lsnOf(seq) === lsn) {
         this.context.ledger.copies++
         this.context.ledger.lose('damaged', this, undefined)
         this.remove(seq)
       }
-      this.#run()
+      fetched()
     })
+    return undefined
   }
 
   /** The message that subscribers get. */
-  #published(stored: Message): Message {
+  #published(stored: Message, publisher: StoredPublisher | undefined): Message {
     const { topics, clock } = this.#context
     const { seconds, name } = parseDelayed(stored.topic)
     const expiresAtMs = seconds === 0 ? Infinity : clock.now() + seconds * 1000
-    return withTopic(stored, topics.named(name), expiresAtMs, stored.publisher ?? this.#publisherOf(name))
+    return withTopic(stored, topics.named(name), expiresAtMs, this.#sessionOf(stored, publisher))
   }
 
-  /** The store does not keep the publisher, but the limits of its tenant still hold. */
-  #publisherOf(topic: string): Message['publisher'] {
-    if (hiddenPrefixLength(topic) === 0) return undefined
-    const name = topic.split('/', 2)[1]!
-    return { clientId: sessionKey(name, undefined, ''), tenant: this.#context.tenants.get(name) }
+  /** Stands for the session of the publisher, which may be gone: its shares and the limits of its tenant still hold. */
+  #sessionOf({ topic, publisher: session }: Message, publisher: StoredPublisher | undefined): Message['publisher'] {
+    if (session !== undefined || (publisher === undefined && topic.hiddenBytes === 0)) return session
+    const tenant = topic.hiddenBytes === 0 ? undefined : TenantTopicPrefix.tenantOf(topic.tenantPrefix)
+    return {
+      clientId: publisher?.client ?? sessionKey(tenant, undefined, ''),
+      tenant: tenant && this.#context.tenants.get(tenant),
+      owner: publisher && ownerOfPublisher(publisher),
+    }
   }
 }
 

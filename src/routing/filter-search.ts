@@ -8,8 +8,8 @@ export interface SearchSpace {
   readonly trie: LevelTrie
   /** Level numbers of the topic, as far as it must be searched. */
   readonly levels: readonly number[]
-  /** The topic starts with "$". */
-  readonly isSystem: boolean
+  /** The level of the topic that no wildcard matches; -1: none. */
+  readonly dollarLevel: number
   /** Called once for each node that matches the first `depth` levels. */
   reached(node: number, depth: number): void
 }
@@ -39,7 +39,7 @@ export class FilterSearch {
       this.#resumeDepth = this.#nodesLeft-- > 0 ? 0 : depth
       if (this.#nodesLeft < 0) return false
       space.reached(node, depth)
-      this.#followsPlus[depth] = depth > 0 || !space.isSystem
+      this.#followsPlus[depth] = allowsPlus(depth, space.dollarLevel)
     }
     const { trie, levels } = space
     if (depth === levels.length) return true
@@ -54,4 +54,9 @@ export class FilterSearch {
     this.#resumeDepth = 0
     return true
   }
+}
+
+/** Whether `+` matches a level of a topic. It does match the name of a tenant. */
+export function allowsPlus(level: number, dollarLevel: number): boolean {
+  return level > dollarLevel || (level !== 0 && level !== dollarLevel)
 }

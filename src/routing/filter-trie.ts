@@ -1,4 +1,6 @@
-import type { FilterSearch } from './filter-search.ts'
+import { tenantLevel } from '../mqtt/tenant-name.ts'
+import { sameBytes } from '../mqtt/bytes.ts'
+import { allowsPlus, type FilterSearch } from './filter-search.ts'
 import type { HashKey, TopicPath } from './path.ts'
 import { firstOwnField, LevelTrie, rootNode } from './level-trie.ts'
 
@@ -8,6 +10,7 @@ const exactList = 0
 const wildcardList = 1
 
 const dollar = 0x24
+const tenantBytes = Buffer.from(tenantLevel)
 
 /**
  * Topic filters by level, with the head of each filter's subscription list. `#` has no node of its own. It is a second
@@ -118,7 +121,7 @@ export class FilterTrie {
   collect(topic: TopicPath, found: number[]): number {
     const { nodes } = this.#trie
     const searchedLevels = this.#matchableLevels(topic)
-    const system = isSystemTopic(topic)
+    const dollarLevel = dollarLevelOf(topic)
     let count = 0
     let width = 1
     this.visited = 0
@@ -130,11 +133,10 @@ export class FilterTrie {
       let nextWidth = 0
       for (let i = 0; i < width; i++) {
         const node = from[i]!
-        const allowsWildcards = !system || at > 0
         const wildcardHead = nodes.get(node, firstList + wildcardList)
-        if (allowsWildcards && wildcardHead !== 0) found[count++] = wildcardHead
+        if (wildcardHead !== 0 && at > dollarLevel) found[count++] = wildcardHead
         const plus = this.#trie.plus(node)
-        if (allowsWildcards && plus !== 0) to[nextWidth++] = plus
+        if (plus !== 0 && allowsPlus(at, dollarLevel)) to[nextWidth++] = plus
         const child = this.#trie.find(node, level)
         if (child !== 0) to[nextWidth++] = child
       }
@@ -148,7 +150,7 @@ export class FilterTrie {
       const exact = nodes.get(node, firstList + exactList)
       if (exact !== 0 && searchedLevels === topic.length) found[count++] = exact
       const wildcardHead = nodes.get(node, firstList + wildcardList)
-      if (wildcardHead !== 0 && (searchedLevels > 0 || !system)) found[count++] = wildcardHead
+      if (wildcardHead !== 0 && searchedLevels > dollarLevel) found[count++] = wildcardHead
     }
     return count
   }
@@ -156,13 +158,13 @@ export class FilterTrie {
   /** Does a part of the work of `collect`. True: the search is complete. */
   collectStep(topic: TopicPath, search: FilterSearch): boolean {
     const levels = this.#levels.slice(0, this.#matchableLevels(topic))
-    const isSystem = isSystemTopic(topic)
+    const dollarLevel = dollarLevelOf(topic)
     const add = (filter: number): unknown => this.head(filter) !== 0 && search.found.push(this.head(filter))
     const reached = (node: number, depth: number): void => {
-      if (depth > 0 || !isSystem) add(node * 2 + wildcardList)
+      if (depth > dollarLevel) add(node * 2 + wildcardList)
       if (depth === topic.length) add(node * 2 + exactList)
     }
-    return search.step({ trie: this.#trie, levels, isSystem, reached })
+    return search.step({ trie: this.#trie, levels, dollarLevel, reached })
   }
 
   /**
@@ -206,9 +208,18 @@ export class FilterTrie {
   }
 }
 
-/** A filter that starts with a wildcard does not match a topic that starts with "$" [MQTT-4.7.2-1]. */
-function isSystemTopic(topic: TopicPath): boolean {
-  return topic.ends[0]! > topic.starts[0]! && topic.bytes[topic.starts[0]!] === dollar
+/**
+ * The level that no wildcard matches, because the topic begins with "$" there [MQTT-4.7.2-1]; -1: none. For the clients of a
+ * tenant, a topic begins behind `$tenant/NAME/`.
+ */
+function dollarLevelOf(topic: TopicPath): number {
+  if (!beginsWithDollar(topic, 0)) return -1
+  const isOfTenant = topic.length > 2 && sameBytes(tenantBytes, topic.bytes, 0, topic.ends[0]!)
+  return isOfTenant && beginsWithDollar(topic, 2) ? 2 : 0
+}
+
+function beginsWithDollar({ bytes, starts, ends }: TopicPath, level: number): boolean {
+  return ends[level]! > starts[level]! && bytes[starts[level]!] === dollar
 }
 
 function firstUnknownParent(path: TopicPath, depth: number): number {

@@ -8,6 +8,10 @@ export interface Rights {
   /** Whether all of these actions (bits of `Act`) are allowed. */
   may(actions: number, topic: Topic): boolean
   mayFilter(filter: TopicFilter, shared: boolean): boolean
+  /** As `mayFilter`, for the address of a queue or stream, or the filter that creates one. */
+  mayConsume(filter: string, group: string | undefined): boolean
+  /** Whether a rule explicitly denies one of these actions on a topic, or on all topics of a filter. */
+  denies(actions: number, topic: string): boolean
   publishes(topic: Topic): boolean
   receives(topic: Topic): boolean
   /** True when every topic that the filter matches is allowed. When false, each message must be checked. */

@@ -87,27 +87,22 @@ const mutants: readonly Mutant[] = [
   [
     'a will is not checked when it is published',
     'broker/wills.ts',
-    'if (!isPermitted(session.rights, topic, will)) return this.#refuse(session, message, notAllowed.will)',
-    '',
+    'admission.publishers.offline(session)',
+    'admission.publishers.offline({ clientId: session.clientId })',
   ],
   [
     'a will is not checked at CONNECT',
     'broker/wills.ts',
-    'if (!isPermitted(permissions.of(client), topic, will))',
-    'if (!isPermitted(undefined, topic, will))',
+    'admission.publishers.connected(client)',
+    'admission.publishers.offline({ clientId: client.clientId })',
   ],
   [
     'the permission to retain is not checked',
     'broker/publishing.ts',
-    'may(retaining, message.topic) === false',
-    'may(Act.publish, message.topic) === false',
+    'publishActions(true, false)',
+    'publishActions(false, false)',
   ],
-  [
-    'the permission to publish is not checked',
-    'broker/publishing.ts',
-    'return session.mayPublish(message.topic) ? undefined : notAllowed.publish',
-    'return undefined',
-  ],
+  ['the permission to publish is not checked', 'broker/publishing.ts', ': session.mayPublish(topic)', ': true'],
   [
     'a shared group selects a member that may not receive the message',
     'routing/shared.ts',
@@ -116,8 +111,8 @@ const mutants: readonly Mutant[] = [
   ],
   [
     'the permission for shared subscriptions is not checked',
-    'broker/subscribing.ts',
-    'request.parsed.group !== undefined)',
+    'broker/admission/permission-checks.ts',
+    'group !== undefined)',
     'false)',
   ],
   [

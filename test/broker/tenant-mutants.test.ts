@@ -55,12 +55,17 @@ const mutants: readonly Mutant[] = [
     'this.#granted(new RequestedTopic(clientFilter(filter)))',
     'this.#granted(new RequestedTopic(filter))',
   ],
-  ['clients without a tenant can publish to topics of a tenant', 'broker/publishing.ts', ' || isTenantTopic(name)', ''],
+  [
+    'clients without a tenant can publish to topics of a tenant',
+    'broker/admission/address.ts',
+    ' || isTenantTopic(name)',
+    '',
+  ],
   [
     'clients without a tenant can subscribe to topics of a tenant',
-    'broker/subscribing.ts',
-    'topicPrefix === undefined ? isTenantTopic(filter)',
-    'topicPrefix === undefined ? false',
+    'broker/admission/permission-checks.ts',
+    'return isTenantTopic(filter) || ',
+    'return ',
   ],
   [
     'subscriptions of an ended session still count',

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { answerOf, answerRecord } from '../../access/rule-test.ts'
 import { actionsOf, type Policy, type Statement, whoText } from '../../access/rules.ts'
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import { type ListedUser, userSummary } from '../../access/user-summary.ts'
+import { answerOf, answerRecord } from '../../broker/admission/rule-test.ts'
 import { pageQuery, pageSchema } from '../pages.ts'
 import { malformed, parseField } from '../problem.ts'
 import { route, type Route } from '../route.ts'
@@ -129,6 +129,7 @@ function testRules({ policies, users }: AccessInUse, query: z.output<typeof ques
   const { user, action, client, retain, will } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
   const subject = { user, groups: users?.get(user)?.groups ?? [], clientId: client }
-  const answer = parseField('topic', () => answerOf(policies, subject, query))
+  const hasTenant = users?.get(user)?.tenant !== undefined
+  const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant }))
   return answerRecord(query, subject, answer)
 }

@@ -119,7 +119,13 @@ export class Consuming {
   }
 
   #requestOf(session: Session, address: string): AttachRequest {
-    return { address, client: session.clientId, node: this.#sources.self, prefetch: session.window }
+    return {
+      address,
+      client: session.clientId,
+      owner: session.owner,
+      node: this.#sources.self,
+      prefetch: session.window,
+    }
   }
 
   #open(client: Client): ClientFeeds {
@@ -145,5 +151,5 @@ export function grantedQos(session: Session, filter: string, wanted: QoS): QoS {
 
 function mayConsume({ rights }: Session, text: string): boolean {
   const { filter, group } = parseFilter(text)
-  return rights?.mayFilter(parseFilter(parseSourceFilter(filter)!.address).filter, group !== undefined) !== false
+  return rights?.mayConsume(parseSourceFilter(filter)!.address, group) !== false
 }

@@ -1,4 +1,4 @@
-import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../access/rule-test.ts'
+import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../broker/admission/rule-test.ts'
 import type { AclTestFlags } from '../acl.ts'
 import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
@@ -9,11 +9,13 @@ import { readRules } from './source.ts'
 /** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
 export function testAccess(question: Question, flags: AclTestFlags, io: Io): boolean {
   const { policies, config } = readRules(flags, io)
-  const groups = config?.auth?.users?.users.get(question.user)?.groups ?? []
+  const { groups = [], tenant } = config?.auth?.users?.users.get(question.user) ?? {}
   const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
-  const answer = checked(() => answerOf(policies, subject, { ...question, retain, will }))
+  const answer = checked(() =>
+    answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
+  )
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
   else {
     io.stdout.write(text(question, answer))

@@ -2,6 +2,7 @@ import type { Clock } from '../../host.ts'
 import { type Message, overheadBytes } from '../../mqtt/message.ts'
 import type { Topic, TopicTable } from '../../mqtt/topic.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
+import type { AddedProperties } from '../added-properties.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../stored-messages.ts'
 import type { Tasks } from '../tasks.ts'
@@ -14,6 +15,7 @@ export interface LogContext extends StoredContext {
   readonly clock: Clock
   readonly tasks: Tasks
   readonly cache: SegmentCache
+  readonly properties: Pick<AddedProperties, 'lastBytes'>
 }
 
 export interface LogOwner {
@@ -324,7 +326,8 @@ export class MessageLog {
 
   /** Adds the message that was read last. @returns its arrival time */
   #encode(encoder: SegmentEncoder, first: number, offset: number, message: Message): number {
-    encoder.add(offset - first, message, this.atMs, this.#owner.present(message, offset, 0).properties)
+    const presented = this.#owner.present(message, offset, 0)
+    encoder.add(offset - first, presented, this.atMs, this.#context.properties.lastBytes)
     return this.atMs
   }
 

@@ -36,14 +36,14 @@ export class SegmentEncoder {
     return this.#packets.at + this.#rows.at
   }
 
-  /** @param properties those that the broker adds, followed by those of the message */
-  add(index: number, message: Message, atMs: number, properties: Uint8Array | undefined): void {
+  /** @param addedBytes so many bytes at the start of the message's properties were added by the broker */
+  add(index: number, message: Message, atMs: number, addedBytes: number): void {
     const start = this.#packets.at
-    this.#addPacket(message, properties)
+    this.#addPacket(message)
     const rows = this.#rows
     rows.u16(index)
     rows.u8(message.qos)
-    rows.u8((properties?.length ?? 0) - (message.properties?.length ?? 0))
+    rows.u8(addedBytes)
     rows.u32(this.#packets.at - start)
     rows.f64(atMs)
     rows.f64(message.expiresAtMs + this.#offsetMs)
@@ -59,7 +59,7 @@ export class SegmentEncoder {
     return packed.length < plain.length ? packed : plain
   }
 
-  #addPacket({ topic, source, payloadStart, payloadEnd }: Message, properties: Uint8Array | undefined): void {
+  #addPacket({ topic, source, payloadStart, payloadEnd, properties }: Message): void {
     const writer = this.#packets
     const { length } = topic.bytes
     const propertyBytes = properties?.length ?? 0

@@ -120,6 +120,7 @@ function isFinalFailure(outcome: TransactionOutcome): boolean {
   return (
     outcome === TransactionOutcome.unknown ||
     outcome === TransactionOutcome.aborted ||
+    outcome === TransactionOutcome.forbidden ||
     outcome === TransactionOutcome.incomplete
   )
 }

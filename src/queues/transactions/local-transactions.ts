@@ -2,10 +2,12 @@ import { Message } from '../../mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import type { Quota, Quotas } from '../../store/quotas.ts'
 import type { Deduplication } from '../deduplication.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import type { AddReceipt } from '../receipts.ts'
 import { RecentKeys, type RecentKeysContext } from '../recent-keys.ts'
+import { parsePublisher, type StoredPublisher, type Verdict } from '../stored-publisher.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 
@@ -15,19 +17,26 @@ interface TransactionContext extends RecentKeysContext {
     readonly transactionsPerUser: number
     readonly transactionMessages: number
     readonly transactionBytes: number
+    readonly transactionBytesTotal: number
     readonly transactionSeconds: number
     readonly transactionChecks: number
   }
+  readonly quotas: Quotas
   readonly deduplication: Deduplication
   /** `ready`: the subscriptions of the other nodes are known. */
   readonly cluster: { readonly ready: boolean }
   /** Calls `then` when a change of a session is on disk, in the order of the calls. */
   readonly gate: { whenDurable(lsn: Lsn, then: () => void): void }
-  hasRoomFor(message: Message): boolean
-  /** Publishes a message of a producer. @param client its session key */
-  publish(message: Message, client: string, addReceipt: AddReceipt): Lsn
-  /** Publishes a message of the broker. */
-  inject(message: Message): void
+  /** Checks the permissions of a producer again. */
+  authorize(
+    origin: 'commit' | 'tx-check',
+    publisher: StoredPublisher,
+    message: Message,
+    then: (verdict: Verdict) => void,
+  ): void
+  hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
+  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, addReceipt: AddReceipt): Lsn
+  sendCheck(message: Message): void
 }
 
 const outcomeSeconds = 24 * 3600
@@ -43,6 +52,8 @@ export class LocalTransactions {
   readonly #context: TransactionContext
   readonly #byKey = new Map<string, Transaction>()
   readonly #byScope = new OwnerCounts()
+  readonly #countQuota: Quota
+  readonly #bytesQuota: Quota
   /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
   readonly #outcomes: RecentKeys
   /** Ended transactions whose session is still the only record of their outcome. */
@@ -52,6 +63,9 @@ export class LocalTransactions {
 
   constructor(context: TransactionContext) {
     this.#context = context
+    const { quotas, limits } = context
+    this.#countQuota = quotas.create('limits.transactions', () => limits.transactions)
+    this.#bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
     const deleteEnded = (): void => this.#ended.splice(0).forEach((transaction) => transaction.delete())
     this.#outcomes = new RecentKeys(`${sessionPrefix}outcomes`, context, () => maxOutcomes, deleteEnded)
     context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
@@ -64,7 +78,39 @@ export class LocalTransactions {
 
   /** Handles a request. `then` is called when the outcome is on disk. */
   handle(request: TransactionRequest, then: (outcome: TransactionOutcome) => void): void {
-    const outcome = this.#handle(request)
+    const transaction = request.action === Action.commit ? this.#byKey.get(keyOf(request)) : undefined
+    if (transaction === undefined) return this.#answer(request, this.#handle(request), then)
+    this.#authorizeFrom(transaction, 0, (verdict) => {
+      // It may have ended while a hook was asked.
+      if (verdict === 'allowed' || !this.#isOpen(transaction)) this.#answer(request, this.#handle(request), then)
+      else if (verdict === 'unknown') then(TransactionOutcome.unavailable)
+      else this.#answer(request, this.#abort(transaction, TransactionOutcome.forbidden), then)
+    })
+  }
+
+  #isOpen(transaction: Transaction): boolean {
+    return transaction.current.phase === 'open'
+  }
+
+  /** Checks the half messages from `first` on, also those that are added meanwhile. Hooks that answer at once run in a loop. */
+  #authorizeFrom(transaction: Transaction, first: number, then: (verdict: Verdict) => void): void {
+    for (let seq = first; seq < transaction.next && this.#isOpen(transaction); seq++) {
+      const copy = transaction.copyOf(seq, true)
+      const publisher = parsePublisher(copy?.note)
+      if (copy === undefined || publisher === undefined) continue
+      let answer: Verdict | 'asking' | 'later' = 'asking'
+      this.#context.authorize('commit', publisher, copy.message, (verdict) => {
+        if (answer === 'asking') answer = verdict
+        else if (verdict === 'allowed') this.#authorizeFrom(transaction, seq + 1, then)
+        else then(verdict)
+      })
+      if (answer === 'asking') return void (answer = 'later')
+      if (answer !== 'allowed') return then(answer)
+    }
+    then('allowed')
+  }
+
+  #answer(request: TransactionRequest, outcome: TransactionOutcome, then: (outcome: TransactionOutcome) => void): void {
     if (
       request.action === Action.status &&
       (outcome === TransactionOutcome.unknown || outcome === TransactionOutcome.open)
@@ -91,14 +137,16 @@ export class LocalTransactions {
     const exceeded = this.#exceeded(transaction, message)
     if (exceeded !== undefined) return this.#abort(transaction, exceeded)
     const { current } = transaction
-    const checkTopic = request.checkTopic || current.checkTopic
-    if (status === TransactionOutcome.unknown || checkTopic !== current.checkTopic || current.checks > 0)
-      transaction.change({ checkTopic, checks: 0 })
+    const { checkTopic, checkPublisher } = request.checkTopic === '' ? current : request
+    const isChanged = checkTopic !== current.checkTopic || checkPublisher !== current.checkPublisher
+    if (status === TransactionOutcome.unknown || isChanged || current.checks > 0)
+      transaction.change({ checkTopic, checkPublisher, checks: 0 })
     // The packet id of a relayed message is recorded later and on another node, so a repetition may not be recognised.
     if (current.isRelayed && message.qos === 2 && transaction.endsWith(message))
       transaction.change({ needsCount: true })
     if (isRelayed && !current.isRelayed) transaction.change({ isRelayed })
-    if (transaction.add(message)) this.#lsn = record(message)
+    if (transaction.add(message, request.publisher)) this.#lsn = record(message)
+    this.#count(transaction)
     this.#wait(transaction)
     return TransactionOutcome.open
   }
@@ -133,16 +181,25 @@ export class LocalTransactions {
     const transaction = new Transaction(key, state, this.#context, this.#timedOut)
     this.#byKey.set(key, transaction)
     this.#byScope.add(state.scope)
+    this.#countQuota.take(state.scope, 1)
+    this.#bytesQuota.take(state.scope, 0)
     return transaction
+  }
+
+  #count(transaction: Transaction): void {
+    const { current, bytes, countedBytes } = transaction
+    this.#bytesQuota.take(current.scope, bytes)
+    this.#bytesQuota.release(current.scope, countedBytes)
+    transaction.countedBytes = bytes
   }
 
   #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
     const { limits, queues } = this.#context
-    if (size === 0 && this.#byKey.size > limits.transactions) return TransactionOutcome.tooMany
+    if (size === 0 && this.#countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
     if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
       return TransactionOutcome.tooLarge
-    return queues.store.full || queues.queued.bytes >= queues.limits.queueBytesTotal
+    return queues.store.full || this.#bytesQuota.refuse(current.scope, message.bytes) !== undefined
       ? TransactionOutcome.storeFull
       : undefined
   }
@@ -155,7 +212,7 @@ export class LocalTransactions {
       const message = transaction.message(seq)
       if (!message || message.expiresAtMs <= context.clock.now())
         return this.#abort(transaction, TransactionOutcome.incomplete)
-      if (!context.hasRoomFor(message)) return TransactionOutcome.noRoom
+      if (!context.hasRoomFor(message, transaction.current)) return TransactionOutcome.noRoom
       distinct.add(context.deduplication.keyOf(message, transaction, scopeOf) ?? seq)
     }
     if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
@@ -187,7 +244,7 @@ export class LocalTransactions {
   #publish(transaction: Transaction, message: Message): void {
     const { deduplication } = this.#context
     const publish = (addId?: AddReceipt): Lsn =>
-      this.#context.publish(message, transaction.current.client, (published) => {
+      this.#context.publish(message, transaction.current, (published) => {
         transaction.addReceipt(published)
         addId?.(published)
       })
@@ -217,6 +274,8 @@ export class LocalTransactions {
     while (transaction.size > 0) transaction.remove(transaction.head)
     this.#byKey.delete(key)
     this.#byScope.remove(current.scope)
+    this.#countQuota.release(current.scope, 1)
+    this.#bytesQuota.release(current.scope, transaction.countedBytes)
     this.#ended.push(transaction)
     this.#outcomes.add(
       (current.phase === 'committed' ? '+' : '-') + key,
@@ -235,7 +294,12 @@ export class LocalTransactions {
     if (checkTopic === '' || checks >= this.#context.limits.transactionChecks) return void this.#abort(transaction)
     transaction.change({ checks: checks + 1 })
     this.#wait(transaction)
-    this.#context.inject(this.#check(transaction.current))
+    const check = this.#check(transaction.current)
+    const publisher = parsePublisher(transaction.current.checkPublisher)
+    if (publisher === undefined) return this.#context.sendCheck(check)
+    this.#context.authorize('tx-check', publisher, check, (verdict) => {
+      if (verdict === 'allowed' && this.#isOpen(transaction)) this.#context.sendCheck(check)
+    })
   }
 
   /** The message that asks the producer for a decision. */
@@ -256,6 +320,7 @@ export class LocalTransactions {
       const state = JSON.parse(session.username!) as TransactionState
       const transaction = this.#create(keyOf(state), state)
       transaction.restore(session)
+      this.#count(transaction)
       if (state.phase === 'open') this.#wait(transaction)
       else if (state.phase === 'publishing') this.#wait(transaction, 0)
       else this.#end(transaction)

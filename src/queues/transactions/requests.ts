@@ -30,6 +30,8 @@ export const TransactionOutcome = {
   tooLarge: 8,
   storeFull: 9,
   incomplete: 10,
+  /** A producer may no longer publish one of its messages. */
+  forbidden: 11,
 } as const
 export type TransactionOutcome = (typeof TransactionOutcome)[keyof typeof TransactionOutcome]
 
@@ -46,14 +48,20 @@ export interface TransactionRequest {
   readonly checkTopic: string
   /** For `add`. */
   readonly message: Message | undefined
+  /** For `add`: a `StoredPublisher` as JSON, for the message and for the checks. Earlier releases do not send them. */
+  readonly publisher?: string | undefined
+  readonly checkPublisher?: string | undefined
 }
 
 export function writeRequest(writer: RecordWriter, request: TransactionRequest, nowMs: number): void {
   writer.u8(request.action)
   for (const text of [request.scope, request.id, request.client, request.checkTopic]) writer.text(text)
   writer.varint(request.count)
+  if (request.action !== Action.add) return
   // The expiry is relative, because the clocks of nodes differ.
-  if (request.action === Action.add) writeBody(writer, request.message!, -nowMs)
+  writeBody(writer, request.message!, -nowMs)
+  writer.text(request.publisher ?? '')
+  writer.text(request.checkPublisher ?? '')
 }
 
 /** @throws CorruptRecordError */
@@ -62,5 +70,8 @@ export function readRequest(reader: RecordReader, topics: TopicTable, nowMs: num
   const [scope, id, client, checkTopic] = [reader.text(), reader.text(), reader.text(), reader.text()]
   const count = reader.varint()
   const body = action === Action.add ? new MessageReader().overBody(reader.buffer, reader.at, reader.end) : undefined
-  return { action, scope, id, client, checkTopic, count, message: body?.message(topics, -nowMs) }
+  const request = { action, scope, id, client, checkTopic, count, message: body?.message(topics, -nowMs) }
+  if (body === undefined || body.payloadEnd === reader.end) return request
+  reader.at = body.payloadEnd
+  return { ...request, publisher: reader.text() || undefined, checkPublisher: reader.text() || undefined }
 }

@@ -13,6 +13,8 @@ export interface TransactionState {
   readonly phase: 'open' | 'publishing' | 'committed' | 'aborted'
   /** Empty: the producer is not asked. */
   readonly checkTopic: string
+  /** On whose behalf the checks are published: a `StoredPublisher` as JSON. */
+  readonly checkPublisher?: string | undefined
   /** Checks since the last message. */
   readonly checks: number
   /** From the commit on: the number of half messages, which are those that were added before the commit. */
@@ -34,6 +36,8 @@ export const sessionPrefix = '\0tx/'
 export class Transaction extends Receipts implements Timed {
   dueMs = Infinity
   tick = -1
+  /** Its part of `limits.transactionBytesTotal`. */
+  countedBytes = 0
   readonly #timedOut: (transaction: Transaction) => void
 
   constructor(
@@ -56,9 +60,9 @@ export class Transaction extends Receipts implements Timed {
   }
 
   /** True: the caller must complete the store's record. */
-  add(message: Message): boolean {
+  add(message: Message, publisher: string | undefined): boolean {
     message.persistent = this.context.store.next !== 0
-    return this.addMessage(message, 0)
+    return this.addMessage(message, 0, publisher)
   }
 
   /** Whether the last half message has the same topic and payload. */
