@@ -72,7 +72,7 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Ac
 
 /** Only a plain word is quoted: the file may be a password file that was named by mistake. */
 function notWith(keyword: string): string {
-  return /^[a-z]{1,12}$/i.test(keyword) ? `, not with "${keyword}"` : ''
+  return /^[a-z]{1,12}:?$/i.test(keyword) ? `, not with "${keyword}"` : ''
 }
 
 function patternLine(rest: string, place: Statement['place'], text: string): Statement {

@@ -78,8 +78,7 @@ function mayPublish(basis: Basis, { topic, retain = false, will = false }: Quest
 /** Whether a client may publish to an address, and why. @param actions from `publishActions` */
 export function explainPublishing(basis: Basis, address: Address, actions: number): Decided {
   const denial = publishDenial(basis, address, actions)
-  if (denial === reservedTopic)
-    return refusedFor('publish', 'topics such as $SYS, $share and $dlq belong to the broker')
+  if (denial === reservedTopic) return refusedFor('publish', reservedText(address.topic))
   const explainAll = (topic: string): RuleExplanation[] =>
     actionsOf(actions).map((action) => explain(basis.policies, basis.subject, action, topic))
   if (denial === forbiddenFeature)
@@ -114,6 +113,12 @@ function receivingOf(basis: Basis, filter: string): Receiving {
   if (own.delivered === 'none' || !isAboutDeadLetters(filter)) return own
   const original = receivingOf(basis, originalOf(filter))
   return original.delivered === 'all' ? own : { ...original, why: `by their original topics: ${original.why}` }
+}
+
+function reservedText({ shown }: Topic): string {
+  return /^\$(SYS|share)(\/|$)/.test(shown)
+    ? 'topics under $SYS and $share belong to the broker'
+    : reservedTopic.message
 }
 
 function refusedFor(action: Action, why: string): Decided {

@@ -261,6 +261,7 @@ topic read $dlq/#`
       const possible = { topic, qos: 1, retain: false, size: 1, from: 'eve' } as const
       const why = action === 'pub' ? explainPublish(site.broker.node.broker, undefined, possible).checks : undefined
       const code = action === 'pub' ? await send(eve, topic) : await eve.subscribe(topic)
+      await received(eve)
       const found = [Number(code) < 0x80, allowed, decisions.every((one) => one.allowed)]
       if (why) found.push(why.every(({ result }) => result !== 'no'))
       expect(found, `${action} ${topic}`).toEqual(found.map(() => expected))
