@@ -13,8 +13,9 @@ Checks the configuration and this machine, and the node that uses the data direc
 and variables as for godwit start. To measure the disk, it writes a small file to the data directory and removes it.
 The exit code is 1 when there is an error; warnings do not count.
 
---bundle writes a text file for support requests. It contains no passwords, keys, tokens, topics and messages. Client
-ids and user names are in it only as hashes (HMAC-SHA256), whose key is printed, so that only you can recognise them.
+--bundle writes a text file for support requests. It contains no passwords, keys, tokens, topics and messages. Names
+of clients, users, tenants, queues, streams, groups and nodes are in it only as hashes (HMAC-SHA256), whose key is
+printed, so that only you can recognise them.
 
 Examples:
   godwit doctor -c godwit.yaml

@@ -1,16 +1,15 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import type { Setting } from '../../admin/configuration.ts'
 import type { ListPage } from '../../admin/methods.ts'
 import type { SessionSummary } from '../../admin/sessions.ts'
 import type { Config } from '../../config/config.ts'
-import { keysOf } from '../../config/keys.ts'
-import type { Flags } from '../../config/overrides.ts'
+import { type Flags, variables } from '../../config/overrides.ts'
 import { settingsOf } from '../../config/settings.ts'
 import { availableMemory } from '../../platform/memory.ts'
 import { version } from '../../version.ts'
 import type { AdminClient } from '../admin/client.ts'
 import { CliError, Exit, type Io } from '../io.ts'
+import { bundledFinding, bundledSample, bundledSetting, type Hash } from './bundle-fields.ts'
 import type { Finding } from './finding.ts'
 
 interface Contents {
@@ -22,7 +21,7 @@ interface Contents {
 }
 
 /**
- * Writes a support bundle. Only values that cannot be secrets are copied; everything else is left out or hashed.
+ * Writes a support bundle. Only values that `bundle-fields.ts` lists are copied; everything else is left out or hashed.
  * @returns the key of the hashes
  */
 export async function writeBundle(file: string, contents: Contents): Promise<string> {
@@ -35,14 +34,10 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
     created: new Date().toISOString(),
     godwit: version,
     system: { node: versions.node, platform, arch, memoryBytes: availableMemory().bytes },
-    findings: findings.map(({ level, subject, message, redacted = message }) => ({
-      level,
-      subject,
-      message: redacted,
-    })),
-    settings: config ? settingsOf(config, { flags, env }).flatMap(redactedSetting) : [],
-    variables: Object.keys(env).filter((name) => name.startsWith('GODWIT_')),
-    ...(client && { metrics: await metrics(client), sessions: await sessions(client, hash) }),
+    findings: findings.map((finding) => bundledFinding(finding, hash)),
+    settings: config ? settingsOf(config, { flags, env }).flatMap((setting) => bundledSetting(setting, hash)) : [],
+    variables: Object.keys(env).filter((name) => variables.has(name)),
+    ...(client && { metrics: await metrics(client, hash), sessions: await sessions(client, hash) }),
   }
   try {
     writeFileSync(file, `${JSON.stringify(bundle, undefined, 2)}\n`, { mode: 0o600 })
@@ -52,26 +47,12 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
   return key
 }
 
-/** Keys whose value is one of a few words. */
-const choices = new Set([...keysOf()].filter(({ schema }) => 'enum' in schema).map(({ key }) => key))
-
-/** Other texts, such as names of files, users, tenants and topics, are left out. */
-function redactedSetting({ key, value, source }: Setting): readonly object[] {
-  if (/^(permissions|tenants)\b/.test(key)) return []
-  const isChoice = choices.has(key.replace(/\.\d+/g, '[]'))
-  const isShown =
-    typeof value === 'number' || typeof value === 'boolean' || isChoice || /^listeners\.\d+\.url$/.test(key)
-  return [{ key, value: isShown ? value : '(set)', isDefault: source === 'default' }]
-}
-
-/** Labels contain no client ids and user names, but names of tenants. */
-async function metrics(client: AdminClient): Promise<readonly string[]> {
-  const lines = (await client.text('/metrics')).split('\n')
-  return lines.filter((line) => line !== '' && !line.startsWith('#') && !line.startsWith('godwit_tenant_'))
+async function metrics(client: AdminClient, hash: Hash): Promise<readonly string[]> {
+  return (await client.text('/metrics')).split('\n').flatMap((line) => bundledSample(line, hash))
 }
 
 /** The sessions with the longest queues. */
-async function sessions(client: AdminClient, hash: (text: string) => string): Promise<readonly object[]> {
+async function sessions(client: AdminClient, hash: Hash): Promise<readonly object[]> {
   const { items } = await client.get<ListPage<SessionSummary>>('/v1/sessions?sort=queued&descending=true&limit=50')
   return items.map(({ client: id, user, state, since, subscriptions, queued, inflight, bytes }) => ({
     client: hash(id),

@@ -6,6 +6,6 @@ export interface Finding {
   readonly message: string
   /** What to do. */
   readonly advice?: string
-  /** The text for the support bundle, when the message may contain secrets. */
+  /** The text for the support bundle, without names and secrets. Without it, see `bundledFinding`. */
   readonly redacted?: string
 }
