@@ -297,7 +297,12 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
 }
 
 function jsOf(node: unknown, document: Document): unknown {
-  return isNode(node) ? node.toJS(document) : null
+  try {
+    return isNode(node) ? node.toJS(document) : null
+  } catch {
+    // An alias without an anchor, such as a password that begins with "*". The error would quote it.
+    return undefined
+  }
 }
 
 function offsetOf(node: unknown): number {

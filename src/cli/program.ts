@@ -4,6 +4,7 @@ import { version } from '../version.ts'
 import { userFault } from './errors.ts'
 import { examplesOf } from './examples.ts'
 import { Exit, exitMeanings, note, type Io } from './io.ts'
+import { withoutSecrets } from './secret-arguments.ts'
 
 type CommandMaker = (io: Io) => Promise<Command>
 
@@ -79,7 +80,7 @@ export async function run(args: readonly string[], io: Io): Promise<Exit> {
   } catch (fault) {
     // Monitoring systems take exit code 2 for a critical state.
     if (args[0] === 'check' && fault instanceof CommanderError && fault.exitCode !== 0) return Exit.config
-    return reportFault(fault, io)
+    return reportFault(fault, (text) => note(io, withoutSecrets(text, args, io.env)))
   }
 }
 
@@ -95,15 +96,15 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
     .version(version, '-v, --version', 'show the version')
     .enablePositionalOptions()
     .addHelpText('after', exitHelp)
-  if (/^(-v|--version)$/.test(first)) return styled(root, io)
+  if (/^(-v|--version)$/.test(first)) return styled(root, args, io)
   for (const [group, makers] of Object.entries(groups))
     for (const [name, make] of Object.entries(makers))
       if (loadsAll || name === first) root.addCommand((await make(io)).helpGroup(group))
-  return styled(root, io)
+  return styled(root, args, io)
 }
 
 /** Help, examples, output and errors are the same for all commands. */
-function styled(root: Command, io: Io): Command {
+function styled(root: Command, args: readonly string[], io: Io): Command {
   const style = (command: Command, path: readonly string[]): void => {
     const isHost = command.options.some(({ short }) => short === '-h')
     if (command !== root) command.helpOption(isHost ? '--help' : '-h, --help', 'show this help')
@@ -113,6 +114,7 @@ function styled(root: Command, io: Io): Command {
     command.exitOverride().configureOutput({
       writeOut: (text) => io.stdout.write(text),
       writeErr: (text) => io.stderr.write(text),
+      outputError: (text, write) => write(withoutSecrets(text, args, io.env)),
       getOutHasColors: () => false,
       getErrHasColors: () => false,
     })
@@ -123,20 +125,20 @@ function styled(root: Command, io: Io): Command {
 }
 
 /** Prints an error. @returns its exit code */
-function reportFault(fault: unknown, io: Io): Exit {
+function reportFault(fault: unknown, print: (text: string) => void): Exit {
   // Commander has already printed the error. It also throws after `--help`.
   if (fault instanceof CommanderError) return fault.exitCode === 0 ? Exit.ok : Exit.usage
   if (fault instanceof ConfigError) {
-    note(io, fault.message)
+    print(fault.message)
     const { length } = fault.problems
-    note(io, `error: ${length === 1 ? 'a mistake' : `${length} mistakes`} in the configuration`)
+    print(`error: ${length === 1 ? 'a mistake' : `${length} mistakes`} in the configuration`)
     return Exit.config
   }
   const known = userFault(fault)
   if (known) {
-    if (known.message) note(io, `error: ${known.message}`)
+    if (known.message) print(`error: ${known.message}`)
     return known.exit
   }
-  note(io, `error: this is a bug in godwit, please report it\n${(fault as Error).stack ?? String(fault)}`)
+  print(`error: this is a bug in godwit, please report it\n${(fault as Error).stack ?? String(fault)}`)
   return Exit.failure
 }

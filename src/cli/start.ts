@@ -65,7 +65,7 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
   const logLevels = createLogLevels(log, config.logLevel)
   const configuration: ConfigurationSource = {
     read: (running) => inSlices(readConfig({ ...sources, running }), clock),
-    settings: (loaded, withLines) => settings.settingsOf(loaded, sources, withLines),
+    settings: (loaded, withLines) => settings.settingsWithSecrets(loaded, sources, withLines),
     restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),
     applied: ({ logLevel }) => logLevels.configure(logLevel),
   }

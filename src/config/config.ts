@@ -11,7 +11,7 @@ import { type AdminConfig, adminListener } from './admin.ts'
 import { authOf, type AuthConfig } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { durabilitiesOf } from './durability.ts'
-import { parseFile, type ParsedFile } from './file.ts'
+import { parseFile, type ParsedFile, withoutPastedSecret } from './file.ts'
 import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import type { Listener } from './listener.ts'
 import { defaultMemoryLimit, limitsWithin, type AvailableMemory } from './memory.ts'
@@ -145,7 +145,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits)) }
   const sourceEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
-  if (problems.length > 0) throw new ConfigError(problems)
+  if (problems.length > 0) throw configError(problems, file)
 
   return {
     listeners,
@@ -188,8 +188,12 @@ export function loadReplica(sources: ConfigSources): Pick<Config, 'replica' | 'd
   const file = read && parseFile(read.name, read.text, problems)
   const node = flags.node ?? fromEnv.cluster.node ?? file?.values.cluster?.node
   const replica = replicaOf({ override: replicaUrlOf(sources), file, node, onDisk: true, readFile }, problems)
-  if (problems.length > 0) throw new ConfigError(problems)
+  if (problems.length > 0) throw configError(problems, file)
   return { replica, data: flags.data ?? fromEnv.data ?? dataOf(file) }
+}
+
+function configError(problems: readonly Problem[], file: ParsedFile | undefined): ConfigError {
+  return new ConfigError(problems.map((problem) => withoutPastedSecret(problem, file)))
 }
 
 function replicaUrlOf({ flags, nameOf = flagOf, env }: ConfigSources): { url: string | undefined; source: string } {

@@ -13,6 +13,7 @@ import {
 import type { z } from 'zod'
 import { shown, type Problem } from './problem.ts'
 import { fileSchema, keysAt, type FileConfig } from './schema.ts'
+import { hidden, isPath, isSecretName, mayBeSecret, minSecretLength, yamlFault } from './secrets.ts'
 import { didYouMean } from './suggest.ts'
 
 /** A valid configuration file with the positions of its values. */
@@ -36,10 +37,13 @@ export function parseFile(source: string, text: string, problems: Problem[]): Pa
     return { line, column: col }
   }
   // Warnings too: an unknown tag changes what a value means.
-  const faults = [...document.errors, ...document.warnings].map(({ pos, message }) => ({ offset: pos[0], message }))
-  for (const offset of repeatedKeys(document)) faults.push({ offset, message: 'Map keys must be unique' })
+  const faults = [...document.errors, ...document.warnings].map((fault) => ({
+    offset: fault.pos[0],
+    message: yamlFault(fault),
+  }))
+  for (const offset of repeatedKeys(document)) faults.push({ offset, message: 'YAML: Map keys must be unique' })
   if (faults.length > 0) {
-    for (const { offset, message } of faults) problems.push({ source, ...at(offset), message: `YAML: ${message}` })
+    for (const { offset, message } of faults) problems.push({ source, ...at(offset), message })
     return undefined
   }
 
@@ -47,14 +51,14 @@ export function parseFile(source: string, text: string, problems: Problem[]): Pa
   const where = (path: readonly PropertyKey[], keyOnly = false): ProblemPlace => ({
     source,
     ...at(offsetOf(document, index, path, keyOnly)),
-    ...(path.length > 0 && { key: path.join('.') }),
+    ...(path.length > 0 && { key: path.map(shownKey).join('.') }),
   })
   let values: unknown
   try {
     values = document.toJS() ?? {}
   } catch (fault) {
     // Unresolved or excessively nested aliases.
-    problems.push({ source, line: 1, column: 1, message: `YAML: ${(fault as Error).message}` })
+    problems.push({ source, line: 1, column: 1, message: yamlFault(fault as Error) })
     return undefined
   }
   const result = fileSchema.safeParse(values)
@@ -63,21 +67,51 @@ export function parseFile(source: string, text: string, problems: Problem[]): Pa
     // For maps with free names, the name itself is invalid.
     if (issue.code === 'invalid_key') return [{ ...where(issue.path, true), message: issue.message }]
     if (issue.code !== 'unrecognized_keys') {
-      return [{ ...where(issue.path), message: issueText(issue, valueAt(values, issue.path)) }]
+      return [{ ...where(issue.path), message: issueText(issue, valueAt(values, issue.path), takesSecret(issue.path)) }]
     }
     const known = keysAt(issue.path)
     return issue.keys.map((key) => {
-      return { ...where([...issue.path, key], true), message: `unknown key${didYouMean(key, known)}` }
+      const path = [...issue.path, key]
+      const hint = didYouMean(key, known)
+      // In `{ … }`, a value without a key, or the rest of one after a comma, is a key without a value.
+      const isValue = valueAt(values, path) === null && (hint === '' || /\W/.test(key))
+      return {
+        ...where(path, true),
+        ...(isValue && { key: [...issue.path, hidden].join('.') }),
+        message: `unknown key${hint}`,
+      }
     })
   })
   for (const problem of found.sort((a, b) => a.line! - b.line! || a.column! - b.column!)) problems.push(problem)
   return undefined
 }
 
-/** Message for an invalid value. */
-export function issueText(issue: z.core.$ZodIssue, value: unknown): string {
+/** Message for an invalid value. @param isSecret its key takes a secret */
+export function issueText(issue: z.core.$ZodIssue, value: unknown, isSecret = false): string {
   if (value === undefined) return `is missing: ${issue.message}`
-  return issue.code === 'custom' ? `${shown(value)}: ${issue.message}` : `${issue.message}, not ${shown(value)}`
+  const text = shown(value, isSecret)
+  return issue.code === 'custom' ? `${text}: ${issue.message}` : `${issue.message}, not ${text}`
+}
+
+/** Also the map around such a key, and the whole file: the value may be there without its key. */
+function takesSecret(path: readonly PropertyKey[]): boolean {
+  const key = path.join('.')
+  return key === '' || isSecretName(key) || keysAt(path).some(isSecretName)
+}
+
+function shownKey(key: PropertyKey): string {
+  return mayBeSecret(String(key)) ? hidden : String(key)
+}
+
+/** Hides the name of an unreadable file if it may be the secret that belongs into the file. */
+export function withoutPastedSecret(problem: Problem, file: ParsedFile | undefined): Problem {
+  const { key = '', message } = problem
+  const name = message.startsWith('cannot read ') ? valueAt(file?.written, key.split('.')) : undefined
+  if (typeof name !== 'string' || name.length < minSecretLength) return problem
+  if (!(isSecretName(key) ? !isPath(name) : mayBeSecret(name))) return problem
+  // The file exists, so its name is no mistake.
+  if (!/: (no such file$|E[A-Z]+: |The argument )/.test(message)) return problem
+  return { ...problem, message: 'cannot read the file: it does not exist. Give the name of a file, not its content' }
 }
 
 function valueAt(values: unknown, path: readonly PropertyKey[]): unknown {

@@ -15,6 +15,7 @@ import {
   limitNames,
   storeNames,
 } from './schema.ts'
+import { isSecretName } from './secrets.ts'
 import type { StoreConfig } from './store.ts'
 import { didYouMean } from './suggest.ts'
 
@@ -198,7 +199,9 @@ function check<T>(source: string, field: z.ZodType<T>, value: unknown, problems:
   if (value === undefined) return undefined
   const result = field.safeParse(value)
   if (result.success) return result.data
-  problems.push(...result.error.issues.map((issue) => ({ source, message: issueText(issue, value) })))
+  problems.push(
+    ...result.error.issues.map((issue) => ({ source, message: issueText(issue, value, isSecretName(source)) })),
+  )
   return undefined
 }
 

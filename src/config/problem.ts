@@ -1,3 +1,5 @@
+import { mayBeSecret, minSecretLength } from './secrets.ts'
+
 /** A mistake in the configuration, and its place. */
 export interface Problem {
   /** The file, or the flag (`--listen`) or variable (`GODWIT_LISTEN`) that the value came from. */
@@ -39,15 +41,21 @@ function problemText(problem: Problem): string {
   return `${problem.source}${place}: ${key}${problem.message}`
 }
 
-/** A value for a message: quoted, on one line, and shortened. */
-export function shown(value: unknown): string {
+/**
+ * A value for a message: quoted, on one line, and shortened. Of values that may contain a secret, only the type is shown.
+ * @param isSecret its key takes a secret
+ */
+export function shown(value: unknown, isSecret = false): string {
+  if (typeof value === 'object' && value !== null && Object.keys(value).length > 0)
+    return Array.isArray(value) ? 'a list' : 'a map'
+  if (typeof value === 'number' && isSecret) return 'a number'
+  if (typeof value === 'string' && value.length >= minSecretLength && (isSecret || mayBeSecret(value)))
+    return 'a text that may be secret'
   const text = value === undefined ? 'nothing' : (jsonOf(value) ?? `a value of type ${typeof value}`)
-  // It may contain a password.
-  if (/postgres(ql)?:\/\//i.test(text)) return 'a value with the URL of a database'
   return text.length > 80 ? `${text.slice(0, 77)}...` : text
 }
 
-/** Undefined for functions, symbols, big integers and circular values. */
+/** Undefined for functions, symbols and big integers. */
 function jsonOf(value: unknown): string | undefined {
   try {
     return JSON.stringify(value)

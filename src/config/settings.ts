@@ -5,20 +5,17 @@ import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'
 import { type ConfigKey, flagFor, keysOf } from './keys.ts'
 import { splitPassword } from './replica-url.ts'
+import { hidden, isSecretName, mayBeSecret, shownUrl } from './secrets.ts'
 
 type GivenSources = Pick<ConfigSources, 'flags' | 'env'>
-
-/** Text in place of a secret. */
-const hidden = '(hidden)'
 
 /**
  * All settings that a configuration uses, in the order of the reference: those of flags, variables and the file, and the defaults
  * of the others.
  * @param given the flags and variables that it was loaded with
- * @param withLines names the line of each setting in the file, which takes as long as loading it
  */
-export function settingsOf(config: Config, given: GivenSources, withLines = true): readonly Setting[] {
-  return settingsWithSecrets(config, given, withLines).map(withoutSecret)
+export function settingsOf(config: Config, given: GivenSources): readonly Setting[] {
+  return settingsWithSecrets(config, given, true).map(withoutSecret)
 }
 
 /** The keys that differ between two configurations and need a restart. The other sections may be long, and are not read. */
@@ -32,7 +29,11 @@ export function restartKeysOf(before: Config, after: Config, given: GivenSources
     .filter(needsRestart)
 }
 
-function settingsWithSecrets(config: Config, given: GivenSources, withLines: boolean): readonly Setting[] {
+/**
+ * As `settingsOf`, for `changesOf`, which must also notice a change of a secret.
+ * @param withLines names the line of each setting in the file, which takes as long as loading it
+ */
+export function settingsWithSecrets(config: Config, given: GivenSources, withLines: boolean): readonly Setting[] {
   const { file } = config
   const parsed = file && withLines ? parseFile(file.name, file.text, []) : undefined
   const sourceOf = (path: readonly string[]): string => {
@@ -61,7 +62,7 @@ function settingsWithSecrets(config: Config, given: GivenSources, withLines: boo
   })
 }
 
-/** What differs between two configurations, by key. */
+/** What differs between two configurations, by key. Secrets are hidden. */
 export function changesOf(before: readonly Setting[], after: readonly Setting[]): readonly ConfigChange[] {
   const was = new Map(before.map((setting) => [setting.key, setting.value]))
   const is = new Map(after.map((setting) => [setting.key, setting.value]))
@@ -69,7 +70,13 @@ export function changesOf(before: readonly Setting[], after: readonly Setting[])
     const [old, now] = [was.get(key), is.get(key)]
     return JSON.stringify(old) === JSON.stringify(now)
       ? []
-      : [{ key, ...(old !== undefined && { before: old }), ...(now !== undefined && { after: now }) }]
+      : [
+          {
+            key,
+            ...(old !== undefined && { before: shownValue(key, old) }),
+            ...(now !== undefined && { after: shownValue(key, now) }),
+          },
+        ]
   })
 }
 
@@ -146,14 +153,17 @@ function defaultOf({ key, schema }: ConfigKey, inUse: object, written: readonly 
   return isUsed && typeof schema.default !== 'object' ? schema.default : undefined
 }
 
-function withoutSecret(setting: Setting): Setting {
-  const { key, value } = setting
-  if (key === 'cluster.joinToken') return { ...setting, value: hidden }
+export function withoutSecret(setting: Setting): Setting {
+  return { ...setting, value: shownValue(setting.key, setting.value) }
+}
+
+function shownValue(key: string, value: unknown): unknown {
+  if (typeof value !== 'string') return value
   if (key === 'replica.url') {
-    const split = splitPassword(String(value))
-    return { ...setting, value: typeof split === 'string' ? hidden : split.url }
+    const split = splitPassword(value)
+    return typeof split === 'string' ? hidden : split.url
   }
-  // A query may contain a password.
-  if (key === 'auth.http.url') return { ...setting, value: String(value).replace(/\?.*/s, `?${hidden}`) }
-  return setting
+  if (/\.(url|endpoint)$/.test(key) || /^\w+:\/\//.test(value)) return shownUrl(value)
+  // The other keys name files. That of an admin token is created, even if the token was given in place of its name.
+  return isSecretName(key) && (/token$/i.test(key) || mayBeSecret(value)) ? hidden : value
 }

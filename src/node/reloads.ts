@@ -5,14 +5,14 @@ import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
 import { ConfigError, firstProblems } from '../config/problem.ts'
 import type { Running } from '../config/reload.ts'
-import { changesOf, needsRestart } from '../config/settings.ts'
+import { changesOf, needsRestart, withoutSecret } from '../config/settings.ts'
 import type { Log } from '../host.ts'
 
 /** Where the configuration of a node comes from. */
 export interface ConfigurationSource {
   /** Reads it again. @throws ConfigError */
   read(running: Running): Promise<Config>
-  /** @param withLines slow for long files */
+  /** With secrets. @param withLines slow for long files */
   settings(config: Config, withLines: boolean): readonly Setting[]
   /** The changed settings that need a restart. */
   restartKeys(before: Config, after: Config): readonly string[]
@@ -50,9 +50,9 @@ export class Reloads implements ConfigurationControl {
   settings(): readonly Setting[] {
     const current = this.#source.settings(this.#current, true)
     const pending = new Set(this.#source.restartKeys(this.#first, this.#current))
-    if (pending.size === 0) return current
-    const kept = this.#source.settings(this.#first, true).filter(({ key }) => pending.has(key))
-    return [...current.filter(({ key }) => !pending.has(key)), ...kept]
+    const kept =
+      pending.size === 0 ? [] : this.#source.settings(this.#first, true).filter(({ key }) => pending.has(key))
+    return [...current.filter(({ key }) => !pending.has(key)), ...kept].map(withoutSecret)
   }
 
   reload(dryRun: boolean): Promise<ReloadReport> {

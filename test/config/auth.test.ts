@@ -156,8 +156,8 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
       '1:22: auth.mosquitto.passwordfile: unknown key, did you mean "password_file"?',
     ],
     [
-      'auth: { mosquitto: { password_file: nowhere } }',
-      '1:37: auth.mosquitto.password_file: cannot read etc/nowhere: no such file',
+      'auth: { mosquitto: { password_file: nowhere.txt } }',
+      '1:37: auth.mosquitto.password_file: cannot read etc/nowhere.txt: no such file',
     ],
     [
       'auth: { mosquitto: { password_file: bad-passwd } }',

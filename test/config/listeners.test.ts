@@ -127,7 +127,7 @@ describe('an encrypted key', () => {
 
   for (const [more, wanted] of [
     ['', 'tls.key: etc/encrypted.key is encrypted: name a file that holds its passphrase with passphraseFile: FILE'],
-    [', passphraseFile: nowhere', 'tls.passphraseFile: cannot read etc/nowhere: no such file'],
+    [', passphraseFile: nowhere.txt', 'tls.passphraseFile: cannot read etc/nowhere.txt: no such file'],
     [', passphraseFile: empty', 'tls.passphraseFile: etc/empty contains no passphrase'],
   ] as const)
     test(more, () => expect(errorText({ file: listener(more), files })).toContain(wanted))

@@ -100,21 +100,18 @@ const fileCases: readonly [file: string, errorText: string][] = [
     'store: { segmentBytes: 64 }',
     `${at('1:24')}store.segmentBytes: must be a whole number from 1048576 to 1073741824, not 64`,
   ],
-  [
-    '- url: tcp://127.0.0.1',
-    `${at('1:1')}must be a map with keys such as listeners and data, not [{"url":"tcp://127.0.0.1"}]`,
-  ],
+  ['- url: tcp://127.0.0.1', `${at('1:1')}must be a map with keys such as listeners and data, not a list`],
   [
     'a: [1,\nb: 2',
     `${at('2:1')}YAML: Flow sequence in block collection must be sufficiently indented and end with a ]`,
   ],
   ['data: a\ndata: b', `${at('2:1')}YAML: Map keys must be unique`],
-  ['data: !secret a', `${at('1:7')}YAML: Unresolved tag: !secret`],
+  ['data: !secret a', `${at('1:7')}YAML: Unresolved tag`],
   [
     'data: a\n---\ndata: b',
     `${at('2:1')}YAML: Source contains multiple documents; please use YAML.parseAllDocuments()`,
   ],
-  ['data: *d', `${at('1:1')}YAML: Unresolved alias (the anchor must be set before the alias): d`],
+  ['data: *d', `${at('1:1')}YAML: Unresolved alias (the anchor must be set before the alias)`],
   [
     'x: &x loud\nlogLevel: *x',
     `${at('1:1')}x: unknown key\n${at('2:11')}logLevel: must be debug, info, warn, error, silent, not "loud"`,
@@ -153,7 +150,6 @@ const addressCases: readonly [url: string, errorText: string][] = [
   ['tcp://a b', 'no listener address: write it like tcp://127.0.0.1:1883'],
   ['tcp://127.0.0.1:65536', 'port 65536 is above 65535'],
   ['tcp://127.0.0.1/mqtt', 'a tcp:// address has no path'],
-  ['tcp://user@127.0.0.1', 'no listener address: write it like tcp://127.0.0.1:1883'],
   ['', 'no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883'],
 ]
 describe('an invalid address', () => {
@@ -313,11 +309,11 @@ test('truncates long values', () => {
 test('shows values that have no JSON form', () => {
   const circular: unknown[] = []
   circular.push(circular)
-  expect([() => 1, Symbol('s'), 10n, circular].map(shown)).toEqual([
+  expect([() => 1, Symbol('s'), 10n, circular].map((value) => shown(value))).toEqual([
     'a value of type function',
     'a value of type symbol',
     'a value of type bigint',
-    'a value of type object',
+    'a list',
   ])
   expect(errorText({ file: 'data: &a [*a]' })).toContain('must be a directory name')
 })

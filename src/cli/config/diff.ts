@@ -1,5 +1,5 @@
 import type { ConfigChange, Setting } from '../../admin/configuration.ts'
-import { changesOf, needsRestart, settingsOf } from '../../config/settings.ts'
+import { changesOf, needsRestart, settingsWithSecrets, withoutSecret } from '../../config/settings.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
@@ -17,7 +17,11 @@ export async function diff(
   flags: AdminFlags & ShowFlags,
   io: Io,
 ): Promise<void> {
-  const changes = changesOf(settingsIn(before), after === undefined ? await running(flags, io) : settingsIn(after))
+  // A node does not send its secrets.
+  const changes =
+    after === undefined
+      ? changesOf(settingsIn(before).map(withoutSecret), await running(flags, io))
+      : changesOf(settingsIn(before), settingsIn(after))
   if (changes.length === 0) return note(io, 'no differences')
   const rows = changes.map((change) => ({ ...change, restart: needsRestart(change.key) }))
   printRows(rows, changeColumns, flags, io)
@@ -26,7 +30,7 @@ export async function diff(
 
 function settingsIn(file: string): readonly Setting[] {
   const flags = { config: file }
-  return settingsOf(loadAsStart(flags, {}), { flags, env: {} })
+  return settingsWithSecrets(loadAsStart(flags, {}), { flags, env: {} }, false)
 }
 
 async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {
