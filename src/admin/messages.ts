@@ -1,9 +1,11 @@
 import { isUtf8 } from 'node:buffer'
 import { z } from 'zod'
+import { isReserved } from '../broker/admission/address.ts'
 import type { Broker } from '../broker/broker.ts'
-import { isReserved } from '../broker/publishing.ts'
+import { isAboutDeadLetters } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../mqtt/message-properties.ts'
+import { MqttError } from '../mqtt/reason.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
@@ -74,15 +76,26 @@ export class RequestMessageReader {
     this.#broker = broker
   }
 
-  /** @param topic as clients of the tenant see it @throws AdminProblem for a topic that no client could publish to */
-  topic(topic: string, tenant: string | undefined): Topic {
+  /**
+   * @param topic as clients of the tenant see it
+   * @param origin `replay`: the topic is that under which a recipient gets the message, which may be a dead letter
+   * @throws AdminProblem for a topic that no client could publish to
+   */
+  topic(topic: string, tenant: string | undefined, origin: 'admin' | 'replay' = 'replay'): Topic {
+    const { admission } = this.#broker
     const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
     const named = parseField('topic', () => {
       // With the prefix of a tenant, an empty topic would look valid.
       const checked = this.#broker.parts.topics.named(topic)
       return prefix === undefined ? checked : this.#broker.parts.topics.named(prefix.topic(checked.name))
     })
-    if (isReserved(named, false, prefix)) throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
+    if (origin === 'replay' && isAboutDeadLetters(named.shown)) return named
+    const address = admission.address(origin, named)
+    if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
+    if (isReserved(address.topic, false, tenant !== undefined))
+      throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
+    const missing = origin === 'admin' ? admission.missingSource(address) : undefined
+    if (missing) throw malformed(`topic: ${missing.message}`)
     return named
   }
 

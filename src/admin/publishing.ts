@@ -1,14 +1,11 @@
 import { z } from 'zod'
 import { Slices } from '../access/steps.ts'
-import { invalidTopic, isReserved } from '../broker/admission/address.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
-import { MqttError, Reason } from '../mqtt/reason.ts'
-import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import type { Topic } from '../mqtt/topic.ts'
+import { Reason } from '../mqtt/reason.ts'
 import { type Lsn, type Store, whyFull } from '../store/port.ts'
 import { messageFields, RequestMessageReader, tenantName } from './messages.ts'
-import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
+import { AdminProblem, checkedBy, malformed } from './problem.ts'
 
 /** A message to publish, with its topic. */
 export const publication = z.strictObject({
@@ -88,24 +85,7 @@ export class AdminPublishing {
 
   #read(value: unknown): Message | undefined {
     const { topic, tenant, retain, ...content } = checkedBy(publication, value)
-    return this.#reader.message(this.#topic(topic, tenant), retain, content)
-  }
-
-  /** @throws AdminProblem for a topic that no client could publish to */
-  #topic(name: string, tenant: string | undefined): Topic {
-    const { admission, parts } = this.#broker
-    return parseField('topic', () => {
-      // With the prefix of a tenant, an empty topic would look valid.
-      const plain = parts.topics.named(name)
-      const sent = tenant === undefined ? plain : parts.topics.named(new TenantTopicPrefix(tenant).topic(name))
-      const address = admission.address('admin', sent)
-      if (address instanceof MqttError) throw address
-      if (isReserved(address.topic, false, tenant !== undefined))
-        throw invalidTopic(`${JSON.stringify(name)} belongs to the broker`)
-      const missing = admission.missingSource(address)
-      if (missing) throw missing
-      return sent
-    })
+    return this.#reader.message(this.#reader.topic(topic, tenant, 'admin'), retain, content)
   }
 }
 

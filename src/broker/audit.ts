@@ -1,7 +1,6 @@
 import type { Audit, Party } from '../access/audit.ts'
 import type { DenyingSource } from '../access/identity.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
-import type { Session } from '../sessions/session.ts'
 import { addressOf, type Client } from './client.ts'
 import type { ClientIdentities } from './identities.ts'
 
@@ -43,14 +42,6 @@ export class ClientAudit {
   refusedLater(action: string, key: string, user: string | undefined, topic: string, why: string): void {
     this.#access.audit?.refused(`${action}\0${key}`, () => {
       return { event: 'refused', party: { clientId: clientIdOf(key), user, tenant: tenantOf(key) }, action, topic, why }
-    })
-  }
-
-  /** A will was refused when it was to be published: its client has disconnected. */
-  willRefused({ clientId, username, tenant }: Session, topic: string, why: string): void {
-    this.#access.audit?.refused(`will\0${clientId}`, () => {
-      const party = { clientId: clientIdOf(clientId), user: username, tenant: tenant?.name }
-      return { event: 'refused', party, action: 'will', topic, why }
     })
   }
 }

@@ -458,6 +458,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.sources.configure(settings.sources)
+    parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)
     const clients = [...parts.watchdogs.keys()].filter(({ session }) => session !== undefined)
     parts.throttle.reload(rates, this.tenants.reload(tenants), clients)

@@ -113,6 +113,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
   const turn = new OutputTurn((run) => clock.endOfTurn(run))
   const pace = new Pace(clock, () => turn.flush())
   const topics = options.topics ?? new TopicTable(secret())
+  if (options.memory) topics.fitInto(options.memory.limitBytes)
   const tree = new SessionTree({
     hashKey: [secret(), secret()],
     pace,

@@ -51,7 +51,7 @@ export class PublishRefusals {
     const problem = reason === Reason.topicNameInvalid ? 'invalid-topic' : undefined
     // A commit is counted when its client gets the answer.
     if (origin !== 'commit') ledger.refuse(reason, client, message, origin === 'delayed' ? 'withdrawn' : problem)
-    audit.willRefused({ clientId: client, username } as never, message.topic.shown, why)
+    if (client !== '') audit.refusedLater(origin, client, username, message.topic.shown, why)
     this.#warn(origin, clientIdOf(client), message, why)
   }
 

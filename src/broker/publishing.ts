@@ -8,7 +8,7 @@ import type { Overflow, DeliveryOptions } from '../sessions/outbox-context.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
-import { type Address, beginsWithDollar, isReserved as isReservedTopic } from './admission/address.ts'
+import { type Address, beginsWithDollar } from './admission/address.ts'
 import { Admission, withoutBrokerProperties } from './admission/admission.ts'
 import { publishActions, publishDenial } from './admission/permission-checks.ts'
 import type { Client } from './client.ts'
@@ -559,8 +559,4 @@ function pubrecAgain(client: Client, packetId: number): void {
 
 function pubcomp(client: Client, packetId: number, reason: number): void {
   client.pubcomp(packetId, reason)
-}
-
-export function isReserved(topic: Topic, retain: boolean, prefix: object | undefined): boolean {
-  return isReservedTopic(topic, retain, prefix !== undefined)
 }

@@ -180,6 +180,9 @@ function levelsOf(text: string): number {
   return levels
 }
 
+const generationTopics = 131_072
+/** Memory of a topic with its cached match, in addition to its name. */
+const topicBytes = 512
 /** A generation is also full when its names have this many bytes: one name may have 65,535. */
 const generationBytes = 8 * 1024 * 1024
 
@@ -193,7 +196,7 @@ const generationBytes = 8 * 1024 * 1024
  */
 export class TopicTable {
   readonly #seed: number
-  readonly #limit: number
+  #limit: number
   #young: Generation
   #youngBytes = 0
   #old: Generation
@@ -204,11 +207,16 @@ export class TopicTable {
    * @param seed secret, so that clients cannot choose topics whose hashes collide
    * @param limit topics in a generation; up to twice as many are kept
    */
-  constructor(seed = 0x811c9dc5, limit = 131_072) {
+  constructor(seed = 0x811c9dc5, limit = generationTopics) {
     this.#seed = seed | 0
     this.#limit = limit
     this.#young = new Generation(1024)
     this.#old = new Generation(16)
+  }
+
+  /** Clients choose the names, so the table keeps at most an eighth of the memory that the process may use. */
+  fitInto(memoryBytes: number): void {
+    this.#limit = Math.min(generationTopics, Math.floor(memoryBytes / 16 / topicBytes))
   }
 
   /**
