@@ -121,7 +121,11 @@ function Connection(): VNode {
   return (
     <>
       {alarms.length > 0 && (
-        <a class={`badge alarm-count ${alarms[0]!.severity === 'critical' ? 'bad' : 'warn'}`} href={linkTo('')}>
+        <a
+          class={`badge alarm-count ${alarms[0]!.severity === 'critical' ? 'bad' : 'warn'}`}
+          href={linkTo('')}
+          tabIndex={-1}
+        >
           {many(alarms.length, 'alarm')}
         </a>
       )}

@@ -4,6 +4,7 @@ import type { BrokerStatus } from '../../admin/methods.ts'
 import type { AdminClient } from '../admin/client.ts'
 import { plural } from '../text.ts'
 import type { Finding } from './finding.ts'
+import { replicaFindings } from './replica.ts'
 
 const orphanedDays = 30
 
@@ -26,7 +27,13 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
           advice: `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`,
         }
   const status = await client.get<BrokerStatus>('/v1/status')
-  return [running, orphaned, ...(nodes.length > 1 ? links(nodes) : []), ...alarms(status)]
+  return [
+    running,
+    orphaned,
+    ...(nodes.length > 1 ? links(nodes) : []),
+    ...(await replicaFindings(client)),
+    ...alarms(status),
+  ]
 }
 
 function alarms(status: BrokerStatus): readonly Finding[] {
