@@ -1,25 +1,25 @@
-interface Link {
+interface OwnedNumber {
   readonly number: number
-  readonly list: List
-  older: Link | undefined
-  newer: Link | undefined
+  readonly list: OwnerList
+  older: OwnedNumber | undefined
+  newer: OwnedNumber | undefined
 }
 
-interface List {
+interface OwnerList {
   readonly owner: string
-  oldest: Link | undefined
-  newest: Link | undefined
+  oldest: OwnedNumber | undefined
+  newest: OwnedNumber | undefined
 }
 
 /** The numbers of messages, in one linked list for each owner. */
 export class OwnedNumbers {
-  readonly #links = new Map<number, Link>()
-  readonly #lists = new Map<string, List>()
+  readonly #links = new Map<number, OwnedNumber>()
+  readonly #lists = new Map<string, OwnerList>()
 
   add(number: number, owner: string): void {
     let list = this.#lists.get(owner)
     if (list === undefined) this.#lists.set(owner, (list = { owner, oldest: undefined, newest: undefined }))
-    const link: Link = { number, list, older: list.newest, newer: undefined }
+    const link: OwnedNumber = { number, list, older: list.newest, newer: undefined }
     if (list.newest) list.newest.newer = link
     else list.oldest = link
     list.newest = link

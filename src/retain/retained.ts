@@ -133,9 +133,11 @@ export class RetainedStore {
   stampMissing(stamp: Stamp, isShared: (name: string) => boolean): void {
     for (const kept of this.#messages.all()) {
       if (kept.stamp !== undefined || !isShared(kept.name)) continue
-      this.#count(kept, -1)
+      const { bytes } = kept
+      this.#release(kept)
       kept.stamp = stamp
-      this.#count(kept, 1)
+      this.#charge(kept)
+      this.#count(kept.name, 0, kept.bytes - bytes)
     }
   }
 
@@ -240,8 +242,9 @@ export class RetainedStore {
     const { name, stamp, expiresAtMs } = message
     if (this.#quotas !== undefined && !isSysTopic(name))
       message.owner = owner ?? kept?.owner ?? ownerOf(tenantNameOf(name), undefined)
-    this.#count(message, 1)
-    if (kept !== undefined) this.#count(kept, -1)
+    this.#charge(message)
+    if (kept !== undefined) this.#release(kept)
+    this.#count(name, kept === undefined ? 1 : 0, message.bytes - (kept?.bytes ?? 0))
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (kept === undefined) this.#messages.insert(message)
     else {
@@ -421,20 +424,24 @@ export class RetainedStore {
     this.#notifyRemoved(kept.name, kept.stamp)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)
-    this.#count(kept, -1)
+    this.#release(kept)
+    this.#count(kept.name, -1, -kept.bytes)
   }
 
-  /** @param messages 1 adds the message to the sums, -1 removes it */
-  #count(message: PackedRetained, messages: 1 | -1): void {
-    const { name, owner } = message
-    const bytes = messages * message.bytes
-    if (owner !== undefined && messages > 0) {
-      this.#quotas!.messages.take(owner, 1)
-      message.owner = this.#quotas!.bytes.take(owner, bytes).owner
-    } else if (owner !== undefined) {
-      this.#quotas!.messages.release(owner, 1)
-      this.#quotas!.bytes.release(owner, -bytes)
-    }
+  #charge(message: PackedRetained): void {
+    if (message.owner === undefined) return
+    this.#quotas!.messages.take(message.owner, 1)
+    // All messages of an owner refer to one text.
+    message.owner = this.#quotas!.bytes.take(message.owner, message.bytes).owner
+  }
+
+  #release({ owner, bytes }: PackedRetained): void {
+    if (owner === undefined) return
+    this.#quotas!.messages.release(owner, 1)
+    this.#quotas!.bytes.release(owner, bytes)
+  }
+
+  #count(name: string, messages: number, bytes: number): void {
     this.#bytes += bytes
     if (isSysTopic(name)) {
       this.#sysVolume.messages += messages

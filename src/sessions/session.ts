@@ -291,7 +291,7 @@ export class Session implements Timed, SessionState {
 
   /** Whether the user properties of a message fail the conditions of the subscriptions. */
   excludes(message: Message): boolean {
-    return this.propertyFilters?.excludes(message, this.#subscriptions) === true
+    return this.propertyFilters?.excludes(message) === true
   }
 
   /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
