@@ -46,8 +46,6 @@ export type Overflow = 'drop-oldest' | 'drop-newest' | 'reject'
 export interface OutboxLimits {
   readonly queueMessages: number
   readonly queueBytes: number
-  /** Limit for the queues of all clients together. */
-  readonly queueBytesTotal: number
   readonly overflow: Overflow
 }
 

@@ -12,6 +12,7 @@ import type { Tenant } from './tenant.ts'
 export interface SessionLimits extends OutboxLimits {
   readonly inflightMessages: number
   readonly unsentBytes: number
+  readonly queueBytesTotal: number
   readonly sessionBytes: number
   readonly deadLetterBytes: number
   readonly sharePercent: number

@@ -11,7 +11,7 @@ export function outboxContext(
   store: OutboxContext['store'] = new MemoryStore(),
 ): OutboxContext {
   return {
-    limits: { queueMessages: 10, queueBytes: 1e6, queueBytesTotal: 2 ** 40, overflow: 'drop-newest', ...limits },
+    limits: { queueMessages: 10, queueBytes: 1e6, overflow: 'drop-newest', ...limits },
     ledger,
     slab: new Slab(),
     store,

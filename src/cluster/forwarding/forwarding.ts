@@ -63,7 +63,6 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly limits = {
     queueMessages: Infinity,
     queueBytes: Infinity,
-    queueBytesTotal: Infinity,
     overflow: 'drop-newest',
   } as const
   broker!: BrokerSide
