@@ -15,7 +15,7 @@ export interface Party {
 }
 
 /** `unknown`: another node did not answer. */
-export type Outcome = 'done' | 'partial' | 'failed' | 'dry-run' | 'unknown'
+export type AuditOutcome = 'done' | 'partial' | 'failed' | 'dry-run' | 'unknown'
 
 interface AdminRequest {
   readonly party: Party
@@ -36,7 +36,7 @@ interface AdminFailure {
 export type AdminEvent = AdminRequest &
   (
     | { readonly event: 'administration-started' }
-    | ({ readonly event: 'administration'; readonly outcome: Outcome } & (
+    | ({ readonly event: 'administration'; readonly outcome: AuditOutcome } & (
         AdminFailure | { readonly status: 200; readonly result: object }
       ))
     | ({ readonly event: 'refused' | 'log-in-denied'; readonly more?: number } & AdminFailure)
@@ -48,7 +48,7 @@ export interface ReloadEvent {
   readonly by: 'signal' | 'admin-api'
   /** The configuration file, and its sections that have changed. */
   readonly target: { readonly file: string | undefined; readonly sections?: readonly string[] }
-  readonly outcome: Outcome
+  readonly outcome: AuditOutcome
   readonly why?: string
 }
 

@@ -1,4 +1,4 @@
-import type { AdminEvent, Outcome } from '../access/audit.ts'
+import type { AdminEvent, AuditOutcome } from '../access/audit.ts'
 import { knownProblem } from './problem.ts'
 import type { Route, RouteRequest, Scope } from './route.ts'
 
@@ -112,7 +112,7 @@ function distinct(messages: readonly unknown[], field: string, name: string): Fi
 }
 
 /** An answer with the status 200 can report that a part of the change was not made. */
-function outcomeOf({ accepted, refused, stopped, unreachable, problem, remaining }: Fields): Outcome {
+function outcomeOf({ accepted, refused, stopped, unreachable, problem, remaining }: Fields): AuditOutcome {
   const isIncomplete =
     (Array.isArray(refused) && refused.length > 0) || [stopped, unreachable, problem, remaining].some(Boolean)
   if (!isIncomplete) return 'done'

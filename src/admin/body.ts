@@ -5,6 +5,8 @@ import { malformed } from './problem.ts'
 const maxDepth = 32
 /** A parsed value takes up to 30 times its size as text. 1,000 messages at the default limits have 300,000 values. */
 const maxValues = 1_000_000
+/** Keys take much longer to parse than other values. 1,000 messages have up to 15,000. */
+const maxKeys = 50_000
 
 /** Parses the body of a request. An empty one is `{}`. @throws AdminProblem */
 export function parseBody(body: Bytes): unknown {
@@ -17,15 +19,26 @@ export function parseBody(body: Bytes): unknown {
   }
 }
 
-const Char = { quote: 0x22, comma: 0x2c, openList: 0x5b, escape: 0x5c, endList: 0x5d, openMap: 0x7b, endMap: 0x7d }
+const Char = {
+  quote: 0x22,
+  comma: 0x2c,
+  colon: 0x3a,
+  openList: 0x5b,
+  escape: 0x5c,
+  endList: 0x5d,
+  openMap: 0x7b,
+  endMap: 0x7d,
+}
 
 /** Checks the limits before anything is allocated. */
 function checkStructure(body: Bytes): void {
   let depth = 0
   let values = 1
+  let keys = 0
   for (let at = 0; at < body.length; at++) {
     const char = body[at]
     if (char === Char.quote) at = endOfText(body, at + 1)
+    else if (char === Char.colon && ++keys > maxKeys) throw malformed(`the body has more than ${maxKeys} keys`)
     else if (char === Char.endList || char === Char.endMap) depth--
     else if (char === Char.comma || char === Char.openList || char === Char.openMap) {
       if (char !== Char.comma && ++depth > maxDepth) throw malformed(`the body has more than ${maxDepth} levels`)

@@ -1,5 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
-import { DecodedMessage, type Properties, propertiesOf, SubscriptionMatrix } from './subscription-matrix.ts'
+import { rawText } from '../mqtt/raw-user-properties.ts'
+import { DecodedMessage, type PropertyValues, propertiesOf, SubscriptionMatrix } from './subscription-matrix.ts'
 
 type Pairs = readonly (readonly [name: string, value: string])[]
 
@@ -28,11 +29,11 @@ export function propertyEntry(filter: string, userProperties: Pairs): string | u
 interface Subscription {
   /** Undefined without conditions. */
   readonly entry: string | undefined
-  readonly conditions: Properties
+  readonly conditions: PropertyValues
   readonly remove: () => void
 }
 
-const noConditions: Properties = new Map()
+const noConditions: PropertyValues = new Map()
 
 /** The subscriptions of a session that has conditions on the user properties of messages. */
 export class PropertyFilters {
@@ -82,13 +83,14 @@ export class PropertyFilters {
     try {
       const json = Buffer.from(entry.slice(entryPrefix.length), 'base64url').toString()
       const [filter, conditions] = JSON.parse(json) as [unknown, Pairs]
-      if (typeof filter === 'string' && Array.isArray(conditions)) this.#set(filter, entry, propertiesOf(conditions))
+      const raw = conditions.map(([name, value]) => [rawText(name), rawText(value)] as const)
+      if (typeof filter === 'string') this.#set(filter, entry, propertiesOf(raw))
     } catch (fault) {
       if (!(fault instanceof SyntaxError || fault instanceof TypeError)) throw fault
     }
   }
 
-  #set(filter: string, entry: string | undefined, conditions: Properties): void {
+  #set(filter: string, entry: string | undefined, conditions: PropertyValues): void {
     this.remove(filter)
     let matrix = this.#matrices.find(({ isFull }) => !isFull)
     if (matrix === undefined) this.#matrices.push((matrix = new SubscriptionMatrix()))
@@ -97,7 +99,7 @@ export class PropertyFilters {
 }
 
 /** Each name must have one of its values. */
-function meets(properties: Properties, conditions: Properties): boolean {
+function meets(properties: PropertyValues, conditions: PropertyValues): boolean {
   for (const [name, wanted] of conditions) {
     const values = properties.get(name)
     if (values === undefined || !(wanted.has('*') || [...values].some((value) => wanted.has(value)))) return false

@@ -1,5 +1,5 @@
 import type { Message } from '../mqtt/message.ts'
-import { decodeMessageProperties } from '../mqtt/message-properties.ts'
+import { rawUserProperties } from '../mqtt/raw-user-properties.ts'
 
 // Compares a message with many subscriptions at once. Each subscription is one bit, and a set of them is an integer:
 //
@@ -9,10 +9,10 @@ import { decodeMessageProperties } from '../mqtt/message-properties.ts'
 //
 // So the work depends on the levels and properties of the message, and hardly on the number of subscriptions.
 
-/** The values of user properties by name. In conditions, `*` stands for any value. */
-export type Properties = ReadonlyMap<string, ReadonlySet<string>>
+/** The values of user properties by name, as `rawText`. In conditions, `*` stands for any value. */
+export type PropertyValues = ReadonlyMap<string, ReadonlySet<string>>
 
-export function propertiesOf(pairs: Iterable<readonly [name: string, value: string]>): Properties {
+export function propertiesOf(pairs: Iterable<readonly [name: string, value: string]>): PropertyValues {
   const byName = new Map<string, Set<string>>()
   for (const [name, value] of pairs) byName.set(name, (byName.get(name) ?? new Set<string>()).add(value))
   return byName
@@ -24,7 +24,7 @@ export class DecodedMessage {
   static #last: DecodedMessage | undefined
   readonly #message: Message
   #levels: readonly string[] | undefined
-  #properties: Properties | undefined
+  #properties: PropertyValues | undefined
 
   private constructor(message: Message) {
     this.#message = message
@@ -44,13 +44,13 @@ export class DecodedMessage {
     return this.#message.topic.hiddenBytes === 0 ? 0 : 2
   }
 
-  get properties(): Properties {
-    return (this.#properties ??= propertiesOf(decodeMessageProperties(this.#message.properties)?.userProperties ?? []))
+  get properties(): PropertyValues {
+    return (this.#properties ??= propertiesOf(rawUserProperties(this.#message.properties)))
   }
 }
 
 /** Sets of subscriptions by text. */
-type Column = Map<string, bigint>
+type BitsByText = Map<string, bigint>
 
 /** Each set takes up to one bit for each subscription, so the memory of a matrix grows with the square of this. */
 const allBits = (1n << 1024n) - 1n
@@ -59,8 +59,8 @@ const end = '/'
 
 /** Up to 1,024 subscriptions with their conditions. */
 export class SubscriptionMatrix {
-  readonly #levels = new Map<number, Column>()
-  readonly #names = new Map<string, Column>()
+  readonly #levels = new Map<number, BitsByText>()
+  readonly #names = new Map<string, BitsByText>()
   /** The number of names in the conditions of each subscription, in binary: element `i` has the bits of value 2^i. */
   readonly #counts: bigint[] = []
   #used = 0n
@@ -70,7 +70,7 @@ export class SubscriptionMatrix {
   }
 
   /** @returns a function that removes the subscription; call it once */
-  add(filter: string, conditions: Properties): () => void {
+  add(filter: string, conditions: PropertyValues): () => void {
     const bit = ~this.#used & (this.#used + 1n)
     this.#toggle(bit, filter, conditions)
     return () => this.#toggle(bit, filter, conditions)
@@ -109,7 +109,7 @@ export class SubscriptionMatrix {
     return unmet !== undefined && hasZero(subscriptions, unmet)
   }
 
-  #toggle(bit: bigint, filter: string, conditions: Properties): void {
+  #toggle(bit: bigint, filter: string, conditions: PropertyValues): void {
     this.#used ^= bit
     for (const [at, level] of [...filter.split('/'), end].entries()) toggle(this.#levels, at, level, bit)
     for (const [name, values] of conditions) for (const value of values) toggle(this.#names, name, value, bit)
@@ -118,7 +118,7 @@ export class SubscriptionMatrix {
   }
 }
 
-function toggle<Key>(columns: Map<Key, Column>, key: Key, text: string, bit: bigint): void {
+function toggle<Key>(columns: Map<Key, BitsByText>, key: Key, text: string, bit: bigint): void {
   const column = columns.get(key) ?? new Map<string, bigint>()
   const bits = (column.get(text) ?? 0n) ^ bit
   if (bits === 0n) column.delete(text)
@@ -128,7 +128,7 @@ function toggle<Key>(columns: Map<Key, Column>, key: Key, text: string, bit: big
 }
 
 /** The subscriptions that accept one of the values. */
-function met(column: Column | undefined, values: ReadonlySet<string> | undefined): bigint {
+function met(column: BitsByText | undefined, values: ReadonlySet<string> | undefined): bigint {
   if (column === undefined || values === undefined) return 0n
   let bits = column.get('*') ?? 0n
   for (const value of (values.size < column.size ? values : column).keys())

@@ -50,7 +50,10 @@ type Pair = readonly [string, string]
 
 function messageOf(name: string, userProperties: readonly Pair[]): Message {
   const topic = new Topic(name, Buffer.from(name))
-  const block = encodeMessageProperties({ userProperties }, noPropertyLimits)
+  const block = encodeMessageProperties(
+    { payloadFormatIndicator: true, contentType: 'p', userProperties },
+    noPropertyLimits,
+  )
   return new Message(topic, 0, false, new Uint8Array(), 0, 0, block)
 }
 
@@ -69,7 +72,8 @@ test.each([
   const random = new SeededRandom(seed)
   const some = <T>(most: number, one: () => T): T[] => Array.from({ length: random.below(most + 1) }, one)
   const levels = (names: readonly string[]): string[] => [random.pick(names), ...some(2, () => random.pick(names))]
-  const pairs = (most: number) => some(most, (): Pair => [random.pick([...'pqrst']), random.pick([...'12*'])])
+  const pairs = (most: number) =>
+    some(most, (): Pair => [random.pick(['p', 'q', 'r', 'ü', '']), random.pick(['1', '€', '*'])])
   const filters = new PropertyFilters(Array.from({ length: others }, (_, i) => `other/${i}`))
   const model = new Map<string, readonly Pair[]>()
   const seen = new Set<boolean>()
