@@ -66,7 +66,7 @@ export class PropertyFilters {
   }
 
   /** Whether a message is left out: all subscriptions that match its topic have a condition that it fails. */
-  excludes(message: Message, _subscriptions?: unknown): boolean {
+  excludes(message: Message): boolean {
     const decoded = DecodedMessage.of(message)
     let hasFailed = false
     for (const matrix of this.#matrices) {
