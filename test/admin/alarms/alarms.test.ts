@@ -179,6 +179,10 @@ test('in a cluster each node shows the alarms of all, and the losses for a node 
   }, patient)
   await publish(a.broker, 't', '1')
   expect(await check()).toContain('node-down on a: node b is not reachable, with 1 message waiting for it')
-  await godwit(['cluster', 'evict', 'b', '--yes', '--data', a.data])
+  // The alarm can come before the node counts as dead, which an eviction needs.
+  await vi.waitFor(async () => {
+    pass(0.5)
+    expect(await godwit(['cluster', 'evict', 'b', '--yes', '--data', a.data])).toMatchObject({ code: 0 })
+  }, patient)
   expect(await check()).toContain('dropped on a: 1 acknowledged message dropped for node b (session-ended)')
 })
