@@ -36,10 +36,10 @@ module.exports = {
     ...upward,
     {
       name: 'dashboard-uses-the-admin-api',
-      comment: 'The dashboard runs in a browser. It shares only the verdict of `why`, which imports nothing',
+      comment: 'The dashboard runs in a browser. It shares only two files that import nothing',
       severity: 'error',
       from: { path: path('dashboard') },
-      to: { path: '^src/', pathNot: [path('dashboard'), path('admin/verdict.ts')] },
+      to: { path: '^src/', pathNot: [path('dashboard'), path('admin/verdict.ts'), path('admin/alarms/kinds.ts')] },
     },
     {
       name: 'no-circular',

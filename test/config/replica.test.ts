@@ -47,6 +47,15 @@ test('the variable has the URL, and the file the other settings', () => {
   expect(config.replica).toMatchObject({ password: 'se cret', schema: 'east', node: 'a' })
 })
 
+test('passwordFile can be read again', () => {
+  const files = new Map([['f', 'replica: { url: "postgres://db", passwordFile: pw }']]).set('pw', 'old')
+  const { replica } = loadConfig({ flags: { config: 'f' }, env: {}, readFile: (path) => files.get(path)! })
+  files.set('pw', 'new\n')
+  expect(replica!.readPassword!()).toBe('new')
+  files.set('pw', '')
+  expect(replica!.readPassword).toThrow('pw must have one line')
+})
+
 test.each([
   ['replica: {}', 'replica.url: is missing'],
   ['replica: mysql://me:secret@db', 'replica.url: must be a URL like'],
@@ -54,6 +63,14 @@ test.each([
   ['replica: postgres://me:secret%@db', '%25'],
   ['replica: postgres://me:secret@db:70000', '65535'],
   ['replica: postgres://db?password=secret', 'use passwordFile'],
+  ['replica: postgres://db?%70assword=secret', 'use passwordFile'],
+  ['replica: postgres://db/mqtt&password=secret', 'use passwordFile'],
+  ['replica: postgres://db?sslpassword=secret', 'use passwordFile'],
+  ['replica: postgres://db?pwd=secret', 'the parameter pwd, which is not supported'],
+  ['replica: postgres://db?secret', 'name=value'],
+  ['replica: postgres://me:secret', 'percent-encoding'],
+  ['replica: postgres://me:a?secret=1@db', 'percent-encoding'],
+  ['replica: postgres://db?sslmode=secret', 'sslmode, which must be disable, allow'],
   ['replica: ["postgres://me:secret@db"]', 'replica: must be a URL, or a map'],
   ['replica: { password: secret }', 'replica.password: unknown key'],
   ['replica: { schema: a-b }', 'replica.schema: must be a name'],

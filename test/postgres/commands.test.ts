@@ -70,6 +70,10 @@ test('classes, an outage and a replacement are reported', slow, async () => {
   expect((await retain('local')).properties).toEqual({ userProperties: { durability: 'fsync' } })
   expect((await godwit(['why', 'c', 'a', '--from', 'c', '--qos', '1'], { env })).out).toContain('replicated: ')
   expect(await run('config show')).toContain('durability\treplicated')
+  expect((await godwit(['replica', 'status'], { env })).err).toContain(
+    'warning: the database has no synchronous standby',
+  )
+  expect((await godwit(['doctor'], { env })).out).toMatch(/warning\treplica\t.*no synchronous standby/)
   const bundle = join(folder, 'bundle.json')
   await godwit(['doctor', '--bundle', bundle], { env })
   expect(readFileSync(bundle, 'utf8')).toContain('replica.url')

@@ -1,16 +1,19 @@
 import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Host } from '../../src/host.ts'
 import { nodeHost } from '../../src/platform/host.ts'
-import type { Chunk, Claim, Commit, Copy, CopyState, Done } from '../../src/replica/database.ts'
-import { PostgresDatabase, type PostgresSettings } from '../../src/replica/postgres.ts'
+import type { Chunk, Claim, Commit, Copy, CopyFile, CopyState, Done } from '../../src/replica/database.ts'
+import { type DatabaseWarning, PostgresDatabase, type PostgresSettings } from '../../src/replica/postgres.ts'
+import { createTables } from '../../src/replica/postgres-sql.ts'
 import { call, promiseOf } from '../../src/replica/procedure.ts'
+import { SimulationRandom } from '../sim/random.ts'
 import { makeCertificates } from '../support/certificates.ts'
 import { temporary } from '../support/program.ts'
 import { Link } from './link.ts'
-import { type Postgres, startPostgres } from './server.ts'
+import { type Postgres, query as queryAt, startPooler, startPostgres } from './server.ts'
 
 const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
 /** Its calls have no time limit, which a busy machine could exceed. */
@@ -25,6 +28,7 @@ function open(url: string, settings: Partial<PostgresSettings> = {}, on = patien
     close: () => database.close(),
     list: () => ask<readonly CopyState[]>((done) => database.list(done)),
     read: () => ask<Copy | undefined>((done) => database.read('a', done)),
+    warnings: () => ask<readonly DatabaseWarning[]>((done) => database.warnings(done)),
     remove: () => ask<boolean>((done) => database.remove('a', done)),
     chunks: (file: string, after = 0) =>
       ask<readonly (Chunk & { commit: number })[]>((done) => database.chunks('a', file, after, done)),
@@ -164,6 +168,14 @@ test('a user needs only a schema, and no message has the password', async () => 
   await expect(open(url('app:secret')).list()).rejects.toThrow(
     /^[\d.:]+ password authentication failed for user "app"$/,
   )
+  let current = password
+  const { list } = open(url('app'), { password: 'unused', readPassword: () => current })
+  await list()
+  await query(
+    "alter user app password 'new'; select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'",
+  )
+  current = 'new'
+  await expect.poll(list).toEqual([])
   expect(() => open(url(`app:${password}`))).toThrow(/^replica.url must be a URL like (?!.*cret)/)
 })
 
@@ -181,4 +193,128 @@ test('sslmode checks the certificate and the host as psql does', async () => {
   await expect(list('127.0.0.1', 'verify-full')).rejects.toThrow(/self.signed/)
   await expect(list('localhost', `verify-full&${trusted}`)).rejects.toThrow('does not match')
   await expect(list('127.0.0.1', 'verify-full&sslrootcert=missing.pem')).rejects.toThrow('missing.pem')
+})
+
+test('two schemas stay apart behind a pooler in transaction mode, and its session is unchanged', async () => {
+  const port = await startPooler(await startPostgres())
+  const settings = () =>
+    queryAt(
+      port,
+      'select name, setting from pg_settings where source = $$session$$ and name <> $$application_name$$ union all select name, statement from pg_prepared_statements',
+    )
+  const brokers = ['east', 'west'].map((schema) => ({
+    schema,
+    ...open(`postgres://godwit@127.0.0.1:${port}/postgres`, { schema }),
+  }))
+  await Promise.all(brokers.map(({ claim }) => claim(0)))
+  for (const number of [1, 2])
+    for (const { schema, commit } of brokers) expect(await commit(number, written(schema))).toBe(true)
+  for (const { schema, read } of brokers) expect((await read())!.files).toEqual(written(schema).publish.changed)
+  expect(await settings()).toEqual([])
+})
+
+test('two primaries are an error, also behind one address, and a failover is not', async () => {
+  const [one, two] = await Promise.all([startPostgres(), startPostgres()])
+  const both = open(`postgres://godwit@127.0.0.1:${one.port},127.0.0.1:${two.port}/postgres`)
+  await expect(both.list()).rejects.toThrow('there are two primaries')
+  expect(await one.query("select from pg_namespace where nspname = 'godwit'")).toEqual([])
+
+  const link = await Link.to(one.port)
+  const { claim, commit, list } = open(`postgres://godwit@${link.address}/postgres`)
+  await claim(0)
+  link.target = two.port
+  for (let time = 0; time < 2; time++) await expect(list()).rejects.toThrow('there are two primaries')
+  expect(await commit(1)).toBe(true)
+  link.cut()
+  link.restore()
+  await expect.poll(list).toEqual([])
+  expect(await commit(2)).toBe(false)
+})
+
+test('a commit reads no more pages after thousands of commits under an open snapshot', async () => {
+  const { url, port, query } = await startPostgres()
+  await query('alter system set fsync = off')
+  await query('select pg_reload_conf()')
+  const { claim, commit, read } = open(url)
+  await claim(0)
+  await commit(1, written('x'))
+  await query('analyze')
+  const report = new pg.Client({ host: '127.0.0.1', port, user: 'godwit', database: 'postgres' }).on('error', () => {})
+  await report.connect()
+  await report.query('begin isolation level repeatable read; select 1')
+  const pagesOf = async (number: number): Promise<number> => {
+    const { changed } = written('x', number).publish
+    const call = `godwit.replica_commit('a', 1, 'h', ${number}, 0, true, 0, null, '${JSON.stringify(changed)}', '{}', 'x', ${number}, 'ab')`
+    // The second call shows the cost without that of filling the caches of a new session.
+    const plans = await query(
+      `do $$begin perform ${call}; end$$; explain (analyze, buffers, format json) select ${call}`,
+    )
+    const [{ Plan }] = plans[0]!['QUERY PLAN'] as [{ Plan: Record<string, number> }]
+    return Plan['Shared Hit Blocks']!
+  }
+  const first = await pagesOf(2)
+  for (let number = 3; number < 3000; number++) await commit(number, written('x', number))
+  expect(await pagesOf(3000)).toBeLessThan(first + 15)
+  expect(await read()).toMatchObject({ commit: 3000, files: [{ size: 3002 }] })
+})
+
+test('the list of files is right after any sequence of changes, and after a claim', async () => {
+  const { claim, commit, read } = open((await startPostgres()).url)
+  const random = new SimulationRandom(1)
+  const files = new Map<string, CopyFile>()
+  let { epoch } = (await claim(0))!
+  for (let number = 1; number < 200; number++) {
+    const ids = ['a', 'b', 'c', 'd'].filter(() => random.chance(0.4)).map((id) => `${id}${Math.floor(number / 40)}`)
+    const changed = ids.map((id) => ({
+      id,
+      name: random.pick(['log/', 'log/', 'log/0', 'index/']) + id,
+      size: random.below(99),
+    }))
+    const removed = [...files.keys()].filter((id) => !ids.includes(id) && random.chance(0.1))
+    for (const file of changed) files.set(file.id, file)
+    for (const id of removed) files.delete(id)
+    await commit(number, { epoch, publish: { changed, removed, synced: number } })
+    const copy = (await (random.chance(0.1) ? claim(epoch++) : read()))!
+    expect([new Map(copy.files.map((file) => [file.id, file])), copy.synced]).toEqual([files, number])
+  }
+})
+
+test('tables without heads are extended, and a claim that knows only those tables gets the last commit', async () => {
+  const { url, query } = await startPostgres()
+  const earlierVersion = `set search_path = godwit; ${createTables};
+    insert into replica_copies values ('a', 1, 'old', 'f', null, '', 1, 3, true, now(), true, 7, 7, 2);
+    insert into replica_files values ('a', 'x', 'log/x', 2); insert into replica_chunks values ('a', 'x', 7, 0, 'ab')`
+  await query(`create schema godwit; ${earlierVersion}`)
+  const { claim, commit, read, chunks } = open(url)
+  const old = { commit: 7, synced: 2, history: undefined, files: [{ id: 'x', size: 2 }] }
+  expect([await claim(1), await chunks('x')]).toMatchObject([old, [{ commit: 7 }]])
+  const history = [{ id: 'h', folder: 'f', from: 2 }]
+  await commit(8, { epoch: 2, publish: { ...written('x', 2).publish, history } })
+  expect(await claim(2)).toMatchObject({ history })
+  await commit(9, { epoch: 3, ...written('x', 4) })
+  await commit(10, { epoch: 3, ...written('x', 6), leaseMs: 600_000 })
+  const takeOver = () =>
+    query(
+      `update godwit.replica_copies set epoch = 4, stand_in = 'b' where lease_end <= clock_timestamp() returning last_commit::int, published::int, history`,
+    )
+  await expect(takeOver()).rejects.toThrow('has not ended')
+  await commit(11, { epoch: 3 })
+  expect(await takeOver()).toEqual([{ last_commit: 11, published: 10, history: null }])
+  expect(await query('select size::int from godwit.replica_files')).toEqual([{ size: 8 }])
+
+  await commit(12, { epoch: 4 })
+  const tables = ['copies', 'files', 'removed', 'chunks'].map((name) => `godwit.replica_${name}`)
+  await query(`drop table ${tables.join()}; ${earlierVersion}`)
+  await expect(commit(13, { epoch: 4 })).rejects.toThrow('history')
+  expect([await commit(13, { epoch: 4 }), await read()]).toMatchObject([false, old])
+})
+
+test('warns about fsync=off and about a missing synchronous standby', async () => {
+  const server = await startPostgres()
+  const { warnings } = open(server.url)
+  const messages = async () => (await warnings()).map(({ message }) => message)
+  expect(await messages()).toEqual([expect.stringContaining('no synchronous standby')])
+  await server.query('alter system set fsync = off')
+  await setStandbys(server, 'other')
+  await expect.poll(messages).toEqual([expect.stringContaining('fsync=off')])
 })

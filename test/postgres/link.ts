@@ -12,13 +12,20 @@ interface Connection {
 /** A proxy to a port on loopback. It ends with the test. */
 export class Link {
   address = ''
+  /** The port for new connections. */
+  target = 0
+  /** What clients have sent while it `records`. */
+  sent = ''
+  records = false
   readonly #connections = new Set<Connection>()
   #cuts: (near: Socket) => boolean = () => false
 
   static async to(port: number): Promise<Link> {
     const link = new Link()
+    link.target = port
     const server = createServer({ noDelay: true }, (near) => {
-      const far = connect({ host: '127.0.0.1', port, noDelay: true })
+      const far = connect({ host: '127.0.0.1', port: link.target, noDelay: true })
+      near.on('data', (bytes) => link.records && (link.sent += bytes.toString('latin1')))
       const connection = { near, far, isCut: link.#cuts(near) }
       link.#connections.add(connection)
       link.#forward(connection, near, far)

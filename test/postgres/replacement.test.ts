@@ -1,10 +1,11 @@
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { createBroker, ReplicaError } from '../../src/index.ts'
 import { temporary } from '../support/program.ts'
 import { Broker } from './broker.ts'
 import { Link } from './link.ts'
 import { Load } from './load.ts'
-import { startPostgres } from './server.ts'
+import { binaries, startPostgres, unprivileged } from './server.ts'
 
 test('a single broker loses nothing when it is restarted, loses its disk, or is replaced while it runs', async () => {
   const { url } = await startPostgres()
@@ -67,3 +68,29 @@ test.each(['reject', 'continue'])(
     await load.verify()
   },
 )
+
+test('an old dump does not replace a newer directory, and a continued one is refused', async () => {
+  const { url, folder } = await startPostgres()
+  const tool = async (name: string, ...args: string[]) =>
+    expect(await unprivileged(join(binaries, name), ['-d', url, ...args], folder).ended()).toMatchObject({ code: 0 })
+  const restoreDump = () => tool('pg_restore', '--clean', 'dump')
+  /** Retains a message in a broker on the directory. @returns the topics of all retained messages */
+  const retain = async (data: string, topic: string): Promise<string[]> => {
+    const broker = await createBroker({ listen: 'tcp://127.0.0.1:0', data, replica: url })
+    try {
+      await broker.retained.set(topic, 'x')
+      return (await broker.retained.list()).items.map(({ topic }) => topic).sort()
+    } finally {
+      await broker.close()
+    }
+  }
+  const [first, second, third] = [temporary(), temporary(), temporary()]
+  await retain(first, 'a')
+  await tool('pg_dump', '-Fc', '-f', 'dump')
+  await retain(second, 'b')
+  await restoreDump()
+  expect(await retain(second, 'c')).toEqual(['a', 'b', 'c'])
+  await restoreDump()
+  expect(await retain(third, 'd')).toEqual(['a', 'd'])
+  await expect(retain(second, 'e')).rejects.toThrow('have diverged')
+})

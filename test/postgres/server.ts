@@ -9,10 +9,21 @@ import { freePort, Program } from '../support/program.ts'
 const versions = '/usr/lib/postgresql'
 export const binaries = join(versions, String(Math.max(...readdirSync(versions).map(Number))), 'bin')
 
+const accessRules = `
+local all all trust
+host all godwit 127.0.0.1/32 trust
+host all clear 127.0.0.1/32 password
+hostnossl all encrypted 127.0.0.1/32 reject
+hostssl all unencrypted 127.0.0.1/32 reject
+host all all 127.0.0.1/32 scram-sha-256
+`
+
 export interface Postgres {
-  /** Needs no password. Users other than `godwit` need one. */
+  /** Needs no password. Other users need one, and `accessRules` has their methods. */
   readonly url: string
   readonly port: number
+  /** Contains the Unix socket. */
+  readonly folder: string
   readonly query: (text: string) => Promise<Record<string, unknown>[]>
 }
 
@@ -35,7 +46,8 @@ export async function query(port: number, text: string): Promise<Record<string, 
   const client = new pg.Client({ host: '127.0.0.1', port, user: 'godwit', database: 'postgres' })
   await client.on('error', () => {}).connect()
   try {
-    return (await client.query<Record<string, unknown>>(text)).rows
+    // Several statements give a list of results.
+    return [await client.query<Record<string, unknown>>(text)].flat().at(-1)!.rows
   } finally {
     await client.end()
   }
@@ -55,10 +67,9 @@ export async function startPostgres(certificates?: Certificates): Promise<Postgr
   const folder = databaseFolder()
   const options = ['-D', 'data', '-U', 'godwit', '-A', 'trust', '-E', 'UTF8', '--no-locale', '--no-sync']
   expect(await unprivileged(join(binaries, 'initdb'), options, folder).ended()).toMatchObject({ code: 0, err: '' })
-  const access = 'host all godwit 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
-  writeFileSync(join(folder, 'data/pg_hba.conf'), access)
+  writeFileSync(join(folder, 'data/pg_hba.conf'), accessRules)
   const port = await freePort()
-  const listen = ['-h', '127.0.0.1', '-p', String(port), '-k', '']
+  const listen = ['-h', '127.0.0.1', '-p', String(port), '-k', folder]
   const tls = certificates ? enableTls(join(folder, 'data'), certificates) : []
   const server = unprivileged(join(binaries, 'postgres'), ['-D', 'data', ...listen, ...tls], folder)
   onTestFinished(async () => {
@@ -67,5 +78,26 @@ export async function startPostgres(certificates?: Certificates): Promise<Postgr
     await server.code
   })
   await server.err.until('ready to accept connections')
-  return { url: `postgres://godwit@127.0.0.1:${port}/postgres`, port, query: (text) => query(port, text) }
+  return { url: `postgres://godwit@127.0.0.1:${port}/postgres`, port, folder, query: (text) => query(port, text) }
+}
+
+/** Starts PgBouncer in transaction mode, with one connection to the server. @returns its port */
+export async function startPooler({ port, folder }: Postgres): Promise<number> {
+  const own = await freePort()
+  const settings = {
+    listen_addr: '127.0.0.1',
+    listen_port: own,
+    unix_socket_dir: '',
+    auth_type: 'any',
+    pool_mode: 'transaction',
+  }
+  const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}`)
+  const database = `postgres = host=127.0.0.1 port=${port} user=godwit pool_size=1`
+  writeFileSync(join(folder, 'pooler.ini'), ['[databases]', database, '[pgbouncer]', ...lines].join('\n'), {
+    mode: 0o644,
+  })
+  const pooler = unprivileged('/usr/sbin/pgbouncer', ['pooler.ini'], folder)
+  onTestFinished(async () => void (await pooler.kill()))
+  await pooler.err.until('process up')
+  return own
 }

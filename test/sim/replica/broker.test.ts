@@ -287,3 +287,12 @@ test('the copy shrinks with the log', () => {
   site.run(5000)
   expect(site.database.bytesOf('a')).toBeLessThan(site.machine('a').replicator.figures.copiedBytes / 5)
 })
+
+test('a slow link that makes progress is not an outage', () => {
+  const site = new Deployment(['a'], { keeps: { segmentBytes: 1 << 22, reserveBytes: 0 } }).begin()
+  const client = site.client('a', 'p')
+  site.database.bytesPerMs = 50
+  const id = client.publish('large', 'x'.repeat(500_000), 1, { retain: true })
+  site.until(() => client.hasAck(id), 30_000)
+  expect(JSON.stringify(site.machine('a').log)).not.toContain('not reachable')
+})

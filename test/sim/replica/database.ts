@@ -17,6 +17,8 @@ export class SimulatedDatabase {
   /** Rows never change, so a copy of the map is a backup. */
   rows = new Map<string, Row>()
   faultProbability = 0
+  /** The speed of the link for commits. */
+  bytesPerMs = Infinity
   /** The machines that do not reach it. */
   readonly cut = new Set<string>()
 
@@ -38,7 +40,10 @@ export class SimulatedDatabase {
       claim: (claim, done) => call(done, () => this.#claim(claim)),
       commit: ({ chunk, ...commit }, done) => {
         const sent = chunk && { ...chunk, bytes: Buffer.from(chunk.bytes) }
-        call(done, () => this.commit({ ...commit, chunk: sent }))
+        const send = () => call(done, () => this.commit({ ...commit, chunk: sent }))
+        const sendMs = (sent?.bytes.length ?? 0) / this.bytesPerMs
+        if (sendMs > 0) this.time.after(sendMs, send)
+        else send()
       },
       chunks: (node, id, after, done) =>
         call(done, () => {
