@@ -4,7 +4,7 @@ import { hostPortText } from '../config/host-port.ts'
 import type { Disk, Host } from '../host.ts'
 import type { DataFolder } from '../platform/files/data-folder.ts'
 import { keepStandInFolder, MarkedFolder, removeFolder, standInFolder } from '../platform/files/replicated-folder.ts'
-import { type Branch, DivergedError, ReplicaError } from '../replica/database.ts'
+import { type LogBranch, DivergedError, ReplicaError } from '../replica/database.ts'
 import { openReplica } from '../replica/open.ts'
 import { PostgresDatabase } from '../replica/postgres.ts'
 import { promiseOf } from '../replica/procedure.ts'
@@ -25,7 +25,7 @@ export type StartStandIn = (config: Config, standIn: StandIn) => Promise<StandIn
 export class Replication {
   readonly disk: Disk
   readonly storeId: number
-  readonly #folder: MarkedFolder<Branch>
+  readonly #folder: MarkedFolder<LogBranch>
   #config: Config
   #failover: Failover | undefined = undefined
   readonly #running = new Map<string, StandInNode>()
@@ -36,7 +36,7 @@ export class Replication {
   private constructor(
     readonly replicator: Replicator,
     readonly database: PostgresDatabase,
-    folder: MarkedFolder<Branch>,
+    folder: MarkedFolder<LogBranch>,
     config: Config,
   ) {
     this.disk = replicator.disk
@@ -57,7 +57,7 @@ export class Replication {
     if (opened.lmdb)
       throw new ReplicaError(`${data} has an older format: start and stop the broker once without replica`)
     removeFolder(standInFolder(data))
-    const folder = new MarkedFolder<Branch>(data, opened)
+    const folder = new MarkedFolder<LogBranch>(data, opened)
     const address = standIn?.address ?? (cluster ? (cluster.advertise ?? hostPortText(cluster.listen)) : '')
     const database = new PostgresDatabase(settings, host)
     try {

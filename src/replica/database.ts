@@ -17,7 +17,7 @@ export interface CopyFile {
 }
 
 /** The part of the log that one process has written; see history.ts. */
-export interface Branch {
+export interface LogBranch {
   readonly id: string
   /** `CopyOwner.folder` */
   readonly folder: string
@@ -57,7 +57,7 @@ export interface CopyState extends CopyOwner {
 export interface Copy extends CopyState {
   readonly files: readonly CopyFile[]
   /** Of these files. Undefined: there are none, or an earlier version has claimed the copy. */
-  readonly history?: readonly Branch[] | undefined
+  readonly history?: readonly LogBranch[] | undefined
 }
 
 export interface Claim extends CopyOwner {
@@ -88,7 +88,7 @@ interface CopyPublication {
   readonly removed: readonly string[]
   readonly synced: number
   /** Undefined: it stays. */
-  readonly history?: readonly Branch[] | undefined
+  readonly history?: readonly LogBranch[] | undefined
 }
 
 export interface Commit extends CopyChange {

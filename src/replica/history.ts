@@ -5,13 +5,13 @@
 //   copy        a ──────── b ─────┴ c ──▶      a stand-in has continued an old dump: so has the copy
 
 import type { Lsn } from '../store/port.ts'
-import type { Branch, Copy } from './database.ts'
+import type { LogBranch, Copy } from './database.ts'
 import { logEndOf } from './watched-disk.ts'
 
 /** What a data directory knows of itself. */
 export interface DirectoryState {
   readonly folder: string
-  readonly history: readonly Branch[]
+  readonly history: readonly LogBranch[]
   readonly logEnd: Lsn
   /** At least this much of the log was acknowledged. Undefined: an earlier version has not recorded it. */
   readonly acknowledged: Lsn | undefined
@@ -28,11 +28,11 @@ export type CopyRelation = 'contained' | 'replaced' | 'newer' | 'diverged'
 const maxBranches = 1000
 
 /** The history of a directory or copy, which has none if an earlier version has written it. */
-export function historyOf(folder: string, history: readonly Branch[] | undefined): readonly Branch[] {
+export function historyOf(folder: string, history: readonly LogBranch[] | undefined): readonly LogBranch[] {
   return history ?? [{ id: folder, folder, from: 0 }]
 }
 
-export function withBranch(history: readonly Branch[], branch: Branch): readonly Branch[] {
+export function withBranch(history: readonly LogBranch[], branch: LogBranch): readonly LogBranch[] {
   return [...history, branch].slice(-maxBranches)
 }
 

@@ -1,6 +1,6 @@
 import type { Disk } from '../host.ts'
 import { format } from '../store/index/format.ts'
-import { type Branch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
+import { type LogBranch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
 import { type CopyRelation, historyOf, relationOf, withBranch } from './history.ts'
 import { call, pause, type Procedure } from './procedure.ts'
 import { leaseMs, type FolderProgress, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
@@ -15,9 +15,9 @@ export interface ReplicatedFolder extends FolderProgress {
   /** `CopyOwner.folder`. Undefined: it was never replicated. Empty: a restore has not ended. */
   readonly mark: string | undefined
   /** Undefined: it has no mark, or one of an earlier version. */
-  readonly history: readonly Branch[] | undefined
+  readonly history: readonly LogBranch[] | undefined
   /** With another mark, `acknowledged` is unknown. */
-  setMark(mark: string, history?: readonly Branch[]): void
+  setMark(mark: string, history?: readonly LogBranch[]): void
   /** Removes the store, and prepares for one with this id. @param keeps moves the files aside instead of deleting them */
   reset(storeId: number, keeps: boolean): void
 }
@@ -53,11 +53,15 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     standIn,
     address,
   }
-  const begin = ({ folder: mark, holder }: CopyOwner, before: readonly Branch[], from: number): readonly Branch[] => {
+  const begin = (
+    { folder: mark, holder }: CopyOwner,
+    before: readonly LogBranch[],
+    from: number,
+  ): readonly LogBranch[] => {
     folder.setMark(mark, withBranch(before, { id: holder, folder: mark, from }))
     return folder.history!
   }
-  const continueFolder = (): readonly Branch[] => begin(own, historyOf(own.folder, folder.history), disk.logEnd)
+  const continueFolder = (): readonly LogBranch[] => begin(own, historyOf(own.folder, folder.history), disk.logEnd)
   for (;;) {
     let found: Copy | undefined
     try {
@@ -164,7 +168,7 @@ function* update(
   options: OpenOptions,
   disk: WatchedDisk,
   copy: Copy,
-  history: readonly Branch[],
+  history: readonly LogBranch[],
 ): Procedure<Copy | undefined> {
   const { database, node, host } = options
   const { epoch, holder, isCurrent, synced } = copy

@@ -1,7 +1,7 @@
 import type { Host } from '../host.ts'
 import type { Lsn, StoreReplica } from '../store/port.ts'
 import {
-  type Branch,
+  type LogBranch,
   type Copy,
   type CopyChange,
   type CopyOwner,
@@ -64,7 +64,7 @@ interface ClaimedCopy {
 
 interface CopyWriter extends CopyOwner {
   /** Its last branch is that of this process. */
-  readonly history: readonly Branch[]
+  readonly history: readonly LogBranch[]
 }
 
 /** How long other nodes wait before they take over. A start may block for long, and a stopped node may be restarting. */
@@ -88,7 +88,7 @@ const behindBytes = 32 * 1024 * 1024
 export class Replicator implements StoreReplica {
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
-  readonly #history: readonly Branch[]
+  readonly #history: readonly LogBranch[]
   /** It was published since the last claim. */
   #hasSentHistory = false
   readonly #snapshots: Snapshots

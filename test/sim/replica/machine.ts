@@ -5,7 +5,7 @@ import { Failover, type StandInRequest } from '../../../src/cluster/failover/fai
 import { Tunnels } from '../../../src/cluster/failover/tunnels.ts'
 import type { Disk, Host, Net } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'
-import { type Branch, ReplicaError } from '../../../src/replica/database.ts'
+import { type LogBranch, ReplicaError } from '../../../src/replica/database.ts'
 import { openReplica, type ReplicatedFolder } from '../../../src/replica/open.ts'
 import { run } from '../../../src/replica/procedure.ts'
 import { leaseMs, type Replicator } from '../../../src/replica/replicator.ts'
@@ -18,7 +18,7 @@ import type { Deployment } from './deployment.ts'
 
 class Folder implements ReplicatedFolder {
   mark: string | undefined = undefined
-  history: readonly Branch[] | undefined = undefined
+  history: readonly LogBranch[] | undefined = undefined
   acknowledged: number | undefined = undefined
   hasMovedAside = false
 
@@ -27,7 +27,7 @@ class Folder implements ReplicatedFolder {
     public storeId: number,
   ) {}
 
-  setMark(mark: string, history?: readonly Branch[]): void {
+  setMark(mark: string, history?: readonly LogBranch[]): void {
     if (mark !== this.mark) this.acknowledged = undefined
     this.mark = mark
     this.history = history
