@@ -32,11 +32,12 @@ export class SourceAlarms {
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     for (const { source, isFull } of this.#sources.hosted.values()) {
       if (isFull) yield full(source)
-      if (source instanceof WorkQueue) yield* stalled(source.dispatcher, source.address, undefined)
+      if (source instanceof WorkQueue && hasOverdue(source.dispatcher))
+        yield* stalled(source.dispatcher, source.address, undefined)
       if (!(source instanceof MessageStream)) continue
       for (const reader of source.readers) {
         this.#countMissed(reader, source.address)
-        if (reader.dispatcher.members.all.length > 0) yield* stalled(reader.dispatcher, source.address, reader.group)
+        if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, source.address, reader.group)
       }
     }
     yield* this.#overtaken.problems(nowMs)
@@ -89,6 +90,11 @@ function full({ address: source, rejects }: Source): AlarmCause {
 
 function isRunning(node: NodeStatus): boolean {
   return node.state === 'alive' && !isUnreachable(node)
+}
+
+/** Saves a generator for each of thousands of queues. */
+function hasOverdue({ members }: Dispatcher): boolean {
+  return members.all.some(({ isOverdue }) => isOverdue)
 }
 
 function* stalled({ members }: Dispatcher, source: string, group: string | undefined): Generator<AlarmCause> {
