@@ -85,7 +85,7 @@ export class RequestAudit {
   }
 
   #common() {
-    return { party: { remote: this.#remote }, scope: this.scope, action: this.#action, target: this.#target }
+    return { party: { remote: this.#remote }, action: this.#action, target: this.#target, scope: this.scope }
   }
 }
 
