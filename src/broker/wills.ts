@@ -4,7 +4,7 @@ import { MqttError, Reason } from '../mqtt/reason.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Address } from './admission/address.ts'
-import type { Publisher } from './admission/publishers.ts'
+import type { MessagePublisher } from './admission/publishers.ts'
 import type { Client } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import type { PublishSteps } from './publish-steps.ts'
@@ -46,7 +46,7 @@ export class Wills {
     })
   }
 
-  #check(publisher: Publisher, message: Message, then: (result: Address | MqttError) => void): void {
+  #check(publisher: MessagePublisher, message: Message, then: (result: Address | MqttError) => void): void {
     const { admission } = this.#steps
     const address = admission.address('will', message.topic)
     if (address instanceof MqttError) then(address)

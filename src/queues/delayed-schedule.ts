@@ -2,7 +2,7 @@ import type { Clock } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import { DueHeap } from './due-heap.ts'
-import type { StoredPublisher, Verdict } from './stored-publisher.ts'
+import type { StoredPublisher, PublishVerdict } from './stored-publisher.ts'
 
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100
@@ -16,7 +16,7 @@ export interface DueMessage {
 
 /** Takes the messages that are due. */
 export interface DueTarget {
-  authorize(publisher: StoredPublisher, message: Message, then: (verdict: Verdict) => void): void
+  authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void
   /** False: a recipient has no room for it now. */
   publish(due: DueMessage): boolean
 }
@@ -37,7 +37,7 @@ export interface ScheduleContext {
 }
 
 /** Messages of one client for one topic, behind one that waits for a hook or for room. Other messages do not wait for them. */
-interface Line {
+interface WaitingLine {
   readonly key: string
   readonly behind: number[]
   next: number
@@ -50,9 +50,9 @@ export class DelayedSchedule implements Timed {
   tick = -1
   readonly #context: ScheduleContext
   readonly #heap = new DueHeap()
-  readonly #lines = new Map<string, Line>()
+  readonly #lines = new Map<string, WaitingLine>()
   /** By the first message of each. */
-  readonly #linesByFirst = new Map<number, Line>()
+  readonly #linesByFirst = new Map<number, WaitingLine>()
   /** It continues after a read from the disk, or in the next turn. */
   #isRunning = false
 
@@ -118,7 +118,7 @@ export class DelayedSchedule implements Timed {
     if (!isAnswered) this.#lineOf(seq, due)
   }
 
-  #decided(seq: number, due: DueMessage, verdict: Verdict): void {
+  #decided(seq: number, due: DueMessage, verdict: PublishVerdict): void {
     const { messages, target } = this.#context
     // It may have been cancelled while a hook was asked.
     if (!messages.has(seq) || verdict === 'refused' || (verdict === 'allowed' && target().publish(due)))
@@ -128,7 +128,7 @@ export class DelayedSchedule implements Timed {
     this.#heap.add(Math.floor(this.#nowSeconds) + line.retrySeconds, seq)
   }
 
-  #lineOf(seq: number, due: DueMessage): Line {
+  #lineOf(seq: number, due: DueMessage): WaitingLine {
     const line = this.#linesByFirst.get(seq) ?? { key: keyOf(due), behind: [], next: 0, retrySeconds: 0 }
     this.#lines.set(line.key, line)
     this.#linesByFirst.set(seq, line)

@@ -17,7 +17,7 @@ export interface StoredPublisher {
 }
 
 /** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
-export type Verdict = 'allowed' | 'refused' | 'unknown'
+export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 
 /** Undefined: an operator or an earlier release has stored the message. */
 export function parsePublisher(text: string | undefined): StoredPublisher | undefined {

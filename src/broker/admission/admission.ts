@@ -5,14 +5,14 @@ import type { Topic } from '../../mqtt/topic.ts'
 import { withoutUserProperties } from '../../mqtt/user-properties.ts'
 import { deadLetterProperties } from '../../queues/dead-letters.ts'
 import { withTopic } from '../../queues/delayed.ts'
-import type { StoredPublisher, Verdict } from '../../queues/stored-publisher.ts'
+import type { StoredPublisher, PublishVerdict } from '../../queues/stored-publisher.ts'
 import { type Durability, whyFull } from '../../store/port.ts'
 import type { BrokerParts } from '../parts.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
 import { type Address, invalidTopic, isForSource, storedAddress } from './address.ts'
 import { addressFor, type Origin, origins } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
-import { type Publisher, Publishers } from './publishers.ts'
+import { type MessagePublisher, Publishers } from './publishers.ts'
 
 /** The last two steps, which `Publishing` implements. */
 export interface Router {
@@ -69,7 +69,7 @@ export class Admission {
   /** Checks the permissions, and asks the host program. `then` gets the reason of a refusal. */
   authorize(
     origin: Origin,
-    publisher: Publisher,
+    publisher: MessagePublisher,
     address: Address,
     message: Message,
     then: (denied: MqttError | undefined) => void,
@@ -97,7 +97,7 @@ export class Admission {
     origin: StoredOrigin,
     stored: StoredPublisher,
     message: Message,
-    then: (verdict: Verdict) => void,
+    then: (verdict: PublishVerdict) => void,
   ): void {
     const address = storedAddress(origin === 'delayed' ? '$delayed' : '$tx', message.topic)
     // The payload is in a buffer of the store, and a hook may answer later.

@@ -10,7 +10,7 @@ import type { BrokerParts } from '../parts.ts'
 import type { Permitted } from './permission-checks.ts'
 
 /** The client that a message is published for. Its `rights` are always the current ones. */
-export interface Publisher extends Permitted {
+export interface MessagePublisher extends Permitted {
   /** What hooks learn about it. */
   info(): ClientInfo
   /** Calls a hook. `then` is not called if a client that waits for the answer disconnects. */
@@ -28,7 +28,7 @@ export class Publishers {
   }
 
   /** A client that is connected, or has logged in and waits for CONNACK. */
-  connected(client: Client): Publisher {
+  connected(client: Client): MessagePublisher {
     const { permissions, hookRunner } = this.#parts
     return new CurrentPublisher(
       client.topicPrefix !== undefined,
@@ -39,12 +39,12 @@ export class Publishers {
   }
 
   /** The session of a will. */
-  offline(session: Session): Publisher {
+  offline(session: Session): MessagePublisher {
     const { clientId: client, username } = session
     return this.#detached({ client, username, remote: '', version: 5 }, () => session.rights)
   }
 
-  stored(publisher: StoredPublisher): Publisher {
+  stored(publisher: StoredPublisher): MessagePublisher {
     return this.#detached(publisher, () => this.#rightsOf(publisher))
   }
 
@@ -88,7 +88,10 @@ export class Publishers {
     return isConnected ? session.rights : permissions.ofStored(publisher)
   }
 
-  #detached({ client, username, remote, version }: StoredPublisher, rights: () => Rights | undefined): Publisher {
+  #detached(
+    { client, username, remote, version }: StoredPublisher,
+    rights: () => Rights | undefined,
+  ): MessagePublisher {
     const tenant = tenantOf(client)
     return new CurrentPublisher(
       tenant !== undefined,
@@ -99,12 +102,12 @@ export class Publishers {
   }
 }
 
-class CurrentPublisher implements Publisher {
+class CurrentPublisher implements MessagePublisher {
   constructor(
     readonly hasTenant: boolean,
     readonly currentRights: () => Rights | undefined,
-    readonly info: Publisher['info'],
-    readonly ask: Publisher['ask'],
+    readonly info: MessagePublisher['info'],
+    readonly ask: MessagePublisher['ask'],
   ) {}
 
   get rights(): Rights | undefined {

@@ -7,7 +7,7 @@ import type { Deduplication } from '../deduplication.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import type { AddReceipt } from '../receipts.ts'
 import { RecentKeys, type RecentKeysContext } from '../recent-keys.ts'
-import { parsePublisher, type StoredPublisher, type Verdict } from '../stored-publisher.ts'
+import { parsePublisher, type StoredPublisher, type PublishVerdict } from '../stored-publisher.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 
@@ -32,7 +32,7 @@ interface TransactionContext extends RecentKeysContext {
     origin: 'commit' | 'tx-check',
     publisher: StoredPublisher,
     message: Message,
-    then: (verdict: Verdict) => void,
+    then: (verdict: PublishVerdict) => void,
   ): void
   hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
   publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, addReceipt: AddReceipt): Lsn
@@ -93,12 +93,12 @@ export class LocalTransactions {
   }
 
   /** Checks the half messages from `first` on, also those that are added meanwhile. Hooks that answer at once run in a loop. */
-  #authorizeFrom(transaction: Transaction, first: number, then: (verdict: Verdict) => void): void {
+  #authorizeFrom(transaction: Transaction, first: number, then: (verdict: PublishVerdict) => void): void {
     for (let seq = first; seq < transaction.next && this.#isOpen(transaction); seq++) {
       const copy = transaction.copyOf(seq, true)
       const publisher = parsePublisher(copy?.note)
       if (copy === undefined || publisher === undefined) continue
-      let answer: Verdict | 'asking' | 'later' = 'asking'
+      let answer: PublishVerdict | 'asking' | 'later' = 'asking'
       this.#context.authorize('commit', publisher, copy.message, (verdict) => {
         if (answer === 'asking') answer = verdict
         else if (verdict === 'allowed') this.#authorizeFrom(transaction, seq + 1, then)
