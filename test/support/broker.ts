@@ -34,8 +34,10 @@ export interface TestBroker {
   readonly wss: string
   /** The configuration that it was started with. */
   readonly config: Config
-  /** All log lines. */
+  /** All log lines, except those of alarms. */
   readonly log: readonly LogLine[]
+  /** A timer writes these, so they would come between the lines that a test expects. */
+  readonly alarmLog: readonly LogLine[]
   /** Reloads the configuration, with other TLS settings or other parts if given. */
   reload(tls?: TlsSettings, parts?: Partial<Config>): Promise<void>
 }
@@ -80,10 +82,11 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     ...options.listener,
   } as const
   const lines: LogLine[] = []
+  const alarmLog: LogLine[] = []
   const at =
     (level: LogLine['level']) =>
     (fields: object, message: string): void =>
-      void lines.push({ level, fields: fields as Record<string, unknown>, message })
+      void ('alarm' in fields ? alarmLog : lines).push({ level, fields: fields as Record<string, unknown>, message })
   const log: Log = { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') }
   const config = (tls: TlsSettings | undefined, parts?: Partial<Config>): Config => ({
     listeners: [
@@ -135,6 +138,7 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     wss,
     config: first,
     log: lines,
+    alarmLog,
     reload: (next, parts) => node.reload(config(next ?? options.tls, parts)),
   }
 }

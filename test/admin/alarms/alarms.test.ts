@@ -96,7 +96,7 @@ describe('dropped messages', () => {
   test('an alarm is logged when nobody asks for it', async () => {
     const broker = await startBroker()
     lose(broker, 'damaged', 'lamp')
-    await expect.poll(() => broker.log.map(({ message }) => message), patient).toContain('an alarm has begun')
+    await expect.poll(() => broker.alarmLog.map(({ message }) => message), patient).toContain('an alarm has begun')
   })
 })
 

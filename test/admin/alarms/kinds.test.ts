@@ -175,7 +175,7 @@ test.each(kindNames)('%s: all tools show the alarm, the log has its begin and it
 
   await end()
   await expect.poll(kinds, patient).toEqual([])
-  expect(broker.log.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
+  expect(broker.alarmLog.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
     { level: 'warn', message: 'an alarm has begun', fields: { ...names, remedy } },
     { level: 'info', message: 'an alarm has ended', fields: { ...names } },
   ])
