@@ -17,6 +17,7 @@ import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
+import { anonymous, ownerText } from '../store/quotas.ts'
 import { missing, parseField } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
 import { consumerCheck } from './sources/why.ts'
@@ -236,7 +237,8 @@ function unsubscribedChecks(broker: Broker, session: Session, message: Message):
   const consumed = [...subscriptions.keys()].flatMap(
     (filter) => consumerCheck(broker.sources, filter, topic.name) ?? [],
   )
-  if (consumed.length > 0) return [...consumed, receivePermission(session, message)]
+  if (consumed.length > 0)
+    return [...consumed, receivePermission(session, message), ...sizeChecks(session, message, message.qos)]
   const count = subscriptions.size
   const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
   return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]
@@ -290,6 +292,12 @@ function sharedCheck(
 }
 
 /** As in `Session.deliverUnfiltered` and `Outbox`. */
+function sizeChecks({ connection }: Session, message: Message, qos: QoS, subscriptionIds?: readonly number[]): Check[] {
+  if (connection === undefined || connection.sender.fits(message, qos, subscriptionIds)) return []
+  const found = `its packet is larger than the maximum packet size of the client (${connection.sender.maximumPacketBytes})`
+  return [{ check: 'size', result: 'no', found, change: 'the client must announce a larger one in CONNECT' }]
+}
+
 function* transferChecks(
   broker: Broker,
   session: Session,
@@ -298,11 +306,7 @@ function* transferChecks(
 ): Generator<Check, void, void> {
   const { connection } = session
   const qos = Math.min(message.qos, granted) as QoS
-  const fits = connection?.sender.fits(message, qos, subscriptionIds) ?? true
-  if (!fits) {
-    const found = `its packet is larger than the maximum packet size of the client (${connection!.sender.maximumPacketBytes})`
-    yield { check: 'size', result: 'no', found, change: 'the client must announce a larger one in CONNECT' }
-  }
+  yield* sizeChecks(session, message, qos, subscriptionIds)
   const isHeld = broker.sessions.backpressure.accepts(session, message.publisher as Session | undefined)
   const { limits } = broker.parts
   if (qos > 0) return yield* queueChecks(limits, session, isHeld)
@@ -342,7 +346,9 @@ function* queueChecks(
     return yield { check: 'queue', result: 'waits', found: `${place}; position ${waiting + 1}: ${found}` }
   }
   const limit = outbox.limitReached
-  const full = `its queue is full: limits.${limit} is ${limits[limit]}`
+  const isShare = limit === 'queueBytesTotal' && session.owner !== anonymous
+  const share = isShare ? `, and the share of ${ownerText(session.owner)} is used up` : ''
+  const full = `its queue is full: limits.${limit} is ${limits[limit]}${share}`
   const change = `raise limits.${limit}, or purge the queue`
   yield limits.overflow === 'drop-oldest'
     ? { check: 'queue', result: 'waits', found: `${full}, and the oldest message is dropped for it`, change }

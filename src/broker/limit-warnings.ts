@@ -29,12 +29,14 @@ export class LimitWarnings {
   readonly #queues: LogThrottle
   readonly #subscriptions: LogThrottle
   readonly #retained: LogThrottle
+  readonly #consumers: LogThrottle
 
   constructor(parts: LimitWarningParts) {
     this.#parts = parts
     this.#queues = new LogThrottle(parts.clock)
     this.#subscriptions = new LogThrottle(parts.clock)
     this.#retained = new LogThrottle(parts.clock)
+    this.#consumers = new LogThrottle(parts.clock)
   }
 
   /** A message is dropped or refused, as the queue of a client is full. @param message undefined: it is not in memory */
@@ -54,6 +56,14 @@ export class LimitWarnings {
       const key = limit === 'subscriptions' ? this.#parts.tenants.keyOf(tenant!.name) : 'limits'
       const fields = { client: clientIdOf(clientId), filter, limit: `${key}.${limit}` }
       this.#warn({ ...fields, ...more }, 'a subscription is refused: the client has too many')
+    })
+  }
+
+  /** The client never sees the message, so only the broker's log can say why a queue or stream does not go on. */
+  notConsumed({ clientId }: Session, { topic }: Message, reason: 'not-allowed' | 'too-large'): void {
+    this.#consumers.log(clientId, (more) => {
+      const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, ...more }
+      this.#parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')
     })
   }
 

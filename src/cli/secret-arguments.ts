@@ -8,7 +8,10 @@ export function withoutSecrets(message: string, args: readonly string[], env: Io
     ...args.map((arg, at) => /^(--[\w-]+)=(.*)/s.exec(arg)?.slice(1) ?? [args[at - 1] ?? '', arg]),
     ...Object.entries(env).filter(([name]) => name.startsWith('GODWIT_')),
   ]
-  let text = message.replace(/(unknown option '(?:--[\w-]+=|-\w))[^]+'/, `$1${hidden}'`)
+  let text = message.replace(/(unknown option '(?:--[\w-]+=|-\w))[^]+'/, (found, start: string) =>
+    // `-Psecret` and a long option with one dash look the same.
+    /'-[a-z][a-z-]+'$/.test(found) ? `${start}${hidden}': a long option begins with two dashes` : `${start}${hidden}'`,
+  )
   for (const [name = '', value = ''] of given) {
     if (value.length < minSecretLength || !isSecret(name, value)) continue
     const shown = /^\w+:\/\/.*[@?]/s.test(value) ? shownUrl(value) : hidden

@@ -31,7 +31,7 @@ export function parseDelayed({ tenantPrefix, shown }: Topic): DelayedTopic {
     throw new MqttError(
       Reason.topicNameInvalid,
       'godwit',
-      'a delayed message has a topic like $delayed/60/a/b: seconds or a Unix timestamp, then the topic',
+      'a delayed message has a topic like $delayed/60/a/b: seconds or a Unix timestamp, then a topic without $delayed',
     )
   return { seconds, name: tenantPrefix + inner }
 }

@@ -80,7 +80,7 @@ export class Admission {
     const denial = (): MqttError | undefined => publishDenial(publisher, address, publishActions(retain, will))
     const denied = denial()
     // After the permissions, so that a client learns nothing about queues that it may not use.
-    const missing = denied ?? (will ? undefined : this.missingSource(address))
+    const missing = denied ?? this.missingSource(address)
     const isDecision = address.kind === 'commit' || address.kind === 'abort'
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
     const stored = origin === 'publish' || will ? undefined : ({ stored: true } as const)

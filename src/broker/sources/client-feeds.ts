@@ -188,7 +188,8 @@ export class ClientFeeds {
   }
 
   #refuse(loss: 'not-allowed' | 'too-large', message: Message, { competes }: ClientTarget): Outcome {
-    const { ledger } = this.#parts
+    const { ledger, warnings } = this.#parts
+    warnings.notConsumed(this.#session, message, loss)
     if (!competes) {
       ledger.copies++
       this.#session.copies++

@@ -55,7 +55,7 @@ export class SessionReplay implements FeedTarget {
     const before = ledger.copies
     if (this.#session.deliverUnfiltered(copy, delivery, false)) store.message(copy, false, 0, 0, 'fsync')
     ledger.topics.of(topic).copies += ledger.copies - before
-    this.#messages += ledger.copies - before
+    if (this.#session.mayReceive(topic)) this.#messages += ledger.copies - before
     return Outcome.acknowledged
   }
 

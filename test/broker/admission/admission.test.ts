@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { PublishRequest } from '../../../src/access/hooks.ts'
 import { AdminPublishing } from '../../../src/admin/publishing.ts'
-import { explainPublish } from '../../../src/admin/why.ts'
+import { explainDelivery, explainPublish } from '../../../src/admin/why.ts'
 import { answerOf } from '../../../src/broker/admission/rule-test.ts'
 import { policiesOf } from '../../../src/config/permissions.ts'
 import { temporaryFolder } from '../../support/broker.ts'
@@ -50,9 +50,9 @@ describe('an invalid address', () => {
     else expect(publish).toThrow(/\$delayed|transaction/)
   })
 
-  test.each(['$delayed/soon/door/a', '$tx/1/door/a', '$tx/1/$abort'])(
+  test.each(['$delayed/soon/door/a', '$tx/1/door/a', '$tx/1/$abort', '$queue/none'])(
     '%s as a will refuses the CONNECT',
-    async (topic) => expect(await connackOf(await new Site('rules').start(), topic)).toBe(0x90),
+    async (topic) => expect(await connackOf(await new Site('rules').start({ settings: open }), topic)).toBe(0x90),
   )
 })
 
@@ -278,4 +278,28 @@ test('no wildcard of a tenant matches its dead letters, which it gets by $dlq/#'
   site.broker.node.broker.inject({ topic: '$tenant/north/a', payload: Buffer.alloc(200), qos: 1, retain: false })
   await site.clock.advance('1s')
   expect([await topicsOf(named), await topicsOf(wild)]).toEqual([['$dlq/too-large/a'], ['a']])
+})
+
+test('a retained message is refused, not acknowledged and dropped, when others have used up the total', async () => {
+  const site = await new Site('rules').start({ settings: open })
+  const { broker } = site.broker.node
+  broker.parts.limits.retainedMessages = 1
+  broker.inject({ topic: 'a', payload, qos: 0, retain: true })
+  const eve = (await site.connect('eve')).publish('b', 'x', { qos: 1, messageId: 1, retain: true })
+  expect((await eve.expect('puback')).reasonCode).toBe(0x97)
+})
+
+test('the log and why say that a message of a queue is too large for its consumer', async () => {
+  const site = await new Site('rules').start({ settings: { queues: { jobs: { filter: 'door/#' } } } })
+  await (await site.connect('door', { properties: { maximumPacketSize: 100 } })).subscribe('$queue/jobs', 1)
+  await send(await site.connect('eve'), 'door/a', {}, 'x'.repeat(200))
+  await site.clock.advance('1s')
+  expect(site.broker.log.map(({ fields }) => fields)).toContainEqual({
+    client: 'door',
+    topic: 'door/a',
+    reason: 'too-large',
+  })
+  const possible = { topic: 'door/a', qos: 1, retain: false, size: 200 } as const
+  const { checks } = explainDelivery(site.broker.node.broker, 'door', undefined, possible)
+  expect(checks.at(-1)).toMatchObject({ check: 'size', result: 'no' })
 })
