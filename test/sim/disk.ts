@@ -315,11 +315,11 @@ export class SimDisk implements Disk {
       },
       read: (into, position, done) => {
         check()
-        this.#end(() => done(undefined, now.bytes.copy(into, 0, position)))
+        this.#end(() => done(undefined, now.bytes.subarray(position).copy(into)))
       },
       readNow: (into, position) => {
         check()
-        return now.bytes.copy(into, 0, position)
+        return now.bytes.subarray(position).copy(into)
       },
       truncate: (size) => {
         check()
