@@ -51,9 +51,9 @@ const mutants: readonly Mutant[] = [
   ],
   [
     'rules are compared with filters that have the prefix',
-    'access/permissions.ts',
-    'this.#granted(new RequestedTopic(clientFilter(filter)))',
-    'this.#granted(new RequestedTopic(filter))',
+    'broker/subscribing.ts',
+    'topicPrefix ? parseFilter(request.entry.filter) : request.parsed',
+    'request.parsed',
   ],
   [
     'clients without a tenant can publish to topics of a tenant',
