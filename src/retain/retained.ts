@@ -89,7 +89,7 @@ export class RetainedStore {
     }
   }
 
-  /** Why the share of an owner has no room for a message. Undefined: it has. */
+  /** Why the share of an owner has no room for a message, although the limits have. Undefined: it has. */
   shareRefusal(message: Message, owner = publishingOwner(message), isCounted = true): string | undefined {
     const quotas = this.#quotas
     if (quotas === undefined || owner === undefined || message.payloadLength === 0) return undefined
@@ -98,8 +98,7 @@ export class RetainedStore {
     if ((quotas.messages.refusal(owner) ?? quotas.bytes.refusal(owner, mostBytes)) === undefined) return undefined
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
-    // Where users have shares, others may have used up the total, so the publisher must be told.
-    if (this.#refusal(packed, kept) !== undefined && quotas.messages.percentOf(owner) === 100) return undefined
+    if (this.#refusal(packed, kept) !== undefined) return undefined
     const refusal = this.#shareRefusal(packed, kept, owner)
     if (refusal === undefined) return undefined
     const [quota, amount] = refusal

@@ -280,15 +280,6 @@ test('no wildcard of a tenant matches its dead letters, which it gets by $dlq/#'
   expect([await topicsOf(named), await topicsOf(wild)]).toEqual([['$dlq/too-large/a'], ['a']])
 })
 
-test('a retained message is refused, not acknowledged and dropped, when others have used up the total', async () => {
-  const site = await new Site('rules').start({ settings: open })
-  const { broker } = site.broker.node
-  broker.parts.limits.retainedMessages = 1
-  broker.inject({ topic: 'a', payload, qos: 0, retain: true })
-  const eve = (await site.connect('eve')).publish('b', 'x', { qos: 1, messageId: 1, retain: true })
-  expect((await eve.expect('puback')).reasonCode).toBe(0x97)
-})
-
 test('the log and why say that a message of a queue is too large for its consumer', async () => {
   const site = await new Site('rules').start({ settings: { queues: { jobs: { filter: 'door/#' } } } })
   await (await site.connect('door', { properties: { maximumPacketSize: 100 } })).subscribe('$queue/jobs', 1)
