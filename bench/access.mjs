@@ -2,16 +2,10 @@
 //   npm run -s build && node --expose-gc bench/access.mjs
 //   node bench/access.mjs --brokers      compares brokers without rules and with 100 (access.brokers.mjs)
 // Run it without other load on the machine. The empty loop is the baseline without a check.
-import { setFlagsFromString } from 'node:v8'
 import { Permissions } from '../dist/access/permissions.js'
 import { Act, compileRules } from '../dist/access/rules.js'
 import { parseFilter, Topic } from '../dist/mqtt/topic.js'
 import { compareBrokers } from './access.brokers.mjs'
-
-// The same values as in src/main.ts, so that V8 inlines the checks as in the broker.
-setFlagsFromString('--max-inlined-bytecode-size=800')
-setFlagsFromString('--max-inlined-bytecode-size-cumulative=5000')
-setFlagsFromString('--max-inlined-bytecode-size-absolute=9000')
 
 const kinds = [
   (at) => ({ effect: 'allow', who: { users: [`user-${at}`] }, actions: ['publish'], topics: [`site/${at}/#`] }),

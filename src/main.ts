@@ -19,11 +19,8 @@ if (process.pid === 1)
 // the latency, and it fits the CPU cache (10% more throughput). Must be set first, because V8 does not shrink it under load;
 // a start lets it grow temporarily while it reads its state.
 setFlagsFromString('--semi-space-growth-factor=1')
-// Lets V8 inline the whole PUBLISH path. With the default limits it stops at a place that differs between starts. This saves 10 to
-// 25% of the CPU time per message.
-setFlagsFromString('--max-inlined-bytecode-size=800')
-setFlagsFromString('--max-inlined-bytecode-size-cumulative=5000')
-setFlagsFromString('--max-inlined-bytecode-size-absolute=9000')
+// The clock is read for each packet, and the global is a getter that looks up its module each time.
+Object.defineProperty(globalThis, 'performance', { value: performance, writable: true, configurable: true })
 const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
 if (process.argv[2] === 'start') (await import('./platform/process.ts')).keepHeapHeadroom()
