@@ -1,11 +1,13 @@
+/** Leading zeros are refused: "010" means 8 to some programs and 10 to others. */
+const v4Pattern = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/
+
 /**
  * The key under which an address counts for rate limits: an IPv4 address, or the /64 network of an IPv6 address, as one
  * client can use all addresses of its network. An IPv4-mapped address counts as the IPv4 address. All invalid addresses
  * share one key.
  */
 export function addressKey(address: string): string {
-  const v4 = parseV4(address)
-  if (v4 !== undefined) return v4.join('.')
+  if (v4Pattern.test(address)) return address
   const groups = parseV6(address)
   if (groups === undefined) return 'unknown'
   return (
@@ -19,23 +21,15 @@ export function addressKey(address: string): string {
 
 /** Whether the address is a loopback address. */
 export function isLoopbackAddress(address: string): boolean {
+  if (v4Pattern.test(address)) return address.startsWith('127.')
   const groups = parseV6(address)
   if (groups?.every((group, at) => group === (at === 7 ? 1 : 0))) return true
-  const v4 = groups ? mappedV4(groups) : parseV4(address)?.join('.')
-  return v4 !== undefined && v4.startsWith('127.')
+  return groups !== undefined && mappedV4(groups)?.startsWith('127.') === true
 }
 
 /** The four numbers of an IPv4 address; undefined when it is invalid. */
 export function parseV4(text: string): readonly number[] | undefined {
-  const parts = text.split('.')
-  if (text.length > 15 || parts.length !== 4) return undefined
-  const numbers: number[] = []
-  for (const part of parts) {
-    // Leading zeros are refused: "010" means 8 to some programs and 10 to others.
-    if (!/^(0|[1-9][0-9]{0,2})$/.test(part) || Number(part) > 255) return undefined
-    numbers.push(Number(part))
-  }
-  return numbers
+  return v4Pattern.test(text) ? text.split('.').map(Number) : undefined
 }
 
 /** The eight groups of an IPv6 address (RFC 4291, 2.2) without its zone; undefined when it is invalid. */

@@ -187,7 +187,7 @@ export class Connection<S> implements StreamEvents {
 
   closed(fault?: Error): void {
     this.output.close()
-    const ended = fault ?? new Error('the client closed without DISCONNECT')
+    const ended = fault ?? closedWithoutDisconnect
     if (this.#holds === 0 && this.#state !== 'closed' && this.#context.pace.endMustWait(this)) this.hold()
     // Packets that arrived before the end are still handled; one may be a DISCONNECT.
     if (this.#holds === 0) return this.#streamEnded(ended)
@@ -521,6 +521,9 @@ const maxUnackedPublishes = 65_535
 
 /** A client that has sent less of an incomplete packet is not closed when these packets use too much memory. */
 const minPartialBytesToClose = 64 * 1024
+
+/** Shared, because a stack trace takes longer than the rest of a disconnect. */
+const closedWithoutDisconnect = new Error('the client closed without DISCONNECT')
 
 const noBytes = new Uint8Array(0)
 
