@@ -49,6 +49,8 @@ export interface Stream {
    * called before `write` returns, because it may write more while a message is half written.
    */
   write(bytes: Bytes, written: () => void): void
+  /** Gives the kernel as much of `bytes[0, length)` as it takes now, unless earlier writes wait. @returns how much */
+  tryWrite?(bytes: Bytes, length: number): number
   /** Stops (`true`) or resumes (`false`) reading. */
   pause(paused: boolean): void
   /** Sends what is queued, then closes. Safe to call twice. */

@@ -330,7 +330,7 @@ class BrokerNode implements RunningNode {
       dashboard,
       routes: adminRoutes({
         ...shared,
-        ...{ configuration: this.configuration, logLevels: this.#logs },
+        ...{ configuration: this.configuration, logLevels: this.#logs, engines: () => this.#clientListeners.engines },
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),
       nodes,

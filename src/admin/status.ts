@@ -12,6 +12,8 @@ const rates = z.object({
   bytesOut: z.number(),
 })
 
+const listener = z.object({ url: z.string(), engine: z.enum(['epoll', 'node']).describe('What serves its sockets.') })
+
 export const replicaState = z.enum(['replicating', 'copying', 'unreachable', 'fenced'])
 
 export const nodeOverview = z.object({
@@ -23,6 +25,7 @@ export const nodeOverview = z.object({
   retainedMessages: z.int(),
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
+  listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),
   replica: replicaState.optional(),
   alarms: z.array(alarm),
 })
@@ -31,11 +34,12 @@ export type NodeOverview = z.infer<typeof nodeOverview>
 export interface OverviewParts {
   readonly broker: Broker
   readonly version: string
+  readonly engines?: () => NodeOverview['listeners']
   readonly replica?: ReplicaControl | undefined
   readonly alarms: Pick<Alarms, 'read'>
 }
 
-export function overviewOf({ broker, version, replica, alarms }: OverviewParts): NodeOverview {
+export function overviewOf({ broker, version, engines, replica, alarms }: OverviewParts): NodeOverview {
   const { sessions, tree, retained, ledger } = broker
   return {
     version,
@@ -46,6 +50,7 @@ export function overviewOf({ broker, version, replica, alarms }: OverviewParts):
     retainedMessages: retained.size,
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),
+    ...(engines && { listeners: engines() }),
     ...(replica && { replica: replica.replicator.figures.state }),
     alarms: alarms.read(),
   }

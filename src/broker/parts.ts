@@ -111,7 +111,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
   const watchdogs = new Map<Client, Watchdog>()
   const wheel = new TimingWheel(now())
   const turn = new OutputTurn((run) => clock.endOfTurn(run))
-  const pace = new Pace(clock, () => turn.flush())
+  const pace = new Pace(clock, () => turn.flush(true))
   const topics = options.topics ?? new TopicTable(secret())
   if (options.memory) topics.fitInto(options.memory.limitBytes)
   const tree = new SessionTree({

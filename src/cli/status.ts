@@ -43,11 +43,16 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
     return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
   })
   const parts = [
-    rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io),
+    rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io) + nodes.map(enginesLine).join(''),
     rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join(''),
     alarmLines(status) || 'no alarms\n',
   ]
   return parts.join('\n')
+}
+
+function enginesLine({ node, listeners = [] }: Overview): string {
+  const engines = listeners.map(({ url, engine }) => `${url} by ${engine}`)
+  return engines.length === 0 ? '' : `${escapeControls(`sockets on ${node}: ${engines.join(', ')}`)}\n`
 }
 
 function alarmLines(status: BrokerStatus): string {

@@ -84,7 +84,7 @@ const serviceLink = /_SERVICE_(HOST|PORT)(_[A-Z0-9_]+)?$|_PORT(_[0-9]+_(TCP|UDP|
 
 /** A variable of Kubernetes, Docker, or other commands. */
 function isForOthers(name: string): boolean {
-  return serviceLink.test(name) || name === 'GODWIT_USERS_FILE' || name === 'GODWIT_CONTEXT'
+  return serviceLink.test(name) || ['GODWIT_USERS_FILE', 'GODWIT_CONTEXT', 'GODWIT_SOCKET_ENGINE'].includes(name)
 }
 
 /** Name of a flag or option in messages. */

@@ -9,8 +9,9 @@ import { assert } from './reason.ts'
 //   other packets ──▶ page: encoded here ◀────────────────────────────────────────────────────────┘
 //                       └──▶ written to the stream once per turn
 //
-// A page has 2 KiB, or 64 KiB when more is needed. An idle client has no page.
+// A page has 256 bytes, and is replaced by one of 2 KiB or 64 KiB when more is needed. An idle client has no page.
 
+const tinyPageBytes = 256
 const smallPageBytes = 2 * 1024
 const largePageBytes = 64 * 1024
 /** Most data that may wait for a client while memory is low. */
@@ -20,20 +21,30 @@ export const directWriteBytes = 4 * 1024
 
 /** A pool of pages. */
 export class OutputPages {
+  readonly #tiny: Uint8Array[] = []
   readonly #small: Uint8Array[] = []
   readonly #large: Uint8Array[] = []
   /** Bytes of the pages in use. */
   lentBytes = 0
 
-  take(large: boolean): Uint8Array {
-    this.lentBytes += large ? largePageBytes : smallPageBytes
-    return (large ? this.#large : this.#small).pop() ?? Buffer.allocUnsafeSlow(large ? largePageBytes : smallPageBytes)
+  /** @param bytes at most those of the largest page */
+  take(bytes: number): Uint8Array {
+    const size = bytes <= tinyPageBytes ? tinyPageBytes : bytes <= smallPageBytes ? smallPageBytes : largePageBytes
+    this.lentBytes += size
+    return this.#freeList(size).pop() ?? Buffer.allocUnsafeSlow(size)
   }
 
   release(page: Uint8Array): void {
-    this.lentBytes -= page.length
-    const freeList = page.length === largePageBytes ? this.#large : this.#small
-    if (freeList.length < 256) freeList.push(page)
+    const { length } = page
+    this.lentBytes -= length
+    const freeList = this.#freeList(length)
+    // A message to a whole fleet needs a page for each client.
+    if (freeList.length < (length === tinyPageBytes ? 16_384 : length === smallPageBytes ? 2048 : 256))
+      freeList.push(page)
+  }
+
+  #freeList(size: number): Uint8Array[] {
+    return size === tinyPageBytes ? this.#tiny : size === smallPageBytes ? this.#small : this.#large
   }
 }
 
@@ -81,7 +92,7 @@ export class OutputTurn {
   readonly #endOfTurn: (run: () => void) => void
   readonly #flush = () => {
     this.#scheduled = false
-    this.flush()
+    this.flush(true)
   }
 
   constructor(endOfTurn: (run: () => void) => void) {
@@ -98,10 +109,11 @@ export class OutputTurn {
     this.#endOfTurn(this.#flush)
   }
 
-  flush(): void {
+  /** @param isIdle no message is being handled, so outputs may call `drained` at once */
+  flush(isIdle = false): void {
     const dirty = this.#dirty
     this.#dirty = []
-    for (const output of dirty) output.flush()
+    for (const output of dirty) output.flush(isIdle)
   }
 }
 
@@ -118,8 +130,10 @@ export class Output {
   traffic: Traffic
   readonly #stream: Stream
   readonly #turn: OutputTurn
-  readonly #writtenPages: (Uint8Array | undefined)[] = []
-  readonly #writtenLengths: number[] = []
+  /** The writes that are not complete, and their shared callback. Most clients never need them. */
+  #open:
+    | { readonly pages: (Uint8Array | undefined)[]; readonly lengths: number[]; readonly written: () => void }
+    | undefined = undefined
   #page: Uint8Array | undefined = undefined
   #used = 0
   #runSource: Uint8Array | undefined = undefined
@@ -277,11 +291,19 @@ export class Output {
    * Writes the waiting data to the stream. If an earlier write is not complete, data is collected until the page is
    * full, as many small writes would be slow.
    */
-  flush(): void {
+  flush(isIdle = false): void {
     // This comes before `#dirty` is reset, or it would schedule another flush.
     this.#appendRun()
     this.#dirty = false
-    if (this.unsentBytes === 0 || this.#closed) this.#writePage()
+    if (this.unsentBytes > 0 && !this.#closed) return
+    const page = this.#page
+    if (!isIdle || page === undefined || this.#stream.tryWrite === undefined || this.#closed) return this.#writePage()
+    const sent = this.#stream.tryWrite(page, this.#used)
+    this.traffic.bytesOut += sent
+    if (sent < this.#used) return this.#writePage(sent)
+    this.writes++
+    this.#dropPage()
+    this.drained?.()
   }
 
   /** Sends what is waiting, then closes the stream. */
@@ -318,9 +340,9 @@ export class Output {
 
   #nextPage(bytes: number): number {
     const page = this.#page
-    if (page?.length === smallPageBytes) {
-      // A small page is replaced by a large one, so that much data still needs one write per turn.
-      const larger = this.#turn.pages.take(true)
+    if (page !== undefined && page.length < largePageBytes) {
+      // The page is replaced by a larger one, so that much data still needs one write per turn.
+      const larger = this.#turn.pages.take(Math.min(this.#used + bytes, largePageBytes))
       larger.set(page)
       this.#turn.pages.release(page)
       this.#page = larger
@@ -331,7 +353,7 @@ export class Output {
     }
     this.#writePage()
     if (bytes > largePageBytes) this.#page = Buffer.allocUnsafeSlow(bytes)
-    else this.#page = this.#turn.pages.take(bytes > smallPageBytes || page !== undefined)
+    else this.#page = this.#turn.pages.take(page === undefined ? bytes : largePageBytes)
     this.#used = bytes
     return 0
   }
@@ -351,17 +373,14 @@ export class Output {
     }
   }
 
-  #writePage(): void {
+  #writePage(from = 0): void {
     const page = this.#page
     if (page === undefined) return
     if (this.#closed) return this.#dropPage()
     const used = this.#used
     this.#page = undefined
     this.#used = 0
-    this.#write(
-      page.subarray(0, used),
-      page.length === smallPageBytes || page.length === largePageBytes ? page : undefined,
-    )
+    this.#write(page.subarray(from, used), page.length <= largePageBytes ? page : undefined)
   }
 
   #writeDirect(source: Uint8Array, start: number, end: number): void {
@@ -375,19 +394,20 @@ export class Output {
     if (this.#closed) return
     this.unsentBytes += bytes.length
     this.traffic.bytesOut += bytes.length
-    this.#writtenPages.push(page)
-    this.#writtenLengths.push(bytes.length)
+    const open = (this.#open ??= { pages: [], lengths: [], written: this.#written.bind(this) })
+    open.pages.push(page)
+    open.lengths.push(bytes.length)
     this.#writing = true
-    this.#stream.write(bytes, this.#written)
+    this.#stream.write(bytes, open.written)
     this.#writing = false
   }
 
   // Writes complete in order, so they share one callback.
-  readonly #written = (): void => {
+  #written(): void {
     assert(!this.#writing, 'a stream called `written` before `write` had returned')
     this.writes++
-    const page = this.#writtenPages.shift()
-    this.unsentBytes -= this.#writtenLengths.shift() ?? 0
+    const page = this.#open!.pages.shift()
+    this.unsentBytes -= this.#open!.lengths.shift() ?? 0
     if (page) this.#turn.pages.release(page)
     if (this.#closed || this.unsentBytes > this.drainBytes) return
     if (this.unsentBytes === 0 && this.#used > 0 && !this.#dirty) this.#writePage()
@@ -395,8 +415,7 @@ export class Output {
   }
 
   #dropPage(): void {
-    if (this.#page && (this.#page.length === smallPageBytes || this.#page.length === largePageBytes))
-      this.#turn.pages.release(this.#page)
+    if (this.#page && this.#page.length <= largePageBytes) this.#turn.pages.release(this.#page)
     this.#page = undefined
     this.#used = 0
   }

@@ -2,9 +2,10 @@ import type { Broker } from '../broker/broker.ts'
 import type { Config } from '../config/config.ts'
 import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
-import type { Host, Stream, StreamEvents } from '../host.ts'
+import type { Bytes, Host, Stream, StreamEvents } from '../host.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
-import { type ListenSettings, type OpenListener, openListener } from '../platform/net/listener.ts'
+import type { ListenSettings, OpenListener } from '../platform/net/listen-options.ts'
+import { openListener } from '../platform/net/listener.ts'
 import type { PendingConnections } from '../platform/net/pending-connections.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
@@ -41,6 +42,11 @@ export class ClientListeners {
     return this.#servers.map(({ url }) => url)
   }
 
+  /** What serves the sockets of each listener. */
+  get engines(): { readonly url: string; readonly engine: OpenListener['engine'] }[] {
+    return this.#servers.map(({ url, server }) => ({ url, engine: server.engine }))
+  }
+
   /** @throws ListenError */
   async open(listeners: readonly Listener[]): Promise<void> {
     for (const listener of listeners) {
@@ -65,7 +71,6 @@ export class ClientListeners {
       messageBytes: () => broker.parts.limits.packetBytes + 1024,
       pending,
       endedSockets: this.#endedSockets,
-      log: host.log,
       accept: (stream) => this.#accept(stream, listener),
     })
     return { server, settings }
@@ -74,14 +79,12 @@ export class ClientListeners {
   #accept(stream: Stream, { durability, allowAnonymous }: Listener): StreamEvents {
     this.#streams.add(stream)
     const client = this.#options.broker.accept(stream, durability, allowAnonymous)
-    return {
-      data: (chunk) => client.data(chunk),
-      closed: (fault) => {
-        this.#streams.delete(stream)
-        client.closed(fault)
-        if (this.#streams.size === 0) for (const end of this.#whenEmpty) end()
-      },
-    }
+    return new ClientEvents(stream, client, this.#ended)
+  }
+
+  readonly #ended = (stream: Stream): void => {
+    this.#streams.delete(stream)
+    if (this.#streams.size === 0) for (const end of this.#whenEmpty) end()
   }
 
   /**
@@ -128,6 +131,24 @@ export class ClientListeners {
       const stopTimer = this.#options.host.clock.every(maxMs, end)
       this.#whenEmpty.add(end)
     })
+  }
+}
+
+/** A class, because two closures for each connection would take three times the memory. */
+class ClientEvents implements StreamEvents {
+  constructor(
+    readonly stream: Stream,
+    readonly client: StreamEvents,
+    readonly ended: (stream: Stream) => void,
+  ) {}
+
+  data(chunk: Bytes): void {
+    this.client.data(chunk)
+  }
+
+  closed(fault?: Error): void {
+    this.client.closed(fault)
+    this.ended(this.stream)
   }
 }
 

@@ -37,6 +37,20 @@ function arrived(...lengths: number[]): { chunk: Buffer; messages: Message[] } {
 }
 
 describe('a turn', () => {
+  test.each([0, 1, 4])('writes at its end without a callback; the socket takes %i of 4 bytes', (taken) => {
+    const runs: (() => void)[] = []
+    const { turn, stream, output } = setup(new OutputTurn((run) => runs.push(run)))
+    const direct: number[] = []
+    let drained = 0
+    Object.assign(stream, { tryWrite: (bytes: Uint8Array) => direct.push(...bytes.subarray(0, taken)) })
+    output.drained = () => drained++
+    output.shortPacket(0x40, 7)
+    runs[0]!()
+    expect([...direct, ...Buffer.concat(stream.writes)]).toEqual([0x40, 2, 0, 7])
+    expect([output.unsentBytes, turn.traffic.bytesOut]).toEqual([4 - taken, 4])
+    expect([drained, turn.pages.lentBytes]).toEqual(taken === 4 ? [1, 0] : [0, 256])
+  })
+
   test('sends everything for a client in one write, in order', () => {
     const { turn, stream, output } = setup()
     const { chunk, messages } = arrived(10, 20, 30)
@@ -96,7 +110,7 @@ describe('a turn', () => {
     const runs: (() => void)[] = []
     const turn = new OutputTurn((run) => runs.push(run))
     const clients = Array.from({ length: 40_000 }, () => setup(turn))
-    for (const { output } of clients) output.shortPacket(0xd0, 0)
+    for (const { output } of clients) output.frame(Buffer.alloc(smallPage))
     expect(clients[0]!.stream.writes.length).toBe(1)
     expect(clients.at(-1)!.stream.writes.length).toBe(0)
     expect(runs.length).toBe(1)
@@ -141,11 +155,11 @@ describe('forwarding QoS 0', () => {
 })
 
 describe('pages', () => {
-  test('an idle client has no page; one with little data has a small one, which grows once', () => {
+  test('an idle client has no page; one with little data has a small one, which grows as needed', () => {
     const { turn, stream, output } = setup()
     expect(turn.pages.lentBytes).toBe(0)
     output.shortPacket(0xd0, 0)
-    expect(turn.pages.lentBytes).toBe(smallPage)
+    expect(turn.pages.lentBytes).toBe(256)
     output.frame(Buffer.alloc(smallPage, 1))
     expect(turn.pages.lentBytes).toBe(largePage)
     output.frame(Buffer.alloc(30_000, 2))

@@ -36,6 +36,7 @@ import { streamRoutes } from './streams.ts'
 import { subscriptionRoutes } from './subscriptions.ts'
 import { topicRoute } from './topics.ts'
 import { traceRoutes } from './traces.ts'
+import type { OverviewParts } from '../status.ts'
 
 /** The parts of a node that the admin API shows and changes. */
 export interface AdminParts {
@@ -53,6 +54,7 @@ export interface AdminParts {
   readonly dashboard: Dashboard
   readonly access: () => AccessInUse
   readonly version: string
+  readonly engines?: NonNullable<OverviewParts['engines']>
   /** The name of this node. */
   readonly name: string
 }

@@ -2,60 +2,37 @@ import type { IncomingMessage } from 'node:http'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { createServer as createTlsServer, type Server as TlsServer, type TlsOptions, type TLSSocket } from 'node:tls'
-import type { Log, Stream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
-import type { EndedSockets } from './ended-sockets.ts'
-import { type PendingConnection, type PendingConnections, plainBytes, tlsBytes } from './pending-connections.ts'
+import { EpollListener } from './epoll/epoll-listener.ts'
+import { loadSystemCalls } from './epoll/system-calls.ts'
+import type { ListenOptions, ListenSettings, OpenListener } from './listen-options.ts'
+import { type PendingConnection, plainBytes, tlsBytes } from './pending-connections.ts'
 import { listening } from './sockets.ts'
-import { type TrustedProxies, readProxyHeader } from './trusted-proxies.ts'
-import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import { readProxyHeader } from './trusted-proxies.ts'
 import { SocketStream } from './socket-stream.ts'
 import { underlyingSocket, type TlsContexts } from '../tls/contexts.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import type { upgradeServer } from './websocket-upgrade.ts'
 import { WebSocketStream } from './websocket-stream.ts'
 
-/** Settings that a reload can change. They apply to new connections. */
-export interface ListenSettings {
-  /** For tls and wss. */
-  readonly tls: TlsContexts | undefined
-  /** Peers that must send the client's address. */
-  readonly proxies: TrustedProxies
-  /** The only path that accepts WebSockets; undefined: all paths do. */
-  readonly onlyPath?: string | undefined
-  /** `host` is the Host header of the request. */
-  readonly isOriginAllowed: (origin: string, host: string | undefined) => boolean
-}
-
-export interface ListenOptions {
-  readonly transport: 'tcp' | 'tls' | 'ws' | 'wss'
-  readonly host: string
-  /** 0: any free port. */
-  readonly port: number
-  /** Path of the WebSocket URL that messages show. */
-  readonly path: string
-  /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
-  readonly messageBytes: () => number
-  readonly settings: ListenSettings
-  readonly pending: PendingConnections
-  readonly endedSockets: EndedSockets
-  readonly log: Log
-  /** Called for each new connection. */
-  readonly accept: (stream: Stream) => StreamEvents
-}
-
-export interface OpenListener {
-  /** The actual port. */
-  readonly port: number
-  /** Open connections are kept. */
-  change(settings: ListenSettings): void
-  /** Stops listening. Open connections are kept. */
-  close(): Promise<void>
-}
+const backlog = 4096
 
 /** @throws the system's error, with `code`, when it cannot listen */
 export async function openListener(options: ListenOptions): Promise<OpenListener> {
-  const { host, port, transport, log, pending } = options
+  // The engine does not parse the zone of an IPv6 address.
+  const suitsEpoll = options.transport === 'tcp' && !options.host.includes('%')
+  const calls = suitsEpoll && !prefersNode() ? await loadSystemCalls() : undefined
+  return calls ? EpollListener.open(calls, options, backlog) : openNodeListener(options)
+}
+
+function prefersNode(): boolean {
+  const engine = process.env['GODWIT_SOCKET_ENGINE'] || 'auto'
+  if (engine !== 'auto' && engine !== 'node') throw new Error('GODWIT_SOCKET_ENGINE must be auto or node')
+  return engine === 'node'
+}
+
+async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
+  const { host, port, transport, pending } = options
   const isHttp = transport === 'ws' || transport === 'wss'
   const acceptor = new ConnectionAcceptor(
     options,
@@ -65,16 +42,11 @@ export async function openListener(options: ListenOptions): Promise<OpenListener
     turns.accepted()
     acceptor.accept(socket)
   })
-  await listening(server, { host, port, backlog: 4096 })
+  await listening(server, { host, port, backlog })
   // For example EMFILE: one connection is refused, and the listener continues.
-  const throttle = new LogThrottle(pending.clock)
-  server.on('error', (err: Error & { code?: string }) => {
-    pending.refused['not-accepted']++
-    throttle.log(err.code ?? '', (more) =>
-      log.error({ err, transport, ...more }, 'a listener could not accept a connection'),
-    )
-  })
+  server.on('error', (error) => pending.notAccepted(error, transport))
   return {
+    engine: 'node',
     port: (server.address() as AddressInfo).port,
     change: (settings) => acceptor.change(settings),
     close: () => new Promise((resolve) => void server.close(() => resolve())),
@@ -133,7 +105,7 @@ class ConnectionAcceptor {
     Object.assign(this.#protocolServer!, certificateRequest(settings.tls))
   }
 
-  #serve(connection: PendingConnection): void {
+  #serve(connection: PendingConnection<Socket>): void {
     if (this.#protocolServer) this.#protocolServer.emit('connection', connection.socket)
     else this.#openStream(connection, connection.socket)
   }

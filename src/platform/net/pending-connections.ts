@@ -81,7 +81,7 @@ export class PendingConnections {
   readonly #throttle: LogThrottle
   /** Oldest first. */
   readonly #waiting = new Set<PendingConnection>()
-  readonly #bySocket = new WeakMap<Socket, PendingConnection>()
+  readonly #bySocket = new WeakMap<Socket, PendingConnection<Socket>>()
   #bytes = 0
   #sockets = 0
 
@@ -104,31 +104,47 @@ export class PendingConnections {
     return this.#waiting.size
   }
 
-  /** Adds an accepted socket. @returns undefined when it is refused */
-  add(socket: Socket, bytes: number): PendingConnection | undefined {
+  /** Adds an accepted socket of Node.js, with its deadline. @returns undefined when it is refused */
+  add(socket: Socket, bytes: number): PendingConnection<Socket> | undefined {
     socket.on('error', () => {})
     const { remoteAddress, remotePort } = socket
     // Already closed by the peer.
     if (remoteAddress === undefined) return void socket.destroy()
-    const source = { address: remoteAddress, port: remotePort ?? 0 }
-    const connection = new PendingConnection(socket, source, bytes, this)
-    this.#sockets++
-    socket.once('close', () => {
-      this.#sockets--
-      this.#remove(connection)
-      if (connection.admitted) this.#options.admission.close(connection.source.address, connection.isProxied)
-    })
+    const connection = this.track(socket, { address: remoteAddress, port: remotePort ?? 0 }, bytes)
+    if (connection.refused) return void this.closed(connection)
+    socket.once('close', () => this.closed(connection))
     this.#bySocket.set(socket, connection)
-    if (this.#sockets > this.#options.maxSockets)
-      return void this.refuse(
-        connection,
-        'too-many-connections',
-        `${this.#options.maxSockets} connections are open, the most that the limit of open files allows`,
-      )
+    this.startTimer(connection)
+    return connection
+  }
+
+  /** Counts an accepted socket, which may be refused at once. Call `closed` at its end. */
+  track<S extends Closable>(socket: S, source: PeerAddress, bytes: number): PendingConnection<S> {
+    const { maxSockets } = this.#options
+    const connection = new PendingConnection(socket, source, bytes, this)
+    if (++this.#sockets > maxSockets) {
+      const why = `${maxSockets} connections are open, the most that the limit of open files allows`
+      this.refuse(connection, 'too-many-connections', why)
+      return connection
+    }
     this.#waiting.add(connection)
     this.#bytes += bytes
-    this.#startTimer(connection, this.limits.connectSeconds * 1000)
-    return this.#makeRoom(connection) ? connection : undefined
+    this.#makeRoom(connection)
+    return connection
+  }
+
+  closed(connection: PendingConnection): void {
+    this.#sockets--
+    this.#remove(connection)
+    if (connection.admitted) this.#options.admission.close(connection.source.address, connection.isProxied)
+  }
+
+  /** Counts and logs an error of `accept`, for example EMFILE. */
+  notAccepted(err: Error & { readonly code?: string | undefined }, transport: string): void {
+    this.refused['not-accepted']++
+    this.#throttle.log(err.code ?? '', (more) =>
+      this.#options.log.error({ err, transport, ...more }, 'a listener could not accept a connection'),
+    )
   }
 
   /** Applies the limits of the client's address, once it is known. @returns false when it is refused */
@@ -140,7 +156,7 @@ export class PendingConnections {
     return connection.admitted
   }
 
-  find(socket: Socket): PendingConnection | undefined {
+  find(socket: Socket): PendingConnection<Socket> | undefined {
     return this.#bySocket.get(socket)
   }
 
@@ -195,7 +211,8 @@ export class PendingConnections {
     for (const { socket, timer } of this.#waiting) if (timer) socket.destroy()
   }
 
-  #startTimer(connection: PendingConnection, ms: number): void {
+  /** Starts the deadline of a connection that the broker does not get at once. */
+  startTimer(connection: PendingConnection, ms = this.limits.connectSeconds * 1000): void {
     const { connectSeconds } = this.limits
     const dueMs = this.#options.clock.now() + ms
     connection.timer = setTimeout(() => {
@@ -203,7 +220,7 @@ export class PendingConnections {
       if (lateMs < minWaitMs) return this.refuse(connection, 'too-late', `no CONNECT within ${connectSeconds} s`)
       // The process was suspended, and received data may still be unread.
       connection.openedMs += lateMs + minWaitMs
-      this.#startTimer(connection, minWaitMs)
+      this.startTimer(connection, minWaitMs)
     }, ms)
   }
 
@@ -214,23 +231,26 @@ export class PendingConnections {
     if (connection.admitted) this.#options.admission.identified(connection.source.address, connection.isProxied)
   }
 
-  /** Closes connections until the memory limit holds. @returns false when this one was closed */
-  #makeRoom(connection: PendingConnection): boolean {
+  /** Closes connections until the memory limit holds, or this one is closed. */
+  #makeRoom(connection: PendingConnection): void {
     const nowMs = this.#options.clock.now()
     const maxBytes = this.limits.bytesBeforeConnectTotal
     while (this.#bytes > maxBytes) {
       const [oldest] = this.#waiting
       const closed = oldest && nowMs - oldest.openedMs >= minWaitMs ? oldest : connection
       this.refuse(closed, 'no-room', `connections without a CONNECT use the permitted ${maxBytes} bytes`)
-      if (closed === connection) return false
+      if (closed === connection) return
     }
-    return true
   }
 }
 
+interface Closable {
+  destroy(): void
+}
+
 /** A connection that has not sent CONNECT. */
-export class PendingConnection {
-  readonly socket: Socket
+export class PendingConnection<S extends Closable = Closable> {
+  readonly socket: S
   /** Time of accept, by the host's clock, moved forward by the time for which the process was suspended. */
   openedMs: number
   /** Address of the client: of the socket, or as a trusted proxy has sent it. */
@@ -246,7 +266,7 @@ export class PendingConnection {
   timer: NodeJS.Timeout | undefined = undefined
   readonly #pending: PendingConnections
 
-  constructor(socket: Socket, source: PeerAddress, bytes: number, pending: PendingConnections) {
+  constructor(socket: S, source: PeerAddress, bytes: number, pending: PendingConnections) {
     this.socket = socket
     this.source = source
     this.openedMs = pending.clock.now()
@@ -273,15 +293,21 @@ export class PendingConnection {
 
   /** Counts the bytes of `carrier` (the socket, or TLS on it) until CONNECT. */
   countBytesFrom(carrier: Socket): void {
-    const count = (chunk: Buffer): void => this.#pending.countBytes(this, chunk.length)
+    const count = (chunk: Buffer): void => this.count(chunk.length)
     carrier.on('data', count)
     this.#stopCounting = () => void carrier.off('data', count)
   }
-  #stopCounting = (): void => {}
+  #stopCounting: (() => void) | undefined = undefined
+
+  /** Counts bytes that were received before CONNECT. */
+  count(bytes: number): void {
+    this.#pending.countBytes(this, bytes)
+  }
 
   /** CONNECT was received. */
   identified(): void {
-    this.#stopCounting()
+    this.#stopCounting?.()
+    this.#stopCounting = undefined
     this.#pending.identified(this)
   }
 }

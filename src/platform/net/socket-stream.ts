@@ -1,3 +1,4 @@
+import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import type { Bytes, Stream, StreamEvents } from '../../host.ts'
@@ -27,6 +28,20 @@ export class SocketStream extends BaseStream<Socket> implements Stream {
 
   write(bytes: Bytes, written: () => void): void {
     this.socket.write(bytes, written)
+  }
+
+  /** `socket.write` creates a request and a tick for each call, which costs more than handling a small message. */
+  tryWrite(bytes: Bytes, length: number): number {
+    const { socket } = this
+    // Node.js has no public way to the descriptor. It is -1 on Windows.
+    const fd = (socket as { _handle?: { fd?: number } | null })._handle?.fd ?? -1
+    if (fd < 0 || this.protocol !== 'tcp' || !socket.writable || socket.writableLength > 0) return 0
+    try {
+      return writeSync(fd, bytes, 0, length)
+    } catch {
+      // `write` waits for room, or reports the error.
+      return 0
+    }
   }
 
   destroy(): void {

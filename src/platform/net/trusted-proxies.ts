@@ -5,9 +5,11 @@ import { ProxyHeader } from './proxy-header.ts'
 /** Addresses and networks (`10.0.0.0/8`) of proxies whose statements about client addresses are trusted. */
 export class TrustedProxies {
   readonly #list = new BlockList()
+  readonly #isEmpty: boolean
 
   /** @throws when an entry is neither an address nor a network */
   constructor(entries: readonly string[]) {
+    this.#isEmpty = entries.length === 0
     for (const entry of entries) {
       const [address = '', bits] = entry.split('/')
       const family = isIPv6(address) ? 'ipv6' : 'ipv4'
@@ -17,7 +19,8 @@ export class TrustedProxies {
   }
 
   has(address: string): boolean {
-    return this.#list.check(address, isIPv6(address) ? 'ipv6' : 'ipv4')
+    // A check creates a native object, which takes longer than accepting the connection.
+    return !this.#isEmpty && this.#list.check(address, isIPv6(address) ? 'ipv6' : 'ipv4')
   }
 
   /**

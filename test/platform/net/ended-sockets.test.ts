@@ -18,7 +18,7 @@ async function listening({ greeting }: { greeting?: Buffer } = {}) {
   const admission = { open: () => undefined, identified: () => {}, close: () => {}, settings: {} }
   const limits = { connectSeconds: 60, packetBytesBeforeConnect: 1000, bytesBeforeConnectTotal: 1e9 }
   const server = await openListener({
-    ...{ transport: 'tcp', host: '127.0.0.1', port: 0, path: '', messageBytes: () => 1000, log },
+    ...{ transport: 'tcp', host: '127.0.0.1', port: 0, path: '', messageBytes: () => 1000 },
     settings: { tls: undefined, proxies: new TrustedProxies([]), isOriginAllowed: () => true },
     pending: new PendingConnections({ clock, log, admission, limits, maxSockets: 10_000 }),
     endedSockets: new EndedSockets(clock),

@@ -1,0 +1,136 @@
+import type { Clock } from '../../../host.ts'
+import { copyInto } from '../../../mqtt/bytes.ts'
+import { socketsPerTurn } from '../ended-sockets.ts'
+import { Flag, type SystemCalls, systemError } from './system-calls.ts'
+
+export const Ready = { read: 1, write: 4, failed: 8 | 16 } as const
+const Operation = { add: 1, change: 3 } as const
+
+/** Sockets that are served before the output is sent. With more, the first of them wait longer. */
+const eventsPerTurn = 256
+export const readBytes = 64 * 1024
+
+/** Something with a descriptor that the engine watches. */
+export interface Watched {
+  /** @param events bits of `Ready` */
+  ready(events: number): void
+}
+
+/**
+ * Watches sockets with one epoll descriptor, which is the only one that Node.js knows of. It is level-triggered: a socket
+ * that was not served completely is reported again in the next turn.
+ */
+export class EpollEngine {
+  readonly calls: SystemCalls
+  /** All sockets read into it. */
+  input = Buffer.allocUnsafeSlow(readBytes)
+  readonly #clock: Pick<Clock, 'endOfTurn'>
+  readonly #fd: number
+  readonly #poll: { close(): void }
+  readonly #event: Int32Array
+  readonly #events: Int32Array
+  /** By descriptor. They are small numbers, and a Map would cost a cache miss more for each event. */
+  readonly #watched: (Watched | undefined)[] = []
+  #count = 0
+  /** Callbacks of writes that the kernel has taken at once. */
+  #written: (() => void)[] = []
+  readonly #endings: (() => void)[] = []
+  #isServing = false
+  /** Closed after the reported events are served, so that none of them reaches a new socket with the same number. */
+  readonly #toClose: number[] = []
+
+  /** It ends when its last descriptor is closed. @throws the system's error */
+  constructor(calls: SystemCalls, clock: Pick<Clock, 'endOfTurn'>) {
+    this.calls = calls
+    this.#clock = clock
+    this.#event = new Int32Array(calls.eventLayout.words)
+    this.#events = new Int32Array(calls.eventLayout.words * eventsPerTurn)
+    this.#fd = calls.epollCreate(Flag.closeOnExec)
+    if (this.#fd < 0) throw systemError('epoll_create1', calls.errno())
+    this.#poll = calls.poll(this.#fd, () => this.#serve())
+  }
+
+  /** Watches a descriptor for reading. False: the system has refused, and `errno` says why. */
+  add(fd: number, watched: Watched): boolean {
+    if (this.#control(Operation.add, fd, Ready.read) < 0) return false
+    while (this.#watched.length < fd) this.#watched.push(undefined)
+    this.#watched[fd] = watched
+    this.#count++
+    return true
+  }
+
+  /** @param events bits of `Ready`; a failure is always reported */
+  watch(fd: number, events: number): void {
+    this.#control(Operation.change, fd, events)
+  }
+
+  close(fd: number): void {
+    this.#watched[fd] = undefined
+    this.#count--
+    this.#toClose.push(fd)
+    if (!this.#isServing) this.#closeAll()
+  }
+
+  /** The first bytes of `input`, in a buffer that does not change any more. */
+  take(length: number): Buffer {
+    const { input } = this
+    if (length > readBytes / 2) {
+      this.input = Buffer.allocUnsafeSlow(readBytes)
+      return input.subarray(0, length)
+    }
+    // Small buffers come from a pool, so they need no allocation outside the heap.
+    const chunk = Buffer.allocUnsafe(length)
+    copyInto(chunk, 0, input, 0, length)
+    return chunk
+  }
+
+  /** Calls `written` when the current work is done. */
+  confirm(written: () => void): void {
+    if (this.#written.push(written) === 1) process.nextTick(this.#confirmAll)
+  }
+
+  /** Calls `run` at the end of a turn. Thousands of connections can end together, so each turn handles some of them. */
+  whenEnding(run: () => void): void {
+    if (this.#endings.push(run) === 1) this.#clock.endOfTurn(this.#endSome)
+  }
+
+  readonly #confirmAll = (): void => {
+    const all = this.#written
+    this.#written = []
+    for (const written of all) written()
+  }
+
+  readonly #endSome = (): void => {
+    const some = this.#endings.splice(0, socketsPerTurn)
+    if (this.#endings.length > 0) this.#clock.endOfTurn(this.#endSome)
+    for (const run of some) run()
+  }
+
+  #serve(): void {
+    const events = this.#events
+    const { words, dataWord } = this.calls.eventLayout
+    // After EINTR the count is -1, and the descriptor is still readable.
+    const count = this.calls.epollWait(this.#fd, events, eventsPerTurn, 0)
+    this.#isServing = true
+    try {
+      for (let at = 0; at < count * words; at += words) this.#watched[events[at + dataWord]!]?.ready(events[at]!)
+    } finally {
+      this.#isServing = false
+      if (this.#toClose.length > 0) this.#closeAll()
+    }
+  }
+
+  #closeAll(): void {
+    for (const fd of this.#toClose.splice(0)) this.calls.close(fd)
+    if (this.#count > 0) return
+    this.#poll.close()
+    this.calls.close(this.#fd)
+  }
+
+  #control(operation: number, fd: number, events: number): number {
+    const event = this.#event
+    event[0] = events
+    event[this.calls.eventLayout.dataWord] = fd
+    return this.calls.epollControl(this.#fd, operation, fd, event)
+  }
+}

@@ -1,0 +1,163 @@
+import type { Bytes, Stream, StreamEvents } from '../../../host.ts'
+import { lingerMs } from '../base-stream.ts'
+import type { PendingConnection } from '../pending-connections.ts'
+import { type EpollEngine, readBytes, Ready, type Watched } from './engine.ts'
+import { EAGAIN, EINTR, systemError } from './system-calls.ts'
+
+/** Full reads of one socket before the next socket is served. */
+const readsPerTurn = 4
+const shutDownWriting = 1
+
+interface Unsent {
+  bytes: Bytes
+  readonly written: () => void
+}
+
+/** A TCP connection of the engine. It has buffers only while its socket is full. */
+export class EpollStream implements Stream, Watched {
+  /** Set before the first event. */
+  pending!: PendingConnection
+  /** The broker, or the reader of a PROXY header. Undefined: the connection is refused. */
+  events: StreamEvents | undefined = undefined
+  readonly #ended: (stream: EpollStream) => void
+  readonly #engine: EpollEngine
+  /** -1: closed. */
+  #fd: number
+  #unsent: Unsent[] | undefined = undefined
+  #isPaused = false
+  #isIdentified = false
+  #hasPeerEnded = false
+  /** Set by `end`. */
+  #linger: NodeJS.Timeout | undefined = undefined
+
+  /** @param ended called before `events.closed` */
+  constructor(engine: EpollEngine, fd: number, ended: (stream: EpollStream) => void) {
+    this.#ended = ended
+    this.#engine = engine
+    this.#fd = fd
+  }
+
+  get remote(): string {
+    return this.pending.remote
+  }
+
+  get protocol(): string {
+    return 'tcp'
+  }
+
+  get openedMs(): number {
+    return this.pending.openedMs
+  }
+
+  identified(): void {
+    this.#isIdentified = true
+    this.pending.identified()
+  }
+
+  tryWrite(bytes: Bytes, length: number): number {
+    return this.#unsent === undefined && this.#linger === undefined ? this.#send(bytes, length) : 0
+  }
+
+  write(bytes: Bytes, written: () => void): void {
+    const sent = this.tryWrite(bytes, bytes.length)
+    if (this.#unsent !== undefined) this.#unsent.push({ bytes, written })
+    else if (sent === bytes.length || this.#fd < 0 || this.#linger !== undefined) this.#engine.confirm(written)
+    else {
+      this.#unsent = [{ bytes: bytes.subarray(sent), written }]
+      this.#watch()
+    }
+  }
+
+  pause(paused: boolean): void {
+    if (this.#linger !== undefined) return
+    this.#isPaused = paused
+    this.#watch()
+  }
+
+  end(): void {
+    if (this.#fd < 0 || this.#linger !== undefined) return
+    // Keeps reading: unread bytes would cause a TCP reset, which could drop our last packet.
+    if (this.#isPaused) this.pause(false)
+    this.#linger = setTimeout(() => this.destroy(), lingerMs)
+    if (this.#unsent === undefined) this.#allSent()
+  }
+
+  destroy(fault?: Error): void {
+    if (this.#fd < 0) return
+    const engine = this.#engine
+    engine.close(this.#fd)
+    this.#fd = -1
+    clearTimeout(this.#linger)
+    for (const { written } of this.#unsent ?? []) engine.confirm(written)
+    this.#unsent = undefined
+    engine.whenEnding(() => {
+      this.#ended(this)
+      this.events?.closed(fault)
+    })
+  }
+
+  ready(events: number): void {
+    if (events & Ready.write) this.#sendUnsent()
+    // A failure is reported until the socket is closed, so it is read to its end even while it is paused.
+    if (events & Ready.failed) return this.#hasPeerEnded ? this.destroy() : this.#read()
+    if (events & Ready.read && !this.#isPaused) this.#read()
+  }
+
+  #read(): void {
+    const engine = this.#engine
+    const { calls } = engine
+    for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
+      const length = calls.read(this.#fd, engine.input, readBytes)
+      if (length === 0) return this.#peerEnded()
+      if (length < 0) return this.#failed('read')
+      this.events?.data(engine.take(length))
+      // After the event, so that the bytes of an accepted CONNECT do not count.
+      if (!this.#isIdentified) this.pending.count(length)
+      if (length < readBytes || this.#isPaused) return
+    }
+  }
+
+  /** The answers to its last packets are sent at the end of the turn, so the socket stays open until then. */
+  #peerEnded(): void {
+    this.#hasPeerEnded = true
+    if (this.#linger !== undefined && this.#unsent === undefined) return this.destroy()
+    this.#watch()
+    this.#engine.whenEnding(() => this.#unsent === undefined && this.destroy())
+  }
+
+  /** @returns how many bytes the kernel has taken */
+  #send(bytes: Bytes, length: number): number {
+    if (this.#fd < 0) return 0
+    const sent = this.#engine.calls.write(this.#fd, bytes, length)
+    if (sent >= 0) return sent
+    this.#failed('write')
+    return 0
+  }
+
+  #sendUnsent(): void {
+    for (let first = this.#unsent?.[0]; first !== undefined; first = this.#unsent?.[0]) {
+      const sent = this.#send(first.bytes, first.bytes.length)
+      if (sent < first.bytes.length) return void (first.bytes = first.bytes.subarray(sent))
+      this.#engine.confirm(this.#unsent!.shift()!.written)
+    }
+    this.#unsent = undefined
+    this.#watch()
+    this.#allSent()
+  }
+
+  #allSent(): void {
+    if (this.#hasPeerEnded) this.destroy()
+    else if (this.#linger !== undefined) this.#engine.calls.shutdown(this.#fd, shutDownWriting)
+  }
+
+  /** After EAGAIN and EINTR the engine reports the socket again. */
+  #failed(syscall: string): void {
+    const errno = this.#engine.calls.errno()
+    if (errno !== EAGAIN && errno !== EINTR) this.destroy(systemError(syscall, errno))
+  }
+
+  #watch(): void {
+    const reads = this.#isPaused || this.#hasPeerEnded ? 0 : Ready.read
+    if (this.#fd >= 0) this.#engine.watch(this.#fd, reads | (this.#unsent === undefined ? 0 : Ready.write))
+  }
+}

@@ -1,0 +1,44 @@
+import type { Stream, StreamEvents } from '../../host.ts'
+import type { TlsContexts } from '../tls/contexts.ts'
+import type { EndedSockets } from './ended-sockets.ts'
+import type { PendingConnections } from './pending-connections.ts'
+import type { TrustedProxies } from './trusted-proxies.ts'
+
+/** Settings that a reload can change. They apply to new connections. */
+export interface ListenSettings {
+  /** For tls and wss. */
+  readonly tls: TlsContexts | undefined
+  /** Peers that must send the client's address. */
+  readonly proxies: TrustedProxies
+  /** The only path that accepts WebSockets; undefined: all paths do. */
+  readonly onlyPath?: string | undefined
+  /** `host` is the Host header of the request. */
+  readonly isOriginAllowed: (origin: string, host: string | undefined) => boolean
+}
+
+export interface ListenOptions {
+  readonly transport: 'tcp' | 'tls' | 'ws' | 'wss'
+  readonly host: string
+  /** 0: any free port. */
+  readonly port: number
+  /** Path of the WebSocket URL that messages show. */
+  readonly path: string
+  /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
+  readonly messageBytes: () => number
+  readonly settings: ListenSettings
+  readonly pending: PendingConnections
+  readonly endedSockets: EndedSockets
+  /** Called for each new connection. */
+  readonly accept: (stream: Stream) => StreamEvents
+}
+
+export interface OpenListener {
+  /** What serves its sockets. */
+  readonly engine: 'epoll' | 'node'
+  /** The actual port. */
+  readonly port: number
+  /** Open connections are kept. */
+  change(settings: ListenSettings): void
+  /** Stops listening. Open connections are kept. */
+  close(): Promise<void>
+}
