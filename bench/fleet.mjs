@@ -1,0 +1,105 @@
+// The load of real fleets, beside Mosquitto: thousands of connections, and one small packet for each read.
+//
+//   npm run bench:fleet -- [--rounds N] [--only scenario,…] [--contenders godwit,godwit-node,mosquitto,godwit@PATH]
+//
+// Needs Linux and a C compiler for the generator, mqload.c. `godwit-node` is godwit with the sockets of Node.js. Each run has a new
+// broker on core 0 and the generator on core 1; the figures are medians. The exit code is 1 when godwit lost a message.
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+import { contenders } from './contenders.mjs'
+import { freePorts, memoryOf, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
+
+/** Arguments of mqload. All have QoS 1. */
+const scenarios = {
+  pairs: '-m p2p -P 4000 -S 4000 -w 1 -n 160000',
+  'pairs-synced': '-m p2p -P 4000 -S 4000 -w 1 -c 0 -n 160000',
+  'pairs-10k/s': '-m p2p -P 4000 -S 4000 -r 10000 -d 5',
+  'fan-in': '-m shared -P 8000 -S 20 -w 1 -n 240000',
+  'fan-out': '-m fanout -P 1 -S 8000 -w 1 -n 25',
+  connect: '-i 15000 -K 1',
+  // The basic scenarios of the Open MQTT Benchmark Suite, for 5 s: one message of 16 bytes a second from each publisher.
+  'open-connect': '-i 10000 -K 1',
+  'open-fan-out': '-m fanout -P 1 -S 1000 -s 16 -r 1 -d 5',
+  'open-pairs': '-m p2p -P 1000 -S 1000 -s 16 -r 1000 -d 5',
+  'open-fan-in': '-m shared -P 1000 -S 5 -s 16 -r 1000 -d 5',
+}
+const warmUp = '-x warm -m p2p -P 20 -S 20 -w 4 -n 30000'
+/** The unit of CPU times in /proc. */
+const tickUs = 10_000
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    only: { type: 'string', default: Object.keys(scenarios).join() },
+    contenders: { type: 'string', default: 'godwit,godwit-node,mosquitto' },
+  },
+})
+const [ids, names, rounds] = [values.only.split(','), values.contenders.split(','), Number(values.rounds)]
+const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
+const brokers = contenders(
+  main,
+  names.filter((name) => name.startsWith('godwit@')),
+)
+brokers.set('godwit-node', { ...brokers.get('godwit'), env: { GODWIT_SOCKET_ENGINE: 'node' } })
+if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a whole number, 1 or more')
+for (const id of ids) if (!Object.hasOwn(scenarios, id)) throw new Error(`--only: there is no scenario ${id}`)
+for (const name of names) if (!brokers.has(name)) throw new Error(`--contenders: there is no broker ${name}`)
+for (const name of names) if (brokers.get(name).missing) console.error(brokers.get(name).missing)
+
+const mqload = path.join(temporaryFolder(), 'mqload')
+execFileSync('cc', ['-O2', '-w', '-o', mqload, fileURLToPath(new URL('mqload.c', import.meta.url))])
+
+printRow('scenario', 'broker', ['per second', 'user µs', 'system µs', 'p50 µs', 'p99 µs', 'peak MB', 'lost'])
+for (const id of ids) {
+  const runs = new Map()
+  const canRun = ({ missing, syncs }) => !missing && (syncs || id !== 'pairs-synced')
+  for (const name of names) if (canRun(brokers.get(name))) runs.set(name, [])
+  for (let round = 0; round < rounds; round++)
+    for (const [name, all] of runs) all.push(await measure(brokers.get(name), scenarios[id]))
+  for (const [name, all] of runs) {
+    const lost = all.reduce((sum, run) => sum + run.lost, 0)
+    const medians = all[0].figures.map((_, at) => median(all.map(({ figures }) => figures[at])))
+    printRow(id, name, [...medians.map((value) => value.toFixed(value < 100 ? 1 : 0)), lost])
+    if (lost > 0 && name.startsWith('godwit')) process.exitCode = 1
+  }
+}
+
+async function measure({ command, env }, scenario) {
+  const [port, anotherPort] = await freePorts(2)
+  const folder = temporaryFolder()
+  const start = command({ port, anotherPort, folder, group: 'memory' })
+  const server = await startServer(0, start, port, folder, undefined, env)
+  await load(port, warmUp)
+  const before = cpuTicks(server.pid)
+  const result = await load(port, scenario)
+  const count = result.got ?? result.connected
+  const cpuUs = cpuTicks(server.pid).map((ticks, at) => ((ticks - before[at]) * tickUs) / count)
+  const peakMb = memoryOf(server.pid).peakBytes / 2 ** 20
+  await server.stop('SIGKILL')
+  removeFolder(folder)
+  const rate = result.out_per_s ?? count / result.connect_s
+  const lost = result.want === undefined ? result.refused : result.want - result.got
+  return { figures: [rate, ...cpuUs, result.p50_us ?? 0, result.p99_us ?? 0, peakMb], lost }
+}
+
+async function load(port, scenario) {
+  const { stdout, stderr } = await runToEnd(1, [mqload, '-j', '-p', `${port}`, '-q', '1', ...scenario.split(' ')], 120)
+  if (stdout === '') throw new Error(`mqload has failed: ${stderr}`)
+  return JSON.parse(stdout)
+}
+
+/** User and system time. */
+function cpuTicks(pid) {
+  return readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ').slice(11, 13).map(Number)
+}
+
+function median(numbers) {
+  return numbers.toSorted((a, b) => a - b)[numbers.length >> 1]
+}
+
+function printRow(scenario, broker, cells) {
+  console.log(scenario.padEnd(14) + broker.padEnd(13) + cells.map((cell) => String(cell).padStart(11)).join(''))
+}
