@@ -163,13 +163,13 @@ describe.each(engines)('%s', (_, open) => {
   })
 })
 
-test.runIf(calls)('epoll accepts a waiting connection when descriptors are available again', async () => {
+test.runIf(calls)('epoll accepts a waiting connection when the system has memory again', async () => {
   let failures = 2
   let errno: number | undefined
   const limited: SystemCalls = {
     ...calls!,
     accept4: (...args) => {
-      errno = failures-- > 0 ? constants.errno.EMFILE : undefined
+      errno = failures-- > 0 ? constants.errno.ENOMEM : undefined
       return errno ? -1 : calls!.accept4(...args)
     },
     errno: () => errno ?? calls!.errno(),

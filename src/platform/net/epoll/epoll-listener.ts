@@ -6,11 +6,11 @@ import { ProxyHeader } from '../proxy-header.ts'
 import { EpollEngine, Ready, type Watched } from './engine.ts'
 import { EpollStream } from './epoll-stream.ts'
 import { ListeningSocket } from './listening-socket.ts'
-import { EAGAIN, ECONNABORTED, EINTR, type SystemCalls, systemError } from './system-calls.ts'
+import { EAGAIN, ECONNABORTED, EINTR, EMFILE, ENFILE, Flag, type SystemCalls, systemError } from './system-calls.ts'
 
 /** Each brings a CONNECT in the next turn, which takes much longer than a PUBLISH. */
 const acceptsPerTurn = 64
-/** After an error such as EMFILE, new connections wait in the kernel for this time. */
+/** After an error that refusing them does not end, new connections wait in the kernel for this time. */
 const retryMs = 100
 
 /** A listener for plain TCP without a Node.js object for each connection. */
@@ -20,6 +20,8 @@ export class EpollListener implements OpenListener, Watched {
   readonly #options: ListenOptions
   readonly #socket: ListeningSocket
   readonly #epoll: EpollEngine
+  /** A descriptor that is given up to refuse connections when there is no other one; -1: none. */
+  #spare: number
   #settings: ListenSettings
   #retry: NodeJS.Timeout | undefined = undefined
   /** Connections whose end has not been reported. */
@@ -45,6 +47,7 @@ export class EpollListener implements OpenListener, Watched {
     this.port = socket.port
     this.#epoll = new EpollEngine(calls, options.pending.clock)
     if (!this.#epoll.add(socket.fd, this)) throw systemError('epoll_ctl', calls.errno())
+    this.#spare = calls.epollCreate(Flag.closeOnExec)
   }
 
   change(settings: ListenSettings): void {
@@ -53,6 +56,7 @@ export class EpollListener implements OpenListener, Watched {
 
   close(): Promise<void> {
     clearTimeout(this.#retry)
+    if (this.#spare >= 0) this.#epoll.calls.close(this.#spare)
     this.#epoll.close(this.#socket.fd)
     return new Promise((resolve) => (this.#open === 0 ? resolve() : (this.#whenEmpty = resolve)))
   }
@@ -70,8 +74,19 @@ export class EpollListener implements OpenListener, Watched {
     if (errno === EAGAIN || errno === EINTR) return
     const { fd } = this.#socket
     this.#options.pending.notAccepted(systemError('accept', errno), 'tcp')
+    if ((errno === EMFILE || errno === ENFILE) && this.#refuseOne()) return
     this.#epoll.watch(fd, 0)
     this.#retry = setTimeout(() => this.#epoll.watch(fd, Ready.read), retryMs)
+  }
+
+  /** Closes a waiting connection, so that its client can try another broker. False: that is not possible either. */
+  #refuseOne(): boolean {
+    const { calls } = this.#epoll
+    if (this.#spare >= 0) calls.close(this.#spare)
+    const fd = this.#socket.accept()
+    if (fd >= 0) calls.close(fd)
+    this.#spare = calls.epollCreate(Flag.closeOnExec)
+    return fd >= 0
   }
 
   #accept(fd: number): void {

@@ -83,17 +83,23 @@ export class EpollStream implements Stream, Watched {
   }
 
   destroy(fault?: Error): void {
-    if (this.#fd < 0) return
-    const engine = this.#engine
-    engine.close(this.#fd)
+    if (this.#close()) this.#engine.whenEnding(() => this.#report(fault))
+  }
+
+  /** False: it was closed already. */
+  #close(): boolean {
+    if (this.#fd < 0) return false
+    this.#engine.close(this.#fd)
     this.#fd = -1
     clearTimeout(this.#linger)
-    for (const { written } of this.#unsent ?? []) engine.confirm(written)
+    for (const { written } of this.#unsent ?? []) this.#engine.confirm(written)
     this.#unsent = undefined
-    engine.whenEnding(() => {
-      this.#ended(this)
-      this.events?.closed(fault)
-    })
+    return true
+  }
+
+  #report(fault: Error | undefined): void {
+    this.#ended(this)
+    this.events?.closed(fault)
   }
 
   ready(events: number): void {
@@ -122,7 +128,9 @@ export class EpollStream implements Stream, Watched {
     this.#hasPeerEnded = true
     if (this.#linger !== undefined && this.#unsent === undefined) return this.destroy()
     this.#watch()
-    this.#engine.whenEnding(() => this.#unsent === undefined && this.destroy())
+    this.#engine.whenEnding(() => {
+      if (this.#unsent === undefined && this.#close()) this.#report(undefined)
+    })
   }
 
   /** @returns how many bytes the kernel has taken */

@@ -39,7 +39,7 @@ const eventLayouts: Partial<Record<string, EventLayout>> = {
 }
 
 export const Flag = { nonBlocking: 0x800, closeOnExec: 0x8_0000 } as const
-export const { EAGAIN, EINTR, ECONNABORTED } = constants.errno
+export const { EAGAIN, EINTR, ECONNABORTED, EMFILE, ENFILE } = constants.errno
 
 let loaded: Promise<SystemCalls | undefined> | undefined
 
