@@ -232,9 +232,9 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
         OutputPages.prototype,
         'take',
         (take) =>
-          function (this: OutputPages, large) {
-            const own = take.call(this, large)
-            return large ? own : page
+          function (this: OutputPages, bytes) {
+            const own = take.call(this, bytes)
+            return own.length > page.length ? own : page
           },
       )
     },

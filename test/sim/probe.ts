@@ -9,9 +9,9 @@ patch(
   OutputPages.prototype,
   'take',
   (take) =>
-    function (this: OutputPages, large) {
+    function (this: OutputPages, bytes) {
       current?.pages.add(this)
-      return take.call(this, large)
+      return take.call(this, bytes)
     },
 )
 patch(
