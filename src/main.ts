@@ -29,5 +29,7 @@ const { Exit } = await import('./cli/io.ts')
 process.exitCode = await run(process.argv.slice(2), processIo())
 // An interrupted command may have requests in progress, which would keep the process running. The empty write flushes stdout.
 if (process.exitCode === Exit.interrupted) process.stdout.write('', () => process.exit())
+if (process.argv[2] === 'start' && process.exitCode === Exit.failure)
+  await (await import('./platform/net/epoll/system-calls.ts')).skipNativeDestructors()
 // A blocked stderr must not keep a stopped broker running.
 if (process.argv[2] === 'start') setTimeout(() => process.exit(), 3000).unref()

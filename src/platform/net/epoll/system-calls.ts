@@ -21,6 +21,7 @@ export interface SystemCalls {
   readonly inetPton: (family: number, text: string, into: Buffer) => number
   readonly inetNtop: (family: number, address: Buffer, into: Buffer, bytes: number) => string
   readonly errno: () => number
+  readonly exitAtOnce: (code: number) => void
   /** Calls `readable` from the event loop while the descriptor can be read. */
   readonly poll: (fd: number, readable: () => void) => { close(): void }
   readonly eventLayout: EventLayout
@@ -48,6 +49,15 @@ export function loadSystemCalls(): Promise<SystemCalls | undefined> {
   return (loaded ??= load().catch(() => undefined))
 }
 
+/**
+ * Call it last, before the process ends because of a failure. koffi syncs stdout and stderr in its destructors, and never returns
+ * if the second sync fails, as it does for a log file on a failed disk.
+ */
+export async function skipNativeDestructors(): Promise<void> {
+  const calls = await loaded
+  if (calls) process.on('exit', calls.exitAtOnce)
+}
+
 async function load(): Promise<SystemCalls | undefined> {
   const eventLayout = eventLayouts[process.arch]
   if (process.platform !== 'linux' || eventLayout === undefined) return undefined
@@ -70,6 +80,7 @@ async function load(): Promise<SystemCalls | undefined> {
     epollWait: libc.func('int epoll_wait(int, void*, int, int)'),
     inetPton: libc.func('int inet_pton(int, const char*, void*)'),
     inetNtop: libc.func('const char* inet_ntop(int, void*, void*, int)'),
+    exitAtOnce: libc.func('void _exit(int)'),
     errno: () => koffi.errno(),
     poll: (fd, readable) => koffi.node.poll(fd, () => asCallback(readable)),
     eventLayout,
