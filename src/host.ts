@@ -47,8 +47,9 @@ export interface Stream {
   /**
    * Queues `bytes`. `written` is called when the kernel has them (or the stream is closed), so that the page can be reused. It is never
    * called before `write` returns, because it may write more while a message is half written.
+   * @param isShared the bytes are part of a message that other clients may get too
    */
-  write(bytes: Bytes, written: () => void): void
+  write(bytes: Bytes, written: () => void, isShared?: boolean): void
   /** Gives the kernel as much of `bytes[0, length)` as it takes now, unless earlier writes wait. @returns how much */
   tryWrite?(bytes: Bytes, length: number): number
   /** Stops (`true`) or resumes (`false`) reading. */

@@ -387,10 +387,10 @@ export class Output {
     this.#writePage()
     // Several writes, so that a slow client shows progress during a large message.
     for (; start < end; start += largePageBytes)
-      this.#write(source.subarray(start, Math.min(end, start + largePageBytes)), undefined)
+      this.#write(source.subarray(start, Math.min(end, start + largePageBytes)), undefined, true)
   }
 
-  #write(bytes: Uint8Array, page: Uint8Array | undefined): void {
+  #write(bytes: Uint8Array, page: Uint8Array | undefined, isShared = false): void {
     if (this.#closed) return
     this.unsentBytes += bytes.length
     this.traffic.bytesOut += bytes.length
@@ -398,7 +398,7 @@ export class Output {
     open.pages.push(page)
     open.lengths.push(bytes.length)
     this.#writing = true
-    this.#stream.write(bytes, open.written)
+    this.#stream.write(bytes, open.written, isShared)
     this.#writing = false
   }
 
