@@ -333,6 +333,11 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.sessions.record(session)
   }
 
+  drained(from: Client): void {
+    from.session?.drained()
+    this.consuming.feedsOf(from)?.wake()
+  }
+
   closed(from: Client, fault: Error | undefined): void {
     const { watchdogs, throttle, host, events, now } = this.parts
     watchdogs.get(from)?.connectionClosed()

@@ -6,7 +6,8 @@ import type { Limits } from './limits.ts'
 
 /** Closes a connection without CONNECT in time, after 1.5 times its keep alive [MQTT-3.1.2-22], or when its socket stalls. */
 export class Watchdog implements Timed {
-  dueMs = Infinity
+  // Times are whole numbers in fields without an initial value, so that V8 allocates nothing for them.
+  dueMs: number
   tick = -1
   #connection: Connection<Session> | undefined
   readonly #wheel: TimingWheel
@@ -20,8 +21,9 @@ export class Watchdog implements Timed {
     this.#connection = connection
     this.#wheel = wheel
     this.#limits = limits
-    this.#openedMs = openedMs
-    this.#progressMs = connection.lastSeenMs
+    this.dueMs = Infinity
+    this.#openedMs = Math.ceil(openedMs)
+    this.#progressMs = Math.floor(connection.lastSeenMs)
     this.#next(connection, connection.lastSeenMs)
   }
 
@@ -42,7 +44,7 @@ export class Watchdog implements Timed {
           new MqttError(Reason.keepAliveTimeout, 'MQTT-3.1.2-22', 'nothing came within 1.5 times keep alive'),
         )
       const { unsentBytes, writes } = connection.output
-      if (unsentBytes === 0 || writes !== this.#writes) this.#progressMs = nowMs
+      if (unsentBytes === 0 || writes !== this.#writes) this.#progressMs = Math.floor(nowMs)
       this.#writes = writes
       if (nowMs >= this.#progressMs + this.#limits.stallSeconds * 1000) {
         connection.fail(
@@ -57,7 +59,7 @@ export class Watchdog implements Timed {
 
   /** Extends the time for CONNECT by a delay that the broker has imposed. */
   extendConnectTime(ms: number): void {
-    this.#openedMs += ms
+    this.#openedMs += Math.ceil(ms)
   }
 
   /** CONNECT was accepted: the keep alive begins. */
@@ -69,7 +71,7 @@ export class Watchdog implements Timed {
     const connectEndMs = this.#openedMs + this.#limits.connectSeconds * 1000
     const stallCheckMs = nowMs + (this.#limits.stallSeconds * 1000) / 2
     const connected = connection.state === 'connected'
-    this.#wheel.schedule(this, connected ? Math.min(keepAliveEndMs(connection), stallCheckMs) : connectEndMs)
+    this.#wheel.schedule(this, Math.ceil(connected ? Math.min(keepAliveEndMs(connection), stallCheckMs) : connectEndMs))
   }
 }
 

@@ -14,6 +14,8 @@ export interface ConnectionEvents<S> {
   subscribe(from: Connection<S>, packet: SubscribePacket): void
   unsubscribe(from: Connection<S>, packet: UnsubscribePacket): void
   disconnect(from: Connection<S>, packet: DisconnectPacket): void
+  /** The socket has taken most of the data that was waiting for it. */
+  drained(from: Connection<S>): void
   /** The connection is closed. `fault` is undefined after a DISCONNECT of the client with reason code 0. */
   closed(from: Connection<S>, fault: Error | undefined): void
 }

@@ -4,9 +4,9 @@ import type { Allowance } from './allowance.ts'
 import { sameBytes, varintLength } from './bytes.ts'
 import type { ConnectionEvents } from './connection-events.ts'
 import { handleAuth, handleControlPacket } from './control-packets.ts'
-import { FrameDecoder } from './frame-decoder.ts'
+import { bodyOfSinglePacket, FrameDecoder } from './frame-decoder.ts'
 import { Message } from './message.ts'
-import { Output, type OutputTurn } from './output.ts'
+import type { Output, OutputTurn } from './output.ts'
 import type { Pace } from './pace.ts'
 import { checkPayloadFormat, type PacketDecoder, type ProtocolVersion } from './packets.ts'
 import { forwardedProperties } from './properties.ts'
@@ -53,7 +53,11 @@ export class ClosedByBroker extends Error {
     readonly reason: Reason,
     readonly why: string | undefined,
   ) {
+    // A stack trace takes longer than the rest of a disconnect.
+    const { stackTraceLimit } = Error
+    Error.stackTraceLimit = 0
     super(`sent away: ${reasonName(reason)}`)
+    Error.stackTraceLimit = stackTraceLimit
   }
 }
 
@@ -63,8 +67,6 @@ export class ClosedByBroker extends Error {
  * the broker.
  */
 export class Connection<S> implements StreamEvents {
-  readonly remote: string
-  readonly output: Output
   readonly sender: PacketSender
   session: S | undefined = undefined
   /** The client id, for logs; empty before CONNECT. */
@@ -87,8 +89,6 @@ export class Connection<S> implements StreamEvents {
   allowance: Allowance | undefined = undefined
   /** Prefix of all topics of the client's tenant. Set after authentication; undefined when the client has no tenant. */
   topicPrefix: TenantTopicPrefix | undefined = undefined
-  /** Called when the socket has sent most of the waiting data. */
-  drained: (() => void) | undefined = undefined
   /** Called when the stream ends while the connection is held, so that the broker need not finish what it waits for. */
   endedWhileHeld: (() => void) | undefined = undefined
   /** Acknowledgements to this client that wait for the store. */
@@ -97,19 +97,18 @@ export class Connection<S> implements StreamEvents {
   heldSyncs = 0
   readonly #context: ConnectionContext<S>
   readonly #stream: Stream
-  readonly #frames: FrameDecoder
+  /** Exists only while received data is kept, or a chunk with several packets is handled. */
+  #frames: FrameDecoder | undefined = undefined
   readonly #limits: ConnectionContext<S>['limits']
   #state: ConnectionState = 'opened'
-  #maxUnacked = Infinity
   #unacked = 0
   #holds = 0
   #outputFull = false
   #streamPaused = false
   /** Why the stream has ended, while packets that arrived before are still to be handled. */
   #pendingEnd: Error | undefined = undefined
-  /** Time of arrival of the current chunk. */
-  #nowMs: number
-  #lastSeenMs: number
+  /** While a packet is handled, this is its time of arrival. The initial value makes V8 update the number in place. */
+  #lastSeenMs = Number.NaN
   #lastTopic: Topic | undefined = undefined
   /** The name of `#lastTopic` as the client writes it. */
   #lastTopicBytes: Uint8Array = noBytes
@@ -119,16 +118,20 @@ export class Connection<S> implements StreamEvents {
     this.#context = context
     this.#limits = context.limits
     this.#stream = stream
-    this.remote = stream.remote
-    this.output = new Output(stream, context.turn)
-    this.output.drained = () => this.#outputDrained()
-    this.output.drainBytes = this.#limits.unsentBytes
-    const { clock, createSender } = context
+    const { turn, clock, createSender } = context
     const { unsentBytes } = this.#limits
     this.sender =
-      createSender?.(this, this.output, clock, unsentBytes) ?? new PacketSender(this.output, clock, unsentBytes)
-    this.#lastSeenMs = this.#nowMs = context.clock.now()
-    this.#frames = new FrameDecoder(this, context.turn.partialPackets)
+      createSender?.(this, stream, turn, unsentBytes, clock) ?? new PacketSender(stream, turn, unsentBytes, clock)
+    this.sender.listener = this
+    this.#lastSeenMs = clock.now()
+  }
+
+  get remote(): string {
+    return this.#stream.remote
+  }
+
+  get output(): Output {
+    return this.sender
   }
 
   /** What is known about the client before CONNECT. */
@@ -152,7 +155,7 @@ export class Connection<S> implements StreamEvents {
 
   /** Received bytes that were not handled, because a packet is incomplete or the connection is held. */
   get unreadBytes(): number {
-    return this.#frames.keptBytes
+    return this.#frames?.keptBytes ?? 0
   }
 
   /** All bytes that wait in the connection, in both directions. */
@@ -170,19 +173,34 @@ export class Connection<S> implements StreamEvents {
    */
   data(chunk: Bytes): void {
     if (this.#state === 'closed') return
-    this.#nowMs = this.#context.clock.now()
     this.output.traffic.bytesIn += chunk.length
     if (this.output.waitingBytes > 2 * this.#limits.unsentBytes) this.#stopReading()
     // The stream is paused only when more data arrives during a hold: most holds are shorter.
     if (this.#holds > 0 && !this.#streamPaused) this.#stream.pause((this.#streamPaused = true))
     try {
-      this.#frames.receive(chunk)
-      const { partialPackets, maxPartialBytes } = this.#context.turn
-      if (partialPackets.bytes > maxPartialBytes && this.unreadBytes >= minPartialBytesToClose)
-        throw new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', 'incomplete packets use too much memory')
+      // Most devices send one packet at a time, which needs no decoder.
+      const body = this.#frames === undefined && this.#holds === 0 ? bodyOfSinglePacket(chunk) : 0
+      if (body === 0) return this.#decode(chunk)
+      this.#lastSeenMs = this.#context.clock.now()
+      this.checkHeader(chunk[0]!, chunk.length - body)
+      this.frame(chunk, 0, body, chunk.length)
     } catch (fault) {
       this.fail(asError(fault))
     }
+  }
+
+  #decode(chunk: Bytes): void {
+    const { clock, turn } = this.#context
+    const frames = (this.#frames ??= new FrameDecoder(this, turn.partialPackets))
+    if (this.#holds > 0) frames.hold()
+    const seenMs = this.#lastSeenMs
+    this.#lastSeenMs = clock.now()
+    // Only complete packets count for the keep alive [MQTT-3.1.2-22].
+    if (!frames.receive(chunk)) this.#lastSeenMs = seenMs
+    const { keptBytes } = frames
+    if (keptBytes === 0) this.#frames = undefined
+    else if (turn.partialPackets.bytes > turn.maxPartialBytes && keptBytes >= minPartialBytesToClose)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', 'incomplete packets use too much memory')
   }
 
   closed(fault?: Error): void {
@@ -202,7 +220,7 @@ export class Connection<S> implements StreamEvents {
    * kept in order.
    */
   hold(): void {
-    if (this.#holds++ === 0) this.#frames.hold()
+    if (this.#holds++ === 0) this.#frames?.hold()
   }
 
   /** Stops reading from a client that does not read our packets. */
@@ -218,18 +236,19 @@ export class Connection<S> implements StreamEvents {
     this.release()
   }
 
-  #outputDrained(): void {
+  /** Called by `Output`. */
+  drained(): void {
     this.#continueReading()
-    this.drained?.()
+    this.#context.events.drained(this)
   }
 
   /** Ends one `hold`. */
   release(): void {
     if (--this.#holds > 0 || this.#state === 'closed') return
     // Packets that were held count as received now, for the keep alive and the message expiry [MQTT-3.3.2-5].
-    this.#lastSeenMs = this.#nowMs = this.#context.clock.now()
+    this.#lastSeenMs = this.#context.clock.now()
     try {
-      this.#frames.release()
+      this.#frames?.release()
     } catch (fault) {
       this.fail(asError(fault))
     }
@@ -241,14 +260,13 @@ export class Connection<S> implements StreamEvents {
 
   /** Handles one complete packet, `chunk[start, end)`, with its content from `body`. Called by `FrameDecoder`. */
   frame(chunk: Uint8Array, start: number, body: number, end: number): void {
-    this.#lastSeenMs = this.#nowMs
     if (chunk[start]! >> 4 === 3 && this.#state === 'connected') {
       this.output.traffic.messagesIn++
       this.#publish(chunk, start, body, end)
     } else this.#control(chunk, start, body, end)
     // Other clients may be due before the rest of the chunk.
     const { pace } = this.#context
-    if (--pace.steps < 0 && end < chunk.length && pace.mustWait(this, this.#nowMs)) this.hold()
+    if (--pace.steps < 0 && end < chunk.length && pace.mustWait(this, this.#lastSeenMs)) this.hold()
   }
 
   /** Separate from `frame`, which runs for each PUBLISH and must stay small enough for V8 to inline it. */
@@ -283,7 +301,6 @@ export class Connection<S> implements StreamEvents {
       this.cleanStart = packet.clean
       this.authenticationMethod = packet.authenticationMethod
       this.sender.configure(packet, this.#limits.topicAliases)
-      if (packet.version === 5) this.#maxUnacked = maxUnackedPublishes
       this.#context.events.connect(this, packet)
     } else if (first >> 4 === 15 && this.authenticationMethod !== undefined)
       handleAuth(this, this.#context, chunk, start, body, end)
@@ -303,7 +320,7 @@ export class Connection<S> implements StreamEvents {
     if (qos > 0) {
       packetId = (chunk[topicEnd]! << 8) | chunk[topicEnd + 1]!
       if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
-      if (++this.#unacked > this.#maxUnacked)
+      if (++this.#unacked > maxUnackedPublishes && this.version === 5)
         throw new MqttError(Reason.receiveMaximumExceeded, 'MQTT-3.3.4-7', 'more in flight than there are packet ids')
     }
     let topic = this.#lastTopic
@@ -324,7 +341,7 @@ export class Connection<S> implements StreamEvents {
         const block = this.#context.decoder.publishProperties(chunk, at, end)
         at = block.end
         topic = this.#resolveAlias(topic, block.topicAlias)
-        if (block.messageExpirySeconds >= 0) expiresAtMs = this.#nowMs + block.messageExpirySeconds * 1000
+        if (block.messageExpirySeconds >= 0) expiresAtMs = this.#lastSeenMs + block.messageExpirySeconds * 1000
         properties = forwardedProperties(chunk, block)
         if (block.payloadIsText) checkPayloadFormat(chunk.subarray(at, end))
         whole &&= block.forwardWhole
@@ -380,7 +397,7 @@ export class Connection<S> implements StreamEvents {
     this.#state = 'connected'
     if (this.version === 5) this.#send({ cmd: 'connack', sessionPresent, reasonCode: Reason.success, properties })
     // In MQTT 3.1, the session-present byte is reserved.
-    else this.#send({ cmd: 'connack', sessionPresent: sessionPresent && this.version === 4, returnCode: 0 })
+    else this.output.frame(sessionPresent && this.version === 4 ? connackV3.resumed : connackV3.new)
   }
 
   puback(packetId: number, reason: number, why?: string, durability?: string): void {
@@ -506,7 +523,7 @@ export class Connection<S> implements StreamEvents {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#topicAliases = undefined
-    this.#frames.close()
+    this.#frames?.close()
     this.output.end()
     this.#context.events.closed(this, fault)
   }
@@ -525,7 +542,9 @@ const minPartialBytesToClose = 64 * 1024
 /** Shared, because a stack trace takes longer than the rest of a disconnect. */
 const closedWithoutDisconnect = new Error('the client closed without DISCONNECT')
 
-const noBytes = new Uint8Array(0)
+const noBytes = Buffer.alloc(0)
+
+const connackV3 = { new: Buffer.of(0x20, 2, 0, 0), resumed: Buffer.of(0x20, 2, 1, 0) }
 
 // The first bytes of an MQTT 5.0 CONNECT: protocol name and version.
 const connectV5Start = Uint8Array.of(0, 4, 0x4d, 0x51, 0x54, 0x54, 5)

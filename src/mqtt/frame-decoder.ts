@@ -9,6 +9,15 @@ export interface FrameSink {
   frame(chunk: Uint8Array, start: number, body: number, end: number): void
 }
 
+/** Where the content begins, if the chunk is exactly one packet of less than 16 KiB; else 0. */
+export function bodyOfSinglePacket(chunk: Uint8Array): number {
+  const { length } = chunk
+  if (length < 2) return 0
+  const low = chunk[1]!
+  if (low < 0x80) return length === 2 + low ? 2 : 0
+  return length >= 3 + 0x80 && chunk[2]! < 0x80 && length === 3 + (low & 0x7f) + (chunk[2]! << 7) ? 3 : 0
+}
+
 /**
  * Splits chunks into packets without copying. Only a packet that is divided between chunks is copied, into a buffer
  * that grows with the received data, not with the announced length.
@@ -41,12 +50,11 @@ export class FrameDecoder {
     return bytes
   }
 
-  receive(chunk: Uint8Array): void {
-    if (this.#held || this.#backlog) {
-      ;(this.#backlog ??= []).push(chunk)
-      return
-    }
-    this.#decode(chunk)
+  /** @returns whether a packet was passed on */
+  receive(chunk: Uint8Array): boolean {
+    if (!this.#held && !this.#backlog) return this.#decode(chunk)
+    ;(this.#backlog ??= []).push(chunk)
+    return false
   }
 
   /** Keeps all data until `release`. Can be called while a packet is handled. */
@@ -76,14 +84,16 @@ export class FrameDecoder {
     this.#backlog = undefined
   }
 
-  #decode(chunk: Uint8Array): void {
+  /** @returns whether a packet was passed on */
+  #decode(chunk: Uint8Array): boolean {
     let at = this.#partial ? this.#continuePartial(chunk) : 0
+    if (this.#partial) return false
     const end = chunk.length
     while (at < end) {
-      if (this.#closed) return
+      if (this.#closed) return at > 0
       if (this.#held) {
         this.#backlog = [chunk.subarray(at)]
-        return
+        return at > 0
       }
       const first = chunk[at]!
       let length = at + 1 < end ? chunk[at + 1]! : 0x80
@@ -103,6 +113,7 @@ export class FrameDecoder {
       at = next
     }
     if (at < end && !this.#closed) this.#startPartial(chunk, at)
+    return at > 0
   }
 
   /** Decodes the remaining length at `at + 1`. Returns -1 when it is incomplete. */

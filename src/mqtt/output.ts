@@ -117,23 +117,29 @@ export class OutputTurn {
   }
 }
 
+/** The writes that a stream has not completed, and their shared callback. */
+interface OpenWrites {
+  readonly pages: (Uint8Array | undefined)[]
+  readonly lengths: number[]
+  readonly written: () => void
+  /** True during `stream.write`. */
+  isWriting: boolean
+}
+
 export class Output {
   /** Bytes written to the stream that the socket has not taken yet. */
   unsentBytes = 0
   /** Completed writes; shows whether a client makes progress. */
   writes = 0
-  /** `drained` is called after a write when at most this much is left. */
-  drainBytes = 0
-  /** Called when the socket has taken most of the data. */
-  drained: (() => void) | undefined = undefined
+  /** Told when the socket has taken most of the data. */
+  listener: { drained(): void } | undefined = undefined
   /** Counters of the broker, or of the client's tenant. */
   traffic: Traffic
   readonly #stream: Stream
   readonly #turn: OutputTurn
-  /** The writes that are not complete, and their shared callback. Most clients never need them. */
-  #open:
-    | { readonly pages: (Uint8Array | undefined)[]; readonly lengths: number[]; readonly written: () => void }
-    | undefined = undefined
+  readonly #limitBytes: number
+  /** Most clients never need them. */
+  #open: OpenWrites | undefined = undefined
   #page: Uint8Array | undefined = undefined
   #used = 0
   #runSource: Uint8Array | undefined = undefined
@@ -141,10 +147,10 @@ export class Output {
   #runEnd = 0
   #dirty = false
   #closed = false
-  /** True during `stream.write`. */
-  #writing = false
 
-  constructor(stream: Stream, turn: OutputTurn) {
+  /** @param limitBytes data that may wait for the socket before the client counts as congested */
+  constructor(stream: Stream, turn: OutputTurn, limitBytes = 0) {
+    this.#limitBytes = limitBytes
     this.#stream = stream
     this.#turn = turn
     this.traffic = turn.traffic
@@ -153,6 +159,11 @@ export class Output {
   /** All bytes that wait here or in the stream. */
   get waitingBytes(): number {
     return this.unsentBytes + this.#used + this.#runEnd - this.#runStart
+  }
+
+  /** The client reads too slowly: QoS 1 and 2 messages are queued, QoS 0 messages are dropped. */
+  get congested(): boolean {
+    return this.holdsAtLeast(this.#limitBytes)
   }
 
   /** Whether at least `bytes` are waiting. While memory is low, less is enough. */
@@ -303,7 +314,7 @@ export class Output {
     if (sent < this.#used) return this.#writePage(sent)
     this.writes++
     this.#dropPage()
-    this.drained?.()
+    this.listener?.drained()
   }
 
   /** Sends what is waiting, then closes the stream. */
@@ -319,7 +330,7 @@ export class Output {
     this.#dropPage()
     this.#runSource = undefined
     this.#runStart = this.#runEnd = 0
-    this.drained = undefined
+    this.listener = undefined
   }
 
   #markDirty(): void {
@@ -394,24 +405,25 @@ export class Output {
     if (this.#closed) return
     this.unsentBytes += bytes.length
     this.traffic.bytesOut += bytes.length
-    const open = (this.#open ??= { pages: [], lengths: [], written: this.#written.bind(this) })
+    const open = (this.#open ??= { pages: [], lengths: [], written: this.#written.bind(this), isWriting: false })
     open.pages.push(page)
     open.lengths.push(bytes.length)
-    this.#writing = true
+    open.isWriting = true
     this.#stream.write(bytes, open.written, isShared)
-    this.#writing = false
+    open.isWriting = false
   }
 
   // Writes complete in order, so they share one callback.
   #written(): void {
-    assert(!this.#writing, 'a stream called `written` before `write` had returned')
+    const open = this.#open!
+    assert(!open.isWriting, 'a stream called `written` before `write` had returned')
     this.writes++
-    const page = this.#open!.pages.shift()
-    this.unsentBytes -= this.#open!.lengths.shift() ?? 0
+    const page = open.pages.shift()
+    this.unsentBytes -= open.lengths.shift() ?? 0
     if (page) this.#turn.pages.release(page)
-    if (this.#closed || this.unsentBytes > this.drainBytes) return
+    if (this.#closed || this.unsentBytes > this.#limitBytes) return
     if (this.unsentBytes === 0 && this.#used > 0 && !this.#dirty) this.#writePage()
-    this.drained?.()
+    this.listener?.drained()
   }
 
   #dropPage(): void {

@@ -1,32 +1,34 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import type { Clock } from '../host.ts'
+import type { Clock, Stream } from '../host.ts'
 import { varintLength } from './bytes.ts'
 import type { Message } from './message.ts'
-import type { Output } from './output.ts'
+import { Output, type OutputTurn } from './output.ts'
 import type { ConnectPacket, ProtocolVersion } from './packets.ts'
 import { Reason } from './reason.ts'
 import type { QoS, Topic } from './topic.ts'
 
 mqttPacket.writeToStream.cacheNumbers = false
 
-/** Encodes packets for one client, according to its version, maximum packet size and topic alias maximum. */
-export class PacketSender {
-  readonly output: Output
+/** More than any packet can have. Unlike Infinity, a small integer needs no memory of its own. */
+const noPacketLimit = 2 ** 30
+
+/**
+ * Encodes packets for one client, according to its version, maximum packet size and topic alias maximum. It extends
+ * `Output` and does not own one, as one more object would cost each delivery one more cache line.
+ */
+export class PacketSender extends Output {
   readonly #clock: Clock
-  readonly #unsentBytes: number
   #version: ProtocolVersion = 4
   #sendsReasonStrings = true
   /** The client has set Request Problem Information explicitly: acknowledgements then name the durability. */
   #sendsDurability = false
-  #maximumPacketBytes = Infinity
+  #maximumPacketBytes = noPacketLimit
   #aliases: Map<Topic, number> | undefined = undefined
   #aliasMaximum = 0
 
-  /** @param unsentBytes data that may wait for the client's socket before the client counts as congested */
-  constructor(output: Output, clock: Clock, unsentBytes: number) {
-    this.output = output
+  constructor(stream: Stream, turn: OutputTurn, limitBytes: number, clock: Clock) {
+    super(stream, turn, limitBytes)
     this.#clock = clock
-    this.#unsentBytes = unsentBytes
   }
 
   /** Sets the version before CONNECT is decoded, so that a refusal can be sent. */
@@ -39,13 +41,8 @@ export class PacketSender {
     this.#version = packet.version
     this.#sendsReasonStrings = packet.wantsProblemInformation
     this.#sendsDurability = packet.asksForProblemInformation
-    this.#maximumPacketBytes = packet.maximumPacketBytes
+    this.#maximumPacketBytes = Math.min(packet.maximumPacketBytes, noPacketLimit) | 0
     this.#aliasMaximum = Math.min(packet.topicAliasMaximum, aliases)
-  }
-
-  /** The client reads too slowly: QoS 1 and 2 messages are queued, QoS 0 messages are dropped. */
-  get congested(): boolean {
-    return this.output.holdsAtLeast(this.#unsentBytes)
   }
 
   /**
@@ -72,13 +69,13 @@ export class PacketSender {
       this.#aliasMaximum === 0
     ) {
       if (message.frameEnd - message.frameStart > this.#maximumPacketBytes) return false
-      if (qos === 0) this.output.forward(message)
-      else this.output.forwardAs(message, packetId)
+      if (qos === 0) this.forward(message)
+      else this.forwardAs(message, packetId)
       return true
     }
     const header = 0x30 | (dup ? 8 : 0) | (qos << 1) | (retain ? 1 : 0)
     if (!v5) {
-      this.output.publish(message, header, packetId, -1, 0, -1, undefined)
+      this.publish(message, header, packetId, -1, 0, -1, undefined)
       return true
     }
     const expirySeconds = message.expiresAtMs === Infinity ? -1 : message.expirySecondsLeft(this.#clock.now())
@@ -90,13 +87,13 @@ export class PacketSender {
     const aliased = this.#aliasMaximum > 0 && this.#packetBytes(content, properties + 3) <= this.#maximumPacketBytes
     const alias = aliased ? this.#alias(message.topic) : 0
     if (alias !== 0) properties += 3
-    this.output.publish(message, header, packetId, properties, alias, expirySeconds, subscriptionIds)
+    this.publish(message, header, packetId, properties, alias, expirySeconds, subscriptionIds)
     return true
   }
 
   /** Infinity: no limit. */
   get maximumPacketBytes(): number {
-    return this.#maximumPacketBytes
+    return this.#maximumPacketBytes === noPacketLimit ? Infinity : this.#maximumPacketBytes
   }
 
   /** Whether `send` would accept the message. */
@@ -136,9 +133,9 @@ export class PacketSender {
       const packet = { cmd: ackNames[first], messageId: packetId, reasonCode: reason, properties } as Packet
       if (this.packet(packet)) return
     }
-    if (reason === 0 || this.#version !== 5) return this.output.shortPacket(first, packetId)
+    if (reason === 0 || this.#version !== 5) return this.shortPacket(first, packetId)
     if (why === undefined || !this.#sendsReasonStrings)
-      return this.output.frame(Uint8Array.of(first, 3, packetId >> 8, packetId & 0xff, reason))
+      return this.frame(Uint8Array.of(first, 3, packetId >> 8, packetId & 0xff, reason))
     this.packet({ cmd: ackNames[first], messageId: packetId, reasonCode: reason, properties: { reasonString: why } })
   }
 
@@ -154,7 +151,7 @@ export class PacketSender {
       if (this.#sendsReasonStrings || packet.cmd === 'connack' || packet.cmd === 'disconnect') {
         const frame = mqttPacket.generate(packet, options)
         if (frame.length <= this.#maximumPacketBytes) {
-          this.output.frame(frame)
+          this.frame(frame)
           return true
         }
       }
@@ -162,7 +159,7 @@ export class PacketSender {
     }
     const frame = mqttPacket.generate(packet, options)
     if (frame.length > this.#maximumPacketBytes) return false
-    this.output.frame(frame)
+    this.frame(frame)
     return true
   }
 }

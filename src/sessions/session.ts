@@ -80,9 +80,9 @@ export class Session implements Timed, SessionState {
   owner = anonymous
   keptBytes = 0
   /** When the will is published and the session ends, while the client is offline; monotonic milliseconds. */
-  willDueMs = Infinity
-  endDueMs = Infinity
-  dueMs = Infinity
+  willDueMs: number
+  endDueMs: number
+  dueMs: number
   tick = -1
   /**
    * When the client connected or, if it is offline, disconnected; monotonic seconds. A small integer takes less memory
@@ -109,6 +109,8 @@ export class Session implements Timed, SessionState {
     this.expirySeconds = expirySeconds
     this.#subscriptions = subscriptions
     this.#context = context
+    // With Infinity as their initial value, V8 would allocate a number for each of these fields.
+    this.willDueMs = this.endDueMs = this.dueMs = Infinity
   }
 
   get online(): boolean {
@@ -358,9 +360,14 @@ export class Session implements Timed, SessionState {
     this.#window = Math.min(receiveMaximum, this.#context.limits.inflightMessages)
     // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
     this.#retainedHolds = 0
-    connection.drained = () => this.pump()
     this.#outbox?.resume(this.#window, connection.sender)
     this.pump()
+  }
+
+  /** The client's socket has room again. This follows each write, and usually nothing waits for it. */
+  drained(): void {
+    if (this.#context.backpressure.full > 0) this.pump()
+    else this.#pumpIfBehind()
   }
 
   /** Sends as many messages as the client's receive maximum and its socket allow. */

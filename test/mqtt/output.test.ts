@@ -43,7 +43,7 @@ describe('a turn', () => {
     const direct: number[] = []
     let drained = 0
     Object.assign(stream, { tryWrite: (bytes: Uint8Array) => direct.push(...bytes.subarray(0, taken)) })
-    output.drained = () => drained++
+    output.listener = { drained: () => drained++ }
     output.shortPacket(0x40, 7)
     runs[0]!()
     expect([...direct, ...Buffer.concat(stream.writes)]).toEqual([0x40, 2, 0, 7])
@@ -251,7 +251,7 @@ describe('a slow client', () => {
   test('is reported as drained only when all data was written', () => {
     const { turn, stream, output } = setup()
     let drained = 0
-    output.drained = () => drained++
+    output.listener = { drained: () => drained++ }
     output.frame(Buffer.alloc(200_000))
     turn.flush()
     expect(stream.writes.map(({ length }) => length)).toEqual([
@@ -270,7 +270,7 @@ describe('a slow client', () => {
 
   test('is not reported as drained after it has disconnected', () => {
     const { turn, stream, output } = setup()
-    output.drained = () => expect.fail('drained')
+    output.listener = { drained: () => expect.fail('drained') }
     output.shortPacket(0xd0, 0)
     turn.flush()
     output.close()

@@ -165,6 +165,7 @@ const recorder: ConnectionEvents<TestConnection> = {
   subscribe: (from, packet) => told(from, read.ourSubscribe(packet)),
   unsubscribe: (from, packet) => told(from, read.ourUnsubscribe(packet)),
   disconnect: (from, packet) => told(from, read.ourDisconnect(packet)),
+  drained() {},
   closed(from, fault) {
     from.session!.ends++
     from.session!.fault = fault

@@ -133,10 +133,6 @@ export class Consuming {
     if (known) return known
     const feeds = new ClientFeeds(client, this.#parts)
     this.#clients.set(client, feeds)
-    client.drained = () => {
-      client.session!.pump()
-      feeds.wake()
-    }
     return feeds
   }
 }

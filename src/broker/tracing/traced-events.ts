@@ -103,6 +103,10 @@ class TracedEvents implements ConnectionEvents<Session> {
     this.#events.unsubscribe(from, packet)
   }
 
+  drained(from: Client): void {
+    this.#events.drained(from)
+  }
+
   disconnect(from: Client, packet: DisconnectPacket): void {
     this.#events.disconnect(from, packet)
   }
