@@ -20,6 +20,34 @@ const moduleUrls = {
   },
 }
 
+/**
+ * V8 takes a field for a constant until it changes in any object of its class, and then discards all optimized code that reads it.
+ * So the first disconnect, or the first slow client, would slow down all messages until their code is compiled again. This makes
+ * constructors assign each field that is not `readonly` once more, before any code is optimized.
+ */
+const mutableFields = {
+  name: 'mutable-fields',
+  transform: {
+    filter: { id: /[\\/]src[\\/](broker|mqtt|platform|routing|sessions|store)[\\/].*\.ts$/, code: 'class ' },
+    handler(code) {
+      const statements = this.parse(code, { lang: 'ts' }).body.map((node) => node.declaration ?? node)
+      for (const { body, superClass } of statements.filter(({ type }) => type === 'ClassDeclaration').reverse()) {
+        const assignments = body.body
+          .filter((member) => member.type === 'PropertyDefinition' && !member.readonly && !member.static)
+          .map(({ key }) => `this.${code.slice(key.start, key.end)}`)
+          .map((field) => `;${field} = ${field};`)
+          .join('')
+        if (assignments === '') continue
+        const own = body.body.find(({ kind }) => kind === 'constructor')
+        const start = superClass ? 'constructor(...all) { super(...all)' : 'constructor() {'
+        const at = (own ?? body).end - 1
+        code = code.slice(0, at) + (own ? assignments : `;${start}${assignments}}`) + code.slice(at)
+      }
+      return code
+    },
+  },
+}
+
 const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
 
 const licenses = {
@@ -49,6 +77,6 @@ export default {
   external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, licenses],
+  plugins: [moduleUrls, mutableFields, licenses],
   output: { dir: 'dist', chunkFileNames, comments: false },
 }
