@@ -80,6 +80,7 @@ const alone = [
   'test/**/*mutants.test.ts',
   'test/{faults,net,peers,postgres,process,ui}/**/*.test.ts',
   'test/abuse/23-slow.test.ts',
+  'test/broker/idle-memory.test.ts',
   'test/cluster/transport/random-faults.test.ts',
   'test/mqtt/{connection,frame-decoder}.test.ts',
   'test/retain/retained-memory.test.ts',

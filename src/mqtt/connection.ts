@@ -197,9 +197,8 @@ export class Connection<S> implements StreamEvents {
     this.#lastSeenMs = clock.now()
     // Only complete packets count for the keep alive [MQTT-3.1.2-22].
     if (!frames.receive(chunk)) this.#lastSeenMs = seenMs
-    const { keptBytes } = frames
-    if (keptBytes === 0) this.#frames = undefined
-    else if (turn.partialPackets.bytes > turn.maxPartialBytes && keptBytes >= minPartialBytesToClose)
+    if (frames.isEmpty) this.#frames = undefined
+    else if (turn.partialPackets.bytes > turn.maxPartialBytes && frames.keptBytes >= minPartialBytesToClose)
       throw new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', 'incomplete packets use too much memory')
   }
 

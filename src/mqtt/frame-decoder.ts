@@ -43,6 +43,10 @@ export class FrameDecoder {
     this.#partialPackets = partialPackets
   }
 
+  get isEmpty(): boolean {
+    return this.#partial === undefined && this.#backlog === undefined
+  }
+
   /** Bytes of an incomplete packet and of chunks that wait. */
   get keptBytes(): number {
     let bytes = this.#partial?.length ?? 0

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { FrameDecoder, type FrameSink } from '../../src/mqtt/frame-decoder.ts'
+import { bodyOfSinglePacket, FrameDecoder, type FrameSink } from '../../src/mqtt/frame-decoder.ts'
 import { SeededRandom } from '../support/random.ts'
 import { cutAt } from './compare.ts'
 import { hex } from './test-connection.ts'
@@ -35,7 +35,31 @@ function frameOf(number: number, length: number): Buffer {
   return Buffer.concat([Uint8Array.from([...header, rest]), Buffer.alloc(length, number)])
 }
 
+describe('a single packet', () => {
+  test.each([0, 1, 127, 128, 129, 255, 256, 16_383])(
+    'of %i bytes is recognized only if it fills the chunk',
+    (length) => {
+      const frame = frameOf(0, length)
+      expect(bodyOfSinglePacket(frame)).toBe(frame.length - length)
+      expect(bodyOfSinglePacket(Buffer.concat([frame, hex('c0')]))).toBe(0)
+      for (let end = 0; end < frame.length; end++) if (bodyOfSinglePacket(frame.subarray(0, end))) expect.fail(`${end}`)
+    },
+  )
+
+  test.each([
+    ['a length of three bytes', frameOf(0, 16_384)],
+    ['the start of such a packet', frameOf(0, 16_384).subarray(0, 3 + 16_384)],
+    ['a length that is longer than needed', hex('308100aa')],
+  ])('is left to the decoder with %s', (_name, chunk) => expect(bodyOfSinglePacket(chunk)).toBe(0))
+})
+
 describe('frames', () => {
+  test('`receive` tells whether a chunk has completed a packet', () => {
+    const framer = new FrameDecoder(new Sink())
+    const results = ['30', '02', 'aa', 'bb30', '00', 'c00030'].map((chunk) => framer.receive(hex(chunk)))
+    expect(results).toEqual([false, false, false, true, true, true])
+  })
+
   test.each<[name: string, chunks: string[], frames: string[]]>([
     ['one', ['c000'], ['c000|']],
     ['two in a chunk', ['c000 3001aa'], ['c000|', '3001|aa']],

@@ -1,0 +1,51 @@
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import mqttPacket from 'mqtt-packet'
+import { expect, test } from 'vitest'
+import type { Stream } from '../../src/host.ts'
+import { InProcessBroker } from '../support/in-process-broker.ts'
+import { connectPacket } from '../support/raw.ts'
+
+setFlagsFromString('--expose-gc')
+const collect = runInNewContext('gc') as () => void
+/** The tables of the broker double their size, so twice this number fills them to the same degree. */
+const clients = 5000
+
+function heldBytes(): number {
+  // Buffers are freed in the background, and the second collection waits for that.
+  collect()
+  collect()
+  const { heapUsed, external } = process.memoryUsage()
+  return heapUsed + external
+}
+
+/** Shared by all clients, so that only the memory of the broker counts. */
+const stream: Stream = {
+  remote: '192.0.2.1:1',
+  tryWrite: (_bytes, length) => length,
+  write: () => expect.fail('the socket takes everything at once'),
+  pause() {},
+  end() {},
+  destroy() {},
+}
+
+test('an idle client needs less than 1,250 bytes besides its socket', () => {
+  const server = new InProcessBroker()
+  const connectFrom = (first: number): void => {
+    for (let at = first; at < first + clients; at++) {
+      server.nowMs += 0.01
+      const connect = mqttPacket.generate(connectPacket(4, { clientId: `device-${at}`, keepalive: 60 }))
+      const connection = server.broker.accept(stream)
+      connection.data(connect.subarray(0, 5))
+      connection.data(connect.subarray(5))
+      server.runTurns()
+    }
+  }
+  // The first clients also cause compiled code, and fill the log of events.
+  connectFrom(0)
+  const before = heldBytes()
+  connectFrom(clients)
+  const bytes = (heldBytes() - before) / clients
+  expect(server.broker.sessions.online).toBe(2 * clients)
+  expect(bytes).toBeLessThan(1250)
+})
