@@ -47,7 +47,7 @@ export class ConnectHandshake {
     authentication.connect(client, packet, (authenticationData) =>
       this.#authorizeWill(client, packet.will, (will) =>
         this.#locateSession(client, packet.clean, (epoch) =>
-          this.#openSession(client, { ...packet, will }, authenticationData, epoch),
+          this.#openSession(client, will ? { ...packet, will } : packet, authenticationData, epoch),
         ),
       ),
     )
@@ -166,7 +166,8 @@ export class ConnectHandshake {
     const recorded = this.#assign(session, client, packet, present)
     // On a full disk a resumed session does not wait for its record, but a new one waits until the end of the old one is on disk.
     const lsn = skipsWaiting(store) && ended === 0 ? 0 : Math.max(recorded, ended)
-    const properties = connackProperties(client, packet, expirySeconds, limits, authenticationData)
+    const properties =
+      client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
     const wait = present || !session.persistent ? undefined : cluster.sessionBarrier()
     this.#reportConnected(client, present)
     holdUntilAnswered<void>(

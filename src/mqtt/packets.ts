@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import mqttPacket, {
+import {
   type IAuthPacket,
   type IConnectPacket,
   type IDisconnectPacket,
@@ -15,7 +15,8 @@ import {
   type PropertyLimits,
 } from './properties.ts'
 import { malformed, protocolError, ByteReader } from './reader.ts'
-import { assert, MqttError, publishReasons, Reason } from './reason.ts'
+import { MqttError, publishReasons, Reason } from './reason.ts'
+import { ReferenceDecoder } from './reference-decoder.ts'
 import { parseTopicName, type QoS } from './topic.ts'
 
 // Decoding of all packets except PUBLISH. They are checked here where mqtt-packet accepts more than the standard
@@ -36,6 +37,8 @@ export interface WillPacket {
 }
 
 export interface ConnectPacket {
+  /** Size of the whole packet. */
+  readonly bytes: number
   readonly version: ProtocolVersion
   /** An MQTT 3.x client that has identified itself as a bridge, as Mosquitto does. */
   readonly bridge: boolean
@@ -143,15 +146,19 @@ export class PacketDecoder {
       else reader.skipPrefixed()
     }
     if (reader.left > 0) throw malformed('MQTT-3.1.4-1', 'bytes are left behind the last field of CONNECT')
-    const normalized = copyBytes(frame, 0, frame.length)
-    normalized[0] = 0x10
-    normalized[flagsAt - 1] = version
-    normalized[flagsAt] = announced
+    const isNormal = frame[0] === 0x10 && !bridge && announced === flags
+    const normalized = isNormal ? frame : Buffer.from(frame)
+    if (!isNormal) {
+      normalized[0] = 0x10
+      normalized[flagsAt - 1] = version
+      normalized[flagsAt] = announced
+    }
     const packet = this.#reference.decode(normalized, version) as IConnectPacket
     const requested = packet.properties
     if (requested?.authenticationData && method === undefined)
       throw protocolError('MQTT-3.1.2.11.10', 'authentication data without a method')
     return {
+      bytes: frame.length,
       version,
       bridge,
       clean: packet.clean === true,
@@ -358,34 +365,4 @@ const ackReasons: Record<AckPlace, { codes: readonly number[]; clause: string }>
   [PropertyPlace.pubrec]: { codes: publishReasons, clause: 'MQTT-3.5.2-1' },
   [PropertyPlace.pubrel]: { codes: releaseReasons, clause: 'MQTT-3.6.2-1' },
   [PropertyPlace.pubcomp]: { codes: releaseReasons, clause: 'MQTT-3.7.2-1' },
-}
-
-/** mqtt-packet, with one parser for each version. It only gets packets that have passed the checks above. */
-class ReferenceDecoder {
-  readonly #parsers = new Map<ProtocolVersion, ReferenceParser>()
-  #decoded: object | undefined = undefined
-
-  decode(frame: Uint8Array, version: ProtocolVersion): object {
-    let parser = this.#parsers.get(version)
-    if (!parser) {
-      parser = mqttPacket.parser() as unknown as ReferenceParser
-      parser.on('packet', (packet) => (this.#decoded = packet))
-      parser.on('error', (fault) => (this.#decoded = fault))
-      this.#parsers.set(version, parser)
-    }
-    // The parser keeps the CONNECT as its settings, which would affect later packets.
-    parser.settings = { protocolVersion: version }
-    parser.parse(frame)
-    const decoded = this.#decoded
-    this.#decoded = undefined
-    const refusal = decoded instanceof Error ? decoded.message : 'no packet'
-    assert(decoded !== undefined && !(decoded instanceof Error), `mqtt-packet refused a checked frame: ${refusal}`)
-    return decoded
-  }
-}
-
-interface ReferenceParser {
-  settings: { protocolVersion: number }
-  parse(frame: Uint8Array): number
-  on(event: 'packet' | 'error', listener: (what: object) => void): void
 }

@@ -143,11 +143,13 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** Counts the present size of a session for an owner. */
   #charge(session: Session, owner: string): void {
     const bytes = sessionSize(session.clientId, session.will) + subscriptionsSize(session.subscriptions)
-    const share = this.sessionQuota.take(owner, bytes)
-    if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
-    session.owner = share.owner
-    session.keptBytes = bytes
-    session.outbox?.chargeTo(this.queueQuota, share.owner)
+    if (bytes !== session.keptBytes || owner !== session.owner) {
+      const share = this.sessionQuota.take(owner, bytes)
+      if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
+      session.owner = share.owner
+      session.keptBytes = bytes
+    }
+    session.outbox?.chargeTo(this.queueQuota, session.owner)
   }
 
   pumpWhenDurable(session: Session): void {
