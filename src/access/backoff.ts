@@ -37,6 +37,11 @@ export class Backoff {
     return this.#dropped
   }
 
+  /** Failed attempts since the last successful one. */
+  failures(address: string, user: string): number {
+    return this.#failures.get(keyOf(address, user))?.count ?? 0
+  }
+
   /**
    * Registers a log-in attempt. Simultaneous attempts wait for each other: otherwise a hundred connections could try a
    * hundred passwords at once.

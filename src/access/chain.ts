@@ -8,6 +8,7 @@ import type {
   Denial,
   Identity,
   CredentialSource,
+  PasswordTurn,
 } from './identity.ts'
 
 /** The result of a log-in. `by`: the authenticator that has denied it; undefined when none knew the credentials. */
@@ -35,10 +36,10 @@ export class Chain {
       if (answer === 'not-mine') continue
       return 'identity' in answer ? answer : { ...answer, by: authenticator.source }
     }
-    const { username, password } = credentials
+    const { username, password, turn } = credentials
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
     if (password === undefined) return { denied: 'no password', by: undefined }
-    const busy = await answerOf(() => this.#decoy(username, password))
+    const busy = await answerOf(() => this.#decoy(username, password, turn))
     return typeof busy === 'object' && 'denied' in busy
       ? { ...busy, by: undefined }
       : { denied: 'unknown user', by: undefined }
@@ -46,7 +47,7 @@ export class Chain {
 
   // Takes as long as checking the password of a known user, so that the time does not reveal which users exist. The
   // choice of that user is always the same for a name, and depends on a secret.
-  async #decoy(username: string, password: Uint8Array): Promise<'not-mine'> {
+  async #decoy(username: string, password: Uint8Array, turn: PasswordTurn | undefined): Promise<'not-mine'> {
     const all = this.#authenticators.flatMap(({ decoys }) => decoys ?? [])
     const count = all.reduce((sum, decoys) => sum + decoys.count, 0)
     let index = numberBelow(count, this.#check.derive('decoy', username))
@@ -55,7 +56,7 @@ export class Chain {
       index -= decoys.count
       return false
     })
-    await (chosen ?? all[0])?.check(username, password, index)
+    await (chosen ?? all[0])?.check(username, password, index, turn)
     return 'not-mine'
   }
 }

@@ -35,6 +35,16 @@ export interface Credentials {
   /** `tcp`, `tls`, `ws` or `wss`. */
   readonly protocol: string
   readonly certificate?: PeerCertificate
+  /** Absent: the password is checked at once. */
+  readonly turn?: PasswordTurn
+}
+
+/** The place of a log-in among those that need a password hash. */
+export interface PasswordTurn {
+  /** Whether a password that is known to be right is accepted without waiting. */
+  mayUseCache(): boolean
+  /** Runs the check when it is due. Rejects with BusyError if the log-in cannot wait. */
+  take(check: () => Promise<boolean>): Promise<boolean>
 }
 
 /** Why a log-in was denied. This is for the log: the client must not see it, as it would help an attacker. */
@@ -59,7 +69,7 @@ export interface Decoys {
   /** Number of users. */
   readonly count: number
   /** Takes as long as checking the password of the user at `index`. The salt depends on `username`. */
-  check(username: string, password: Uint8Array, index: number): Promise<void>
+  check(username: string, password: Uint8Array, index: number, turn?: PasswordTurn): Promise<void>
 }
 
 // The characters that MQTT refuses in user names, for names from other sources. They could forge log lines.

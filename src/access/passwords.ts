@@ -6,6 +6,7 @@ import type {
   Decoys,
   Identity,
   CredentialSource,
+  PasswordTurn,
 } from './identity.ts'
 import { ShardedMap } from './sharded-map.ts'
 import { newDecoy, type PasswordHash } from './password-hash.ts'
@@ -19,14 +20,13 @@ export class PasswordCheck {
   readonly #maxCached: number
   /** A random key for this process, so that the cache does not reveal passwords. */
   readonly #key: Bytes
-  /**
-   * Results by hash and password, the least recently used first. Wrong passwords are removed as soon as the result is
-   * known.
-   */
-  readonly #cache = new Map<string, Promise<boolean>>()
+  /** The right passwords, each with its hash, the least recently used first. A user has one entry at most. */
+  readonly #cache = new Set<string>()
+  /** So that simultaneous log-ins with one password compute one hash. */
+  readonly #checking = new Map<string, Promise<boolean>>()
 
   /** @param maxCached maximum number of cached results */
-  constructor(hasher: PasswordHasher, digests: DigestFunctions, random: Random, maxCached = 10_000) {
+  constructor(hasher: PasswordHasher, digests: DigestFunctions, random: Random, maxCached = 1_000_000) {
     this.#hasher = hasher
     this.#digests = digests
     this.#maxCached = maxCached
@@ -38,27 +38,22 @@ export class PasswordCheck {
   }
 
   /** Rejects with BusyError when too many checks are waiting. */
-  matches(hash: PasswordHash, password: Bytes): Promise<boolean> {
+  matches(hash: PasswordHash, password: Bytes, turn?: PasswordTurn): Promise<boolean> {
     const key = this.#keyOf(hash, password)
-    const known = this.#cache.get(key)
-    if (known) {
-      this.#cache.delete(key)
-      this.#cache.set(key, known)
-      return known
+    if (turn === undefined || (turn.mayUseCache() && this.#cache.has(key))) return this.#check(key, hash, password)
+    return turn.take(() => this.#check(key, hash, password))
+  }
+
+  #check(key: string, hash: PasswordHash, password: Bytes): Promise<boolean> {
+    if (this.#cache.delete(key)) {
+      this.#cache.add(key)
+      return Promise.resolve(true)
     }
-    // The promise is cached at once, so that simultaneous log-ins with one password compute one hash.
-    const checking = this.#compute(hash, password).then(
-      (isCorrect) => {
-        if (!isCorrect) this.#cache.delete(key)
-        return isCorrect
-      },
-      (fault: unknown) => {
-        this.#cache.delete(key)
-        throw fault
-      },
-    )
-    this.#cache.set(key, checking)
-    if (this.#cache.size > this.#maxCached) this.#cache.delete(this.#cache.keys().next().value!)
+    let checking = this.#checking.get(key)
+    if (checking === undefined) {
+      checking = this.#compute(key, hash, password).finally(() => this.#checking.delete(key))
+      this.#checking.set(key, checking)
+    }
     return checking
   }
 
@@ -67,8 +62,11 @@ export class PasswordCheck {
     return this.#digests.hmacSha256(this.#key, Buffer.from(`${purpose}\0${text}`))
   }
 
-  async #compute(hash: PasswordHash, password: Bytes): Promise<boolean> {
-    return this.#digests.same(await this.#hasher.hash(hash.work(password)), hash.expected)
+  async #compute(key: string, hash: PasswordHash, password: Bytes): Promise<boolean> {
+    if (!this.#digests.same(await this.#hasher.hash(hash.work(password)), hash.expected)) return false
+    this.#cache.add(key)
+    if (this.#cache.size > this.#maxCached) this.#cache.delete(this.#cache.keys().next().value!)
+    return true
   }
 
   // Hashes do not contain NUL, so the keys are unique.
@@ -149,15 +147,20 @@ export class PasswordAuthenticator implements Authenticator {
     this.decoys = new TableDecoys(table, check)
   }
 
-  authenticate({ username, password }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
+  authenticate({ username, password, turn }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     // Checked before the name is looked up, so that the time reveals nothing about users.
     if (username === undefined || password === undefined) return 'not-mine'
     const user = this.#table.get(username)
-    return user ? this.#compare(username, user, password) : 'not-mine'
+    return user ? this.#compare(username, user, password, turn) : 'not-mine'
   }
 
-  async #compare(username: string, user: PasswordUser, password: Bytes): Promise<AuthenticationResult> {
-    if (!(await this.#check.matches(user.password, password))) return { denied: 'wrong password' }
+  async #compare(
+    username: string,
+    user: PasswordUser,
+    password: Bytes,
+    turn?: PasswordTurn,
+  ): Promise<AuthenticationResult> {
+    if (!(await this.#check.matches(user.password, password, turn))) return { denied: 'wrong password' }
     this.#onVerified(username, user.password, password)
     return { identity: identityOf(username, user, this.source) }
   }
@@ -180,10 +183,10 @@ class TableDecoys implements Decoys {
     return this.#table.size
   }
 
-  async check(username: string, password: Bytes, index: number): Promise<void> {
+  async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
     const salt = this.#check.derive('salt', username)
     const expected = this.#check.derive('hash', username)
     const decoy = this.#table.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
-    await this.#check.matches(decoy, password)
+    await this.#check.matches(decoy, password, turn)
   }
 }

@@ -16,6 +16,9 @@ export interface NewHash {
 /** Replaces hashes in the file, if the old ones are still there. */
 export type SaveHashes = (hashes: ReadonlyMap<string, NewHash>) => Promise<void>
 
+/** Further users keep their weak hashes until their next log-in. */
+const maxWaiting = 256
+
 /**
  * Replaces weak password hashes when their users log in. The log-in does not wait for this. A failed replacement is
  * tried again at the next log-in.
@@ -28,6 +31,8 @@ export class Rehashing {
   readonly #save: SaveHashes
   /** Users whose hash is being replaced. */
   readonly #begun = new Set<string>()
+  /** One hash is computed at a time: it takes a hundred times as long as the check of a weak one, and log-ins wait behind it. */
+  #hashing: Promise<unknown> = Promise.resolve()
   #ready = new Map<string, NewHash>()
   #saving: Promise<void> | undefined
 
@@ -39,10 +44,12 @@ export class Rehashing {
 
   /** Call it with each correct password. The promise is for tests. */
   async verified(username: string, hash: PasswordHash, password: Bytes): Promise<void> {
-    if (!hash.weak || this.#begun.has(username)) return
+    if (!hash.weak || this.#begun.has(username) || this.#begun.size >= maxWaiting) return
     this.#begun.add(username)
     try {
-      const text = await hashPassword(this.#host.hasher, this.#host.random, password)
+      const hashing = this.#hashing.then(() => hashPassword(this.#host.hasher, this.#host.random, password))
+      this.#hashing = hashing.catch(() => {})
+      const text = await hashing
       this.#ready.set(username, { old: hash.text, new: text })
       await (this.#saving ??= this.#saveAll())
     } catch (fault) {

@@ -2,12 +2,20 @@ import type { Audit } from '../access/audit.ts'
 import { Backoff } from '../access/backoff.ts'
 import type { Chain, LogIn } from '../access/chain.ts'
 import { type ExchangeAnswer, type ExchangeStep, Unanswered } from '../access/hooks.ts'
-import { type Credentials, type Denial, type DenyingSource, type Identity, sources } from '../access/identity.ts'
+import {
+  type Credentials,
+  type Denial,
+  type DenyingSource,
+  type Identity,
+  type PasswordTurn,
+  sources,
+} from '../access/identity.ts'
 import { type ScramExchange, scramMethod } from '../access/scram.ts'
 import type { AuthPacket, ConnectPacket } from '../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../mqtt/reason.ts'
 import { addressOf, type Client, clientInfo, holdUntilAnswered, lacksLogIn } from './client.ts'
 import type { BrokerParts } from './parts.ts'
+import { clientLeft, PasswordQueue } from './password-queue.ts'
 
 /** Where log-ins are checked and recorded. A reload replaces both members: read them on each use. */
 export interface Access {
@@ -71,6 +79,7 @@ export class ClientAuthentication {
   readonly #parts: BrokerParts
   readonly #exchanges = new Map<Client, AuthExchange>()
   readonly #backoff = new Backoff()
+  readonly #passwords: PasswordQueue
   readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
   #waited = 0
   #waiting = 0
@@ -78,6 +87,7 @@ export class ClientAuthentication {
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
+    this.#passwords = new PasswordQueue(parts, this.#backoff)
     this.#wasRequired = this.isRequired
   }
 
@@ -115,8 +125,10 @@ export class ClientAuthentication {
   }
 
   #logIn(client: Client, packet: ConnectPacket, then: () => void): void {
-    const credentials = credentialsOf(client, packet)
-    this.#backOff(client, packet.username ?? '', () => this.#askChain(client, credentials, then))
+    const user = packet.username ?? ''
+    const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
+    const credentials = credentialsOf(client, packet, turn)
+    this.#backOff(client, user, () => this.#askChain(client, credentials, then))
   }
 
   #askChain(client: Client, credentials: Credentials, then: () => void): void {
@@ -127,6 +139,7 @@ export class ClientAuthentication {
       client,
       (answer) => void logIns.chain.authenticate(credentials).then(answer),
       (logIn) => {
+        if ('denied' in logIn && logIn.denied === clientLeft.message) return
         // A reload has replaced the sources that gave this answer.
         if (access.logIns !== logIns) this.#askChain(client, credentials, then)
         else this.#handleLogIn(client, credentials.username, logIn, then)
@@ -385,6 +398,7 @@ export class ClientAuthentication {
   /** The client has disconnected. */
   forget(client: Client): void {
     this.#exchanges.delete(client)
+    this.#passwords.forget(client)
     this.#parts.identities.delete(client)
   }
 }
@@ -393,9 +407,9 @@ const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
 
 const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')
 
-function credentialsOf({ clientId, remote, peer }: Client, packet: ConnectPacket): Credentials {
+function credentialsOf({ clientId, remote, peer }: Client, packet: ConnectPacket, turn: PasswordTurn): Credentials {
   const { username, password } = packet
   const { protocol = 'tcp', certificate } = peer
   const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}
-  return { clientId, ...idIsOurs, username, password, remote, protocol, ...(certificate && { certificate }) }
+  return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...(certificate && { certificate }) }
 }

@@ -26,11 +26,11 @@ class RehashingSetup {
     (hashes) => this.#save(hashes),
   )
 
-  #save(hashes: ReadonlyMap<string, NewHash>): Promise<void> {
-    if (this.fault) return Promise.reject(this.fault)
+  async #save(hashes: ReadonlyMap<string, NewHash>): Promise<void> {
+    await new Promise(setImmediate)
+    if (this.fault) throw this.fault
     this.saves.push(hashes.size)
     this.text = finish(withHashes(this.text, hashes)) ?? this.text
-    return Promise.resolve()
   }
 
   verified(user: string, password: string): Promise<void> {
@@ -60,6 +60,20 @@ test('computes one hash per user and combines the writes', async () => {
   expect(setup.hasher.take().length).toBe(3)
   expect(setup.saves.length).toBeLessThan(3)
   expect([...parseUsers(setup.text, []).values()].map(({ password }) => password!.weak)).toEqual([false, false, false])
+})
+
+test('computes one hash at a time, and lets 256 users wait', async () => {
+  const setup = new RehashingSetup()
+  const weak = setup.table.get('u1')!.password
+  let [running, most, hashes] = [0, 0, 0]
+  setup.hasher.hash = async () => {
+    most = Math.max(most, ++running)
+    await new Promise(setImmediate)
+    running--
+    return new Uint8Array(32).fill(hashes++)
+  }
+  await Promise.all(Array.from({ length: 300 }, (_, at) => setup.rehashing.verified(`x${at}`, weak, Buffer.from('a'))))
+  expect([most, hashes]).toEqual([1, 256])
 })
 
 test('keeps a hash that was changed meanwhile', async () => {

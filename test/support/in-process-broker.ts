@@ -71,8 +71,8 @@ export class InProcessBroker {
   }
 
   /** Opens a connection without sending CONNECT. */
-  open(version: 3 | 4 | 5 = 5): InProcessClient {
-    return new InProcessClient(this, version)
+  open(version: 3 | 4 | 5 = 5, remote?: string): InProcessClient {
+    return new InProcessClient(this, version, remote)
   }
 
   /** Connects a client and checks its CONNACK. */
@@ -100,7 +100,7 @@ export class InProcessClient {
   readonly #unread: (() => void)[] = []
   #bytes: Uint8Array[] = []
 
-  constructor(server: InProcessBroker, version: 3 | 4 | 5) {
+  constructor(server: InProcessBroker, version: 3 | 4 | 5, remote = '192.0.2.1:1') {
     this.#server = server
     this.#version = version
     const close = () => {
@@ -109,7 +109,7 @@ export class InProcessClient {
       this.connection.closed()
     }
     const stream: Stream = {
-      remote: '192.0.2.1:1',
+      remote,
       write: (bytes, written) => {
         this.sentBytes += bytes.length
         this.#bytes.push(Uint8Array.from(bytes))

@@ -45,7 +45,7 @@ export class PasswordPool implements PasswordHasher {
   }
 
   hash(work: PasswordWork): Promise<Bytes> {
-    if (this.#closed) return Promise.reject(new Error('the pool is closed'))
+    if (this.#closed) return Promise.reject(new BusyError('the pool is closed'))
     if (this.#busy.size >= this.#threads && this.#queue.length >= this.#maxWaiting) {
       this.#refused++
       return Promise.reject(new BusyError('too many passwords are being checked'))
@@ -64,7 +64,7 @@ export class PasswordPool implements PasswordHasher {
     this.#queue = []
     this.#busy.clear()
     this.#idle.length = 0
-    for (const { reject } of left) reject(new Error('the pool is closed'))
+    for (const { reject } of left) reject(new BusyError('the pool is closed'))
     await Promise.all(workers.map((worker) => worker.terminate()))
   }
 
