@@ -34,7 +34,8 @@ export class Message {
   #clusterData: MessageOrigin | undefined = undefined
   #isOwnCopy = false
 
-  // Without `declare`, each field would first be set to undefined. Only `expiresAtMs` has none: V8 would allocate a number for it.
+  // Without `declare`, each field would first be set to undefined. Two need that: V8 would allocate a number for `expiresAtMs`, and
+  // discard optimized code at the first message without a `publisher`.
   declare readonly topic: Topic
   declare readonly qos: QoS
   declare readonly retain: boolean
@@ -47,7 +48,7 @@ export class Message {
   /** Monotonic milliseconds; Infinity: never. */
   readonly expiresAtMs: number
   /** The publishing session, for No Local; undefined when the broker itself publishes. */
-  declare readonly publisher: object | undefined
+  readonly publisher: object | undefined
 
   /** The arguments are positional, because an options object would be a second allocation for each PUBLISH. */
   constructor(

@@ -163,8 +163,8 @@ export abstract class Ring implements QueueView {
   protected setInMemory(slot: number, message: Message, options: DeliveryOptions): void {
     const size = this.#mask + 1
     const at = slot - this.#base
-    ;(this.#messages ??= new Array<undefined>(size).fill(undefined))[at] = message.keep(this.context.slab)
-    ;(this.#options ??= new Array<undefined>(size).fill(undefined))[at] = options
+    ;(this.#messages ??= emptySlots(size))[at] = message.keep(this.context.slab)
+    ;(this.#options ??= emptySlots(size))[at] = options
     this.addBytes(slot, message.bytes)
   }
 
@@ -209,7 +209,8 @@ export abstract class Ring implements QueueView {
 
   /** Removes all entries and returns the slots to the page. */
   protected clear(): void {
-    this.#count(-this.#bytes)
+    // Not `-this.#bytes`: after one -0, V8 keeps the counters as floating-point numbers and discards the code of all deliveries.
+    this.#count(0 - this.#bytes)
     this.#length = 0
     this.#releaseSlots()
   }
@@ -249,5 +250,12 @@ export function packetIdOf(seq: number): number {
 
 /** Copies a ring whose first element is at `from` into a larger array, beginning with that element. */
 function unrolled<T>(ring: (T | undefined)[], from: number, slots: number): (T | undefined)[] {
-  return [...ring.slice(from), ...ring.slice(0, from), ...new Array<undefined>(slots - ring.length).fill(undefined)]
+  const larger = emptySlots<T>(slots)
+  for (let at = 0; at < ring.length; at++) larger[at] = ring[(from + at) % ring.length]
+  return larger
+}
+
+/** All arrays are created here, so that V8 sees only one kind of them. */
+function emptySlots<T>(slots: number): (T | undefined)[] {
+  return new Array<undefined>(slots).fill(undefined)
 }

@@ -103,7 +103,8 @@ export class Quota {
   /** Undoes `take`. */
   release(owner: string, amount: number): void {
     const share = this.#shares.get(owner)!
-    share.add(-amount)
+    // Not -0, which would make V8 keep the counters as floating-point numbers.
+    share.add(0 - amount)
     if (--share.holders > 0) return
     this.#shares.delete(owner)
     if (share.tenant !== undefined) this.release(share.tenant.owner, 0)
