@@ -48,6 +48,16 @@ const mutableFields = {
   },
 }
 
+/** V8 keeps the text of each file, with two bytes for each character if a single one is above U+00FF. */
+const asciiOnly = {
+  name: 'ascii-only',
+  generateBundle(_, files) {
+    const escape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
+    for (const file of Object.values(files))
+      if (file.type === 'chunk') file.code = file.code.replace(/[\u0080-\uffff]/g, escape)
+  },
+}
+
 const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
 
 const licenses = {
@@ -77,6 +87,6 @@ export default {
   external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, mutableFields, licenses],
+  plugins: [moduleUrls, mutableFields, asciiOnly, licenses],
   output: { dir: 'dist', chunkFileNames, comments: false },
 }
