@@ -37,3 +37,38 @@ test('builds again when the sources have changed, and says so', async () => {
   expect(await built()).toBe('The sources have changed: building dist/ …\n')
   expect(await built()).toBe('')
 })
+
+test('in the command, the first change of a field keeps the optimized code that reads it', async () => {
+  const folder = temporary()
+  mkdirSync(join(folder, 'src/mqtt'), { recursive: true })
+  writeFileSync(join(folder, 'package.json'), '{ "type": "module", "dependencies": {} }')
+  writeFileSync(
+    join(folder, 'src/mqtt/door.ts'),
+    `// Größe ─▶ positions behind such characters must be right.
+    class Base {
+      #opened = 0
+      constructor(readonly name: string) {}
+      get opened(): number { return this.#opened }
+      open(): void { this.#opened++ }
+    }
+    export class Door extends Base { isLocked = false }`,
+  )
+  writeFileSync(
+    join(folder, 'src/main.ts'),
+    `import { Door } from './mqtt/door.ts'
+    const native = (name: string) => new Function('f', 'return %' + name + '(f)')
+    const describe = (door: Door) => door.name + door.opened + door.isLocked
+    const door = new Door('front')
+    native('PrepareFunctionForOptimization')(describe)
+    describe(door)
+    native('OptimizeFunctionOnNextCall')(describe)
+    describe(door)
+    door.open()
+    door.isLocked = true
+    console.log(describe(door), native('ActiveTierIsTurbofan')(describe))`,
+  )
+  const bundle = [join(root, 'node_modules/rolldown/bin/cli.mjs'), '-c', join(root, 'scripts/command.config.mjs')]
+  expect(await run(process.execPath, bundle, { cwd: folder })).toMatchObject({ code: 0 })
+  const { out } = await run(process.execPath, ['--allow-natives-syntax', 'dist/main.js'], { cwd: folder })
+  expect(out).toBe('front1true true\n')
+})
