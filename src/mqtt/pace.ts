@@ -36,8 +36,8 @@ export class Pace {
   readonly #waiting = new Map<PacedClient, PacedClient>()
   /** Whether a turn has used up its steps or clients are waiting, so that `#serveWaiting` is scheduled. */
   #active = false
-  /** No client has to wait before this time. */
-  #untilMs = 0
+  /** No client has to wait before this time. Not an integer at first, as V8 would discard optimized code when that changes. */
+  #untilMs = -Infinity
 
   /** @param flush sends the data in the outputs */
   constructor(clock: Clock, flush: () => void) {

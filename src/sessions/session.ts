@@ -29,6 +29,8 @@ const maxCheckedSubscriptions = 16
 const noTopic: PermissionKey = { owner: {} }
 /** The token of sessions without restrictions. It is never set on a topic. */
 const unrestricted = {}
+/** Shared by the sessions that have none. It stays empty. */
+const noSubscriptions = new PackedSubscriptions()
 
 /** The state of one client's session, whether the client is connected or not (MQTT 5.0, 4.1). */
 export class Session implements Timed, SessionState {
@@ -71,7 +73,7 @@ export class Session implements Timed, SessionState {
   epoch = 0
   /** Seconds that the session outlives its connection; 0: it ends with the connection, Infinity: it never ends. */
   expirySeconds: number
-  readonly #subscriptions: PackedSubscriptions
+  #subscriptions: PackedSubscriptions
   will: WillPacket | undefined = undefined
   username: string | undefined = undefined
   /** Set by `Sessions` while the session is registered there. */
@@ -104,7 +106,7 @@ export class Session implements Timed, SessionState {
     readonly clientId: string,
     expirySeconds: number,
     context: SessionContext,
-    subscriptions = new PackedSubscriptions(),
+    subscriptions = noSubscriptions,
   ) {
     this.expirySeconds = expirySeconds
     this.#subscriptions = subscriptions
@@ -144,6 +146,7 @@ export class Session implements Timed, SessionState {
   subscribe(filter: string, grant: number): void {
     if (this.tenant !== undefined && !this.#subscriptions.has(filter)) this.tenant.subscriptions++
     this.#resetDeliveryRights()
+    if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
     this.#subscriptions.set(filter, grant)
     this.#context.changed(this)
   }

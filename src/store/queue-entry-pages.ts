@@ -117,6 +117,7 @@ export class QueueEntryPage {
 
   /** Copies `count` slots to slot `at` of another page. */
   copy(from: number, count: number, to: QueueEntryPage, at: number): void {
+    if (count === 0) return
     to.entries.set(this.entries.subarray(from, from + count), at)
     if (this.#lsns) (to.#lsns ??= new Float64Array(to.entries.length)).set(this.#lsns.subarray(from, from + count), at)
     if (this.#expiries)
