@@ -13,14 +13,12 @@ import { Outbox, PushResult } from './outbox.ts'
 import { PacketIds } from './packet-ids.ts'
 import { type DeliveryOptions, type MoveMessage } from './outbox-context.ts'
 import type { PropertyFilters } from './property-filters.ts'
+import { RetainedFeeds } from './retained-feeds.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
-import type { RetainedFeed, SessionContext, SessionSubscriptions } from './session-context.ts'
+import type { SessionContext, SessionSubscriptions } from './session-context.ts'
 import type { Tenant } from './tenant.ts'
 import type { Timed } from './wheel.ts'
-
-/** Retained messages that one call of `pump` looks at before other clients are served. */
-const retainedStepsPerTurn = 1000
 
 /** With more subscriptions, each message is checked instead: checking all filters would take longer. */
 const maxCheckedSubscriptions = 16
@@ -55,6 +53,7 @@ export class Session implements Timed, SessionState {
   deliveryFilter: ((message: Message, delivery: Delivery<Session>) => boolean) | undefined = undefined
   propertyFilters: PropertyFilters | undefined = undefined
   #outbox: Outbox | undefined = undefined
+  #retainedFeeds: RetainedFeeds | undefined = undefined
   /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
   copies = 0
   /** The last time that an acknowledgement came or nothing was in flight; see `SessionContext.seconds`. */
@@ -96,9 +95,6 @@ export class Session implements Timed, SessionState {
    */
   #incomingIds: PacketIds | undefined = undefined
   #incomingLsn: Lsn = 0
-  #retainedFeeds: RetainedFeed[] | undefined = undefined
-  #retainedHolds = 0
-  #pumpScheduled = false
   #fetchingLsn: Lsn = 0
   #window = 0
 
@@ -339,22 +335,22 @@ export class Session implements Timed, SessionState {
 
   /** Sends retained messages for a new subscription as fast as the client takes them. */
   sendRetained(filter: string, delivery: Delivery<Session>, messages: Iterator<Message | undefined, void>): void {
-    ;(this.#retainedFeeds ??= []).push({ filter, delivery, messages })
+    ;(this.#retainedFeeds ??= new RetainedFeeds(this, this.#context)).add({ filter, delivery, messages })
     this.pump()
   }
 
   /** Delays retained messages until `releaseRetained`: SUBACK waits for the store and must be sent first. */
   holdRetained(): void {
-    this.#retainedHolds++
+    ;(this.#retainedFeeds ??= new RetainedFeeds(this, this.#context)).holds++
   }
 
   releaseRetained(): void {
-    if (--this.#retainedHolds === 0) this.pump()
+    if (this.#retainedFeeds !== undefined && --this.#retainedFeeds.holds === 0) this.pump()
   }
 
   /** Stops sending retained messages for these filters. */
   cancelRetained(filters: ReadonlySet<string>): void {
-    this.#retainedFeeds = this.#retainedFeeds?.filter((feed) => !filters.has(feed.filter))
+    this.#retainedFeeds?.cancel(filters)
   }
 
   /** Continues the session on a connection: unacknowledged messages are sent again, then queued ones. */
@@ -362,7 +358,7 @@ export class Session implements Timed, SessionState {
     this.connection = connection
     this.#window = Math.min(receiveMaximum, this.#context.limits.inflightMessages)
     // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
-    this.#retainedHolds = 0
+    if (this.#retainedFeeds) this.#retainedFeeds.holds = 0
     this.#outbox?.resume(this.#window, connection.sender)
     this.pump()
   }
@@ -391,37 +387,8 @@ export class Session implements Timed, SessionState {
     const { unsentBytes } = this.#context.limits
     if (connection.output.waitingBytes * 2 < unsentBytes && this.#outbox?.halfEmpty !== false)
       this.#context.backpressure.release(this)
-    if (this.#retainedFeeds !== undefined) this.#pumpRetained(connection, nowMs)
-  }
-
-  #pumpRetained(connection: Connection<Session>, nowMs: number): void {
-    const { unsentBytes } = this.#context.limits
-    let steps = 0
-    while (
-      this.#retainedFeeds !== undefined &&
-      this.#retainedHolds === 0 &&
-      (this.#outbox?.waiting ?? 0) === 0 &&
-      connection.output.waitingBytes * 4 < unsentBytes
-    ) {
-      // Messages that are not sent (too large, expired, the client's own) take time as well.
-      if (++steps > retainedStepsPerTurn) return this.#schedulePump()
-      const feed = this.#retainedFeeds[0]
-      if (feed === undefined) return (this.#retainedFeeds = undefined)
-      const next = feed.messages.next()
-      if (next.done === true) this.#retainedFeeds.shift()
-      else if (next.value === undefined) return this.#schedulePump()
-      // No Local compares client ids, not connections [MQTT-3.8.3-3].
-      else if (feed.delivery.own === undefined && isPublishedBy(this.clientId, next.value)) continue
-      // It may have expired since the search began [MQTT-3.3.2-5].
-      else if (next.value.expiresAtMs > nowMs) this.#deliverRetained(next.value, feed.delivery)
-    }
-  }
-
-  #deliverRetained(message: Message, delivery: Delivery<Session>): void {
-    const { store } = this.#context
-    message.persistent = store.next !== 0 && !store.full
-    this.#context.ledger.topics.of(message.topic).copies++
-    if (this.#context.effects.deliverRetained(this, message, delivery)) store.message(message, false, 0, 0, 'fsync')
+    this.#retainedFeeds?.pump(connection.output, nowMs)
+    if (this.#retainedFeeds?.isDone === true) this.#retainedFeeds = undefined
   }
 
   /** Reads the next message of the queue from the disk, then continues. */
@@ -506,7 +473,8 @@ export class Session implements Timed, SessionState {
    * `Outbox.handOver`.
    */
   handOver(from: number, move: MoveMessage): void {
-    this.#retainedFeeds = this.#incomingIds = undefined
+    this.#retainedFeeds?.cancel()
+    this.#incomingIds = undefined
     this.#outbox?.handOver(from, move)
     this.#outbox = undefined
   }
@@ -521,7 +489,8 @@ export class Session implements Timed, SessionState {
 
   /** Ends the session; see `Outbox.end`. */
   end(move: MoveMessage): void {
-    this.#retainedFeeds = this.#incomingIds = undefined
+    this.#retainedFeeds?.cancel()
+    this.#incomingIds = undefined
     this.#outbox?.end(move)
     this.#outbox = undefined
   }
@@ -573,15 +542,6 @@ export class Session implements Timed, SessionState {
     return this.#context.backpressure.hold(this, message.publisher as HeldPublisher | undefined)
   }
 
-  #schedulePump(): void {
-    if (this.#pumpScheduled) return
-    this.#pumpScheduled = true
-    this.#context.atEndOfTurn(() => {
-      this.#pumpScheduled = false
-      this.pump()
-    })
-  }
-
   #pumpIfBehind(): void {
     if (this.#retainedFeeds !== undefined || this.#outbox?.hasUnsent === true) this.pump()
   }
@@ -598,8 +558,4 @@ export class Session implements Timed, SessionState {
     this.#context.changed(this)
     return outbox
   }
-}
-
-function isPublishedBy(clientId: string, message: Message): boolean {
-  return (message.publisher as Session | undefined)?.clientId === clientId
 }
