@@ -140,9 +140,9 @@ export class Session implements Timed, SessionState {
 
   /** @param grant packed by `packGrant` */
   subscribe(filter: string, grant: number): void {
+    if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
     if (this.tenant !== undefined && !this.#subscriptions.has(filter)) this.tenant.subscriptions++
     this.#resetDeliveryRights()
-    if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
     this.#subscriptions.set(filter, grant)
     this.#context.changed(this)
   }
