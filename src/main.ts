@@ -21,9 +21,14 @@ if (process.pid === 1)
 setFlagsFromString('--semi-space-growth-factor=1')
 // The clock is read for each packet, and the global is a getter that looks up its module each time.
 Object.defineProperty(globalThis, 'performance', { value: performance, writable: true, configurable: true })
+if (process.argv[2] === 'start') {
+  const { keepHeapHeadroom, useCompilers } = await import('./platform/process.ts')
+  keepHeapHeadroom()
+  // Until the modules of the broker are loaded.
+  useCompilers(false)
+}
 const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
-if (process.argv[2] === 'start') (await import('./platform/process.ts')).keepHeapHeadroom()
 
 const { Exit } = await import('./cli/io.ts')
 process.exitCode = await run(process.argv.slice(2), processIo())

@@ -8,7 +8,7 @@ import type { RunningNode } from '../node.ts'
 import type { ConfigurationSource } from '../node/reloads.ts'
 import { clock } from '../platform/host.ts'
 import { availableMemory } from '../platform/memory.ts'
-import { growYoungGeneration } from '../platform/process.ts'
+import { growYoungGeneration, useCompilers } from '../platform/process.ts'
 import { configFlags } from './config-flags.ts'
 import { CliError, Exit, type Io, type Signal } from './io.ts'
 import { readTextFile, readTextPieces } from './read-file.ts'
@@ -58,6 +58,7 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
     import('./logger.ts'),
     import('../node.ts'),
   ])
+  useCompilers(true)
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
   const config = loadConfig(sources)
@@ -69,10 +70,17 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
     restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),
     applied: ({ logLevel }) => logLevels.configure(logLevel),
   }
-  const options = { restored: growYoungGeneration(), configuration, logLevels }
-  const node = await startNode(config, log, options).catch((fault: unknown) => {
-    throw startFault(fault, config, io.invocation)
-  })
+  const shrinkYoungGeneration = growYoungGeneration()
+  const restored = (): Promise<void> => {
+    // The rest of the start runs once.
+    useCompilers(false)
+    return shrinkYoungGeneration()
+  }
+  const node = await startNode(config, log, { restored, configuration, logLevels })
+    .catch((fault: unknown) => {
+      throw startFault(fault, config, io.invocation)
+    })
+    .finally(() => useCompilers(true))
   return { node, config, log }
 }
 

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
@@ -13,6 +14,21 @@ const manySessions = 10_000
 /** Frees the garbage of a start with many sessions. V8 would keep it until there is load. */
 export async function freeAfterRestore(sessions: number): Promise<void> {
   if (sessions >= manySessions) await freeMemory()
+}
+
+/** With these options the operator decides about the compilers, which may not be able to run at all. */
+const compilerOption =
+  /--(no[-_]?)?(opt|turbofan|maglev|sparkplug|jitless|lite[-_]mode|max[-_]opt\w*|disable[-_]opt\w*)\b/
+/** Whether Maglev is on depends on the version and the platform, so it is left alone. */
+const compilers = ['turbofan', 'sparkplug']
+
+/**
+ * Turns V8's compilers of machine code off or on. While modules are loaded, they compile code that never runs again,
+ * which takes time and memory.
+ */
+export function useCompilers(isOn: boolean): void {
+  if (compilerOption.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
+  for (const name of compilers) setFlagsFromString(isOn ? `--${name}` : `--no-${name}`)
 }
 
 /**
@@ -69,11 +85,25 @@ export function maxSockets(): number {
 }
 
 function readSocketLimit(): number {
+  const maxFiles = fileLimitOfLinux() ?? reportedFileLimit()
+  return typeof maxFiles === 'number' ? maxFiles - Math.min(reserve, Math.floor(maxFiles / 2)) : Infinity
+}
+
+/** A report needs 1 MB of memory, so Linux is asked directly. */
+function fileLimitOfLinux(): number | undefined {
+  try {
+    const soft = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1]
+    return soft === undefined ? undefined : Number(soft)
+  } catch {
+    return undefined
+  }
+}
+
+function reportedFileLimit(): number | 'unlimited' | undefined {
   // Without this, the report resolves the host names of all peers.
   Object.assign(process.report, { excludeNetwork: true })
   const { userLimits } = process.report.getReport() as unknown as {
     userLimits?: { open_files: { soft: number | 'unlimited' } }
   }
-  const maxFiles = userLimits?.open_files.soft
-  return typeof maxFiles === 'number' ? maxFiles - Math.min(reserve, Math.floor(maxFiles / 2)) : Infinity
+  return userLimits?.open_files.soft
 }
