@@ -13,7 +13,7 @@ import {
 import { type ScramExchange, scramMethod } from '../access/scram.ts'
 import type { AuthPacket, ConnectPacket } from '../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../mqtt/reason.ts'
-import { addressOf, type Client, clientInfo, holdUntilAnswered, lacksLogIn } from './client.ts'
+import { addressOf, type Client, clientInfo, holdUntilAnswered, holdWhileConnected, lacksLogIn } from './client.ts'
 import type { BrokerParts } from './parts.ts'
 import { clientLeft, PasswordQueue } from './password-queue.ts'
 
@@ -128,7 +128,15 @@ export class ClientAuthentication {
     const user = packet.username ?? ''
     const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
     const credentials = credentialsOf(client, packet, turn)
-    this.#backOff(client, user, () => this.#askChain(client, credentials, then))
+    this.#whenPaced(client, () => this.#backOff(client, user, () => this.#askChain(client, credentials, then)))
+  }
+
+  /** Hundreds of log-ins can arrive in one turn, and each takes as long as a closed connection. */
+  #whenPaced(client: Client, then: () => void): void {
+    const ask = (release: () => void): void => {
+      if (!this.#parts.pace.endMustWait({ release })) release()
+    }
+    holdWhileConnected<void>(client, ask, then)
   }
 
   #askChain(client: Client, credentials: Credentials, then: () => void): void {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import type { IConnackPacket } from 'mqtt-packet'
+import { generate, type IConnackPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import { Chain } from '../../src/access/chain.ts'
 import { parseHash, type PasswordHash } from '../../src/access/password-hash.ts'
@@ -108,6 +108,22 @@ test('clients of one user share one hash, and few of them are accepted in each t
     await fleet.round()
     expect([fleet.online, fleet.hashes]).toEqual([round * checksAtOnce, 1])
   }
+})
+
+test('log-ins that arrive in one turn are spread over several', async () => {
+  let asked = 0
+  const authenticate = () => {
+    server.nowMs++
+    return Promise.resolve({ identity: { user: `u${asked++}`, source: 'users' as const } })
+  }
+  const logIns = { chain: { authenticate }, scram: undefined, separate: false }
+  const server: InProcessBroker = new InProcessBroker({ access: { logIns, audit: undefined } })
+  for (let at = 0; at < 200; at++)
+    server.open().connection.data(generate(connectPacket(5, { clientId: `c${at}`, username: 'u' })))
+  expect(asked).toBeLessThan(20)
+  server.runTurns()
+  await settled()
+  expect(server.broker.sessions.online).toBe(200)
 })
 
 test('a known password does not wait, and another address does not wait behind a guesser', async () => {
