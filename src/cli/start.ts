@@ -72,8 +72,8 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
   }
   const shrinkYoungGeneration = growYoungGeneration()
   const restored = (): Promise<void> => {
-    // The rest of the start runs once.
-    useCompilers(false)
+    // The rest of the start runs once, unless other nodes send their state.
+    if (!config.cluster) useCompilers(false)
     return shrinkYoungGeneration()
   }
   const node = await startNode(config, log, { restored, configuration, logLevels })

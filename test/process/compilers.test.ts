@@ -1,0 +1,42 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { main, Program, temporary } from '../support/program.ts'
+
+// `godwit start` turns V8's compilers off while it loads.
+
+const hotLoop = `
+function hotLoop() {
+  let sum = 0
+  for (let n = 0; n < 1000; n++) sum += n % 7
+  return sum
+}
+process.on('SIGUSR2', () => {
+  for (let n = 0; n < 20_000; n++) hotLoop()
+  process.exit()
+})`
+
+test.each([
+  { options: [], isOptimized: true },
+  { options: ['--no-opt'], isOptimized: false },
+])(
+  'with the options $options, hot code is optimized after the start: $isOptimized',
+  async ({ options, isOptimized }) => {
+    const script = join(temporary(), 'hot.cjs')
+    writeFileSync(script, hotLoop)
+    const node = [...options, '--trace-opt', '--no-concurrent-recompilation', '--require', script]
+    const broker = new Program(process.execPath, [
+      ...node,
+      main,
+      'start',
+      '--listen',
+      'tcp://127.0.0.1:0',
+      '--admin',
+      'off',
+    ])
+    await broker.out.until('tcp://127.0.0.1:')
+    broker.signal('SIGUSR2')
+    await broker.code
+    expect(/completed.*hotLoop.*TURBOFAN/.test(broker.out.text)).toBe(isOptimized)
+  },
+)
