@@ -231,7 +231,7 @@ class BrokerNode implements RunningNode {
     this.#alarms = new Alarms({ broker, log: host.log, store, replica, cluster: parts.cluster?.node })
     this.#delays = new LoopDelays(clock)
     broker.restore(parts.recovered)
-    this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending })
+    this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending, config })
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log
     this.configuration =
@@ -330,7 +330,7 @@ class BrokerNode implements RunningNode {
       dashboard,
       routes: adminRoutes({
         ...shared,
-        ...{ configuration: this.configuration, logLevels: this.#logs, engines: () => this.#clientListeners.engines },
+        ...{ configuration: this.configuration, logLevels: this.#logs, sockets: this.#clientListeners },
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),
       nodes,
@@ -411,6 +411,7 @@ class BrokerNode implements RunningNode {
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)
+    await this.#clientListeners.stopThreads()
     this.broker.settle()
     await this.#parts.replication?.stopStandIns()
     await cluster?.close()

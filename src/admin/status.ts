@@ -26,6 +26,7 @@ export const nodeOverview = z.object({
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
   listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),
+  threads: z.int().optional().describe('I/O threads that run. Absent for nodes of earlier releases.'),
   replica: replicaState.optional(),
   alarms: z.array(alarm),
 })
@@ -34,12 +35,12 @@ export type NodeOverview = z.infer<typeof nodeOverview>
 export interface OverviewParts {
   readonly broker: Broker
   readonly version: string
-  readonly engines?: () => NodeOverview['listeners']
+  readonly sockets?: { readonly engines: z.infer<typeof listener>[]; readonly threads: number }
   readonly replica?: ReplicaControl | undefined
   readonly alarms: Pick<Alarms, 'read'>
 }
 
-export function overviewOf({ broker, version, engines, replica, alarms }: OverviewParts): NodeOverview {
+export function overviewOf({ broker, version, sockets, replica, alarms }: OverviewParts): NodeOverview {
   const { sessions, tree, retained, ledger } = broker
   return {
     version,
@@ -50,7 +51,7 @@ export function overviewOf({ broker, version, engines, replica, alarms }: Overvi
     retainedMessages: retained.size,
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),
-    ...(engines && { listeners: engines() }),
+    ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),
     ...(replica && { replica: replica.replicator.figures.state }),
     alarms: alarms.read(),
   }

@@ -50,8 +50,9 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
   return parts.join('\n')
 }
 
-function enginesLine({ node, listeners = [] }: Overview): string {
+function enginesLine({ node, listeners = [], threads = 0 }: Overview): string {
   const engines = listeners.map(({ url, engine }) => `${url} by ${engine}`)
+  if (threads > 0) engines.push(`${threads} I/O ${threads === 1 ? 'thread' : 'threads'}`)
   return engines.length === 0 ? '' : `${escapeControls(`sockets on ${node}: ${engines.join(', ')}`)}\n`
 }
 

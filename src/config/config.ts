@@ -41,6 +41,8 @@ export interface Config {
   readonly durabilityByTopic: readonly DurabilityRule[]
   /** What happens when a queue is full. */
   readonly overflow: Overflow
+  /** Number of I/O threads; undefined: `auto`. */
+  readonly threads?: number | 'auto'
   readonly logLevel: LogLevel
   readonly limits: Limits
   /** Listeners without log-in may accept other machines. */
@@ -156,6 +158,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     durability,
     durabilityByTopic,
     overflow: fromEnv.overflow ?? values?.overflow ?? 'drop-newest',
+    threads: fromEnv.threads ?? values?.threads ?? 'auto',
     logLevel: fromFlags.logLevel ?? fromEnv.logLevel ?? values?.logLevel ?? 'info',
     limits: { ...limits, ...values?.limits, ...fromEnv.limits },
     allowPublic,

@@ -46,6 +46,7 @@ export interface Overrides {
   readonly allowPublic: boolean | undefined
   readonly durability: DurabilityClass | undefined
   readonly overflow: Overflow | undefined
+  readonly threads: number | 'auto' | undefined
   readonly limits: Partial<Limits>
   readonly store: Partial<StoreConfig>
   readonly cluster: FileCluster
@@ -61,7 +62,7 @@ export function variableOf(map: 'limits' | 'store' | 'cluster' | 'admin', name: 
 
 export const variables: ReadonlySet<string> = new Set([
   ...['GODWIT_LISTEN', 'GODWIT_DATA', 'GODWIT_CONFIG', 'GODWIT_LOG_LEVEL', 'GODWIT_ALLOW_PUBLIC'],
-  ...['GODWIT_DURABILITY', 'GODWIT_OVERFLOW', 'GODWIT_REPLICA'],
+  ...['GODWIT_DURABILITY', 'GODWIT_OVERFLOW', 'GODWIT_REPLICA', 'GODWIT_THREADS'],
   ...limitNames.map((name) => variableOf('limits', name)),
   ...storeNames.map((name) => variableOf('store', name)),
   ...Object.keys(fields.cluster).map((name) => variableOf('cluster', name)),
@@ -102,6 +103,7 @@ export function readFlags(flags: Flags, nameOf: NameOf, problems: Problem[]): Ov
     allowPublic: flags.allowPublic,
     durability: check(nameOf('durability'), fields.durability, flags.durability, problems),
     overflow: undefined,
+    threads: undefined,
     limits: {},
     store: {},
     cluster: cluster(
@@ -147,6 +149,7 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
     allowPublic: check('GODWIT_ALLOW_PUBLIC', fields.allowPublic, asBoolean(env['GODWIT_ALLOW_PUBLIC']), problems),
     durability: check('GODWIT_DURABILITY', fields.durability, text('GODWIT_DURABILITY'), problems),
     overflow: check('GODWIT_OVERFLOW', fields.overflow, text('GODWIT_OVERFLOW'), problems),
+    threads: check('GODWIT_THREADS', fields.threads, asNumber(env['GODWIT_THREADS']), problems),
     limits: numbers('limits'),
     store: numbers('store'),
     cluster: cluster(

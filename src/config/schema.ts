@@ -121,6 +121,8 @@ const durabilityRule = object(
   'a map with a filter and a durability',
 )
 
+const threadsRule = 'must be auto, or a whole number from 0 to 64'
+
 const directory = z.string('must be a directory name').min(1, 'must be a directory name')
 
 /**
@@ -139,6 +141,11 @@ export const fields = {
     .enum(overflows, `must be ${overflows.join(', ')}`)
     .describe(
       'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher.',
+    ),
+  threads: z
+    .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)
+    .describe(
+      'Threads for sockets, TLS and WebSocket. `auto`: one for each processor, at most 8, none on one processor; they start at 64 connections. Changes need a restart.',
     ),
   limits: numbers(limitBounds, limitTexts),
   store: numbers(storeBounds, storeTexts),
@@ -234,6 +241,7 @@ export const fileSchema = object(
       .optional()
       .describe('Durability by topic. The first entry whose filter matches wins, also over the listener.'),
     overflow: fields.overflow.optional(),
+    threads: fields.threads.optional(),
     limits: limits.optional().describe('Limits of the broker. Each refusal by a limit is counted.'),
     store: store.optional().describe('How the store on disk works. Changes need a restart.'),
     replica: replicaSchema.optional().meta({

@@ -83,7 +83,7 @@ export function changesOf(before: readonly Setting[], after: readonly Setting[])
 /** Whether a change of this setting takes effect only at the next start. */
 export function needsRestart(key: string): boolean {
   if (/^listeners\./.test(key)) return !/^listeners\.\d+\.(tls|proxy|origins)\b/.test(key)
-  return /^(listeners|data|store|replica|cluster|admin|audit|tracing|durability)(\.|$)/.test(key)
+  return /^(listeners|data|store|replica|cluster|admin|audit|tracing|durability|threads)(\.|$)/.test(key)
 }
 
 /** Values of a configuration by the keys of the file, for defaults. */

@@ -2,11 +2,12 @@ import type { Broker } from '../broker/broker.ts'
 import type { Config } from '../config/config.ts'
 import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
-import type { Bytes, Host, Stream, StreamEvents } from '../host.ts'
+import type { Host, Stream, StreamEvents } from '../host.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
-import type { ListenSettings, OpenListener } from '../platform/net/listen-options.ts'
+import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../platform/net/listen-options.ts'
 import { openListener } from '../platform/net/listener.ts'
 import type { PendingConnections } from '../platform/net/pending-connections.ts'
+import { IoThreads } from '../platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { ListenError } from './listen-error.ts'
@@ -15,6 +16,7 @@ export interface ClientListenersOptions {
   readonly broker: Broker
   readonly host: Host
   readonly pending: PendingConnections
+  readonly config: Pick<Config, 'threads' | 'listeners'>
 }
 
 interface ClientListener {
@@ -28,6 +30,7 @@ interface ClientListener {
 export class ClientListeners {
   readonly #options: ClientListenersOptions
   readonly #endedSockets: EndedSockets
+  readonly #threads: IoThreads
   readonly #servers: ClientListener[] = []
   readonly #streams = new Set<Stream>()
   /** Callers of `empty` that still wait. */
@@ -36,6 +39,9 @@ export class ClientListeners {
   constructor(options: ClientListenersOptions) {
     this.#options = options
     this.#endedSockets = new EndedSockets(options.host.clock)
+    const { threads = 'auto', listeners } = options.config
+    const needs = { hasTls: listeners.some(isSecure), hasWebSockets: listeners.some(isHttp) }
+    this.#threads = new IoThreads({ ...options.host, threads, ...needs })
   }
 
   get urls(): readonly string[] {
@@ -45,6 +51,11 @@ export class ClientListeners {
   /** What serves the sockets of each listener. */
   get engines(): { readonly url: string; readonly engine: OpenListener['engine'] }[] {
     return this.#servers.map(({ url, server }) => ({ url, engine: server.engine }))
+  }
+
+  /** The I/O threads that run. */
+  get threads(): number {
+    return this.#threads.running
   }
 
   /** @throws ListenError */
@@ -71,15 +82,16 @@ export class ClientListeners {
       messageBytes: () => broker.parts.limits.packetBytes + 1024,
       pending,
       endedSockets: this.#endedSockets,
+      threads: this.#threads,
       accept: (stream) => this.#accept(stream, listener),
+      closed: this.#ended,
     })
     return { server, settings }
   }
 
   #accept(stream: Stream, { durability, allowAnonymous }: Listener): StreamEvents {
     this.#streams.add(stream)
-    const client = this.#options.broker.accept(stream, durability, allowAnonymous)
-    return new ClientEvents(stream, client, this.#ended)
+    return this.#options.broker.accept(stream, durability, allowAnonymous)
   }
 
   readonly #ended = (stream: Stream): void => {
@@ -119,6 +131,11 @@ export class ClientListeners {
     for (const stream of this.#streams) stream.destroy()
   }
 
+  /** Call it after `close`, when the clients are disconnected. */
+  stopThreads(): Promise<void> {
+    return this.#threads.close()
+  }
+
   /** Resolves when no stream is open, or after `maxMs`. */
   async empty(maxMs: number): Promise<void> {
     if (this.#streams.size === 0) return
@@ -131,24 +148,6 @@ export class ClientListeners {
       const stopTimer = this.#options.host.clock.every(maxMs, end)
       this.#whenEmpty.add(end)
     })
-  }
-}
-
-/** A class, because two closures for each connection would take three times the memory. */
-class ClientEvents implements StreamEvents {
-  constructor(
-    readonly stream: Stream,
-    readonly client: StreamEvents,
-    readonly ended: (stream: Stream) => void,
-  ) {}
-
-  data(chunk: Bytes): void {
-    this.client.data(chunk)
-  }
-
-  closed(fault?: Error): void {
-    this.client.closed(fault)
-    this.ended(this.stream)
   }
 }
 

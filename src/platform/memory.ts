@@ -1,7 +1,8 @@
-import { openSync, readFileSync, readSync } from 'node:fs'
+import { openSync, readSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { getHeapStatistics } from 'node:v8'
 import type { MemoryGauge } from '../host.ts'
+import { memoryLimit } from './control-groups.ts'
 import { garbageCollector } from './process.ts'
 
 /** Page size of Linux on the supported machines. Some ARM kernels have larger pages; there the values are too low. */
@@ -43,36 +44,6 @@ function residentReader(): () => number {
 export function availableMemory(): { readonly bytes: number; readonly isGroupLimit: boolean } {
   const machine = totalmem()
   // `constrainedMemory` reads only the innermost control group.
-  const group = Math.min(process.constrainedMemory() || Infinity, groupLimit(textOf))
+  const group = Math.min(process.constrainedMemory() || Infinity, memoryLimit())
   return group < machine ? { bytes: group, isGroupLimit: true } : { bytes: machine, isGroupLimit: false }
-}
-
-/**
- * The lowest memory limit of this process's control group (version 1 or 2) and its parents; Infinity without a limit.
- * @param read returns the text of a file, or undefined when it does not exist
- */
-export function groupLimit(read: (path: string) => string | undefined): number {
-  const limits: number[] = []
-  for (const line of read('/proc/self/cgroup')?.split('\n') ?? []) {
-    const [, controllers, path] = /^\d+:([^:]*):(\/.*)$/.exec(line) ?? []
-    if (path === undefined || !(controllers === '' || controllers!.split(',').includes('memory'))) continue
-    const [root, files] =
-      controllers === ''
-        ? ['/sys/fs/cgroup', ['memory.max', 'memory.high']]
-        : ['/sys/fs/cgroup/memory', ['memory.limit_in_bytes']]
-    for (let group = path.replace(/\/$/, ''); ; group = group.slice(0, group.lastIndexOf('/'))) {
-      for (const file of files) limits.push(Number.parseInt(read(`${root}${group}/${file}`) ?? '', 10))
-      if (group === '') break
-    }
-  }
-  // "max" parses to NaN and is left out.
-  return Math.min(...limits.filter((limit) => limit > 0))
-}
-
-function textOf(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return undefined
-  }
 }

@@ -57,7 +57,7 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const broker = new FaultyBroker(parts, faults)
   broker.restore(recovered)
   const pending = new PendingConnections({ clock, log, admission: unlimited, limits, maxSockets: Infinity })
-  const listeners = new ClientListeners({ broker, host, pending })
+  const listeners = new ClientListeners({ broker, host, pending, config: { threads: 0, listeners: [] } })
   const close = async (): Promise<void> => {
     const closing = listeners.close()
     broker.drain()

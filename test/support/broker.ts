@@ -111,6 +111,7 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     memory: undefined,
     connectionRates: defaultConnectionRates,
     overflow: 'drop-newest',
+    threads: process.env['GODWIT_THREADS'] ? Number(process.env['GODWIT_THREADS']) : 'auto',
     logLevel: 'debug',
     // $SYS messages would mix with the messages that a test expects, so they are off by default.
     limits: { ...defaultLimits, sysSeconds: 0, ...options.limits },

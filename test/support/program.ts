@@ -201,7 +201,9 @@ export async function freePort(): Promise<number> {
 function plainEnvironment(command: string): Record<string, string> {
   const variables = command === 'npm' ? process.env : { ...process.env, NODE_EXTRA_CA_CERTS: undefined }
   const entries = Object.entries(variables).filter(
-    ([name, value]) => value !== undefined && !/^(npm_|VITEST|NODE_ENV|GODWIT_|INIT_CWD|FORCE_COLOR)/.test(name),
+    ([name, value]) =>
+      value !== undefined &&
+      !/^(npm_|VITEST|NODE_ENV|GODWIT_(?!THREADS|SOCKET_ENGINE)|INIT_CWD|FORCE_COLOR)/.test(name),
   )
   return Object.fromEntries(entries) as Record<string, string>
 }

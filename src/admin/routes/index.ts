@@ -54,7 +54,7 @@ export interface AdminParts {
   readonly dashboard: Dashboard
   readonly access: () => AccessInUse
   readonly version: string
-  readonly engines?: NonNullable<OverviewParts['engines']>
+  readonly sockets?: NonNullable<OverviewParts['sockets']>
   /** The name of this node. */
   readonly name: string
 }

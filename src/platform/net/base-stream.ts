@@ -5,6 +5,9 @@ import type { WebSocket } from 'ws'
 import type { PeerCertificate } from '../../host.ts'
 import type { PendingConnection } from './pending-connections.ts'
 
+/** What a stream needs of its pending connection. */
+export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'>
+
 /** Time for an orderly close; after it the socket is destroyed. */
 export const lingerMs = 2000
 
@@ -12,10 +15,10 @@ export const lingerMs = 2000
 export abstract class BaseStream<S extends Socket | WebSocket> {
   readonly openedMs: number | undefined
   protected readonly socket: S
-  readonly #pending: PendingConnection | undefined
+  readonly #pending: StreamOrigin | undefined
   #ending = false
 
-  constructor(socket: S, pending: PendingConnection | undefined) {
+  constructor(socket: S, pending: StreamOrigin | undefined) {
     this.socket = socket
     this.#pending = pending
     this.openedMs = pending?.openedMs

@@ -2,6 +2,7 @@ import type { Stream, StreamEvents } from '../../host.ts'
 import type { TlsContexts } from '../tls/contexts.ts'
 import type { EndedSockets } from './ended-sockets.ts'
 import type { PendingConnections } from './pending-connections.ts'
+import type { IoThreads } from './threads/io-threads.ts'
 import type { TrustedProxies } from './trusted-proxies.ts'
 
 /** Settings that a reload can change. They apply to new connections. */
@@ -28,8 +29,19 @@ export interface ListenOptions {
   readonly settings: ListenSettings
   readonly pending: PendingConnections
   readonly endedSockets: EndedSockets
+  readonly threads: IoThreads
   /** Called for each new connection. */
   readonly accept: (stream: Stream) => StreamEvents
+  /** Called after the last event of an accepted connection. */
+  readonly closed: (stream: Stream) => void
+}
+
+export function isHttp({ transport }: Pick<ListenOptions, 'transport'>): boolean {
+  return transport === 'ws' || transport === 'wss'
+}
+
+export function isSecure({ transport }: Pick<ListenOptions, 'transport'>): boolean {
+  return transport === 'tls' || transport === 'wss'
 }
 
 export interface OpenListener {

@@ -1,17 +1,20 @@
-import type { IncomingMessage } from 'node:http'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { createServer as createTlsServer, type Server as TlsServer, type TlsOptions, type TLSSocket } from 'node:tls'
+import { isMainThread } from 'node:worker_threads'
+import type { Bytes, Stream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
 import { EpollListener } from './epoll/epoll-listener.ts'
 import { loadSystemCalls } from './epoll/system-calls.ts'
-import type { ListenOptions, ListenSettings, OpenListener } from './listen-options.ts'
+import { isHttp, isSecure, type ListenOptions, type ListenSettings, type OpenListener } from './listen-options.ts'
 import { type PendingConnection, plainBytes, tlsBytes } from './pending-connections.ts'
 import { listening } from './sockets.ts'
 import { readProxyHeader } from './trusted-proxies.ts'
 import { SocketStream } from './socket-stream.ts'
 import { underlyingSocket, type TlsContexts } from '../tls/contexts.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
+import { loadOpenSsl } from '../tls/openssl.ts'
+import { checkUpgrade } from './upgrade-check.ts'
 import type { upgradeServer } from './websocket-upgrade.ts'
 import { WebSocketStream } from './websocket-stream.ts'
 
@@ -19,10 +22,11 @@ const backlog = 4096
 
 /** @throws the system's error, with `code`, when it cannot listen */
 export async function openListener(options: ListenOptions): Promise<OpenListener> {
-  // The engine does not parse the zone of an IPv6 address.
-  const suitsEpoll = options.transport === 'tcp' && !options.host.includes('%')
-  const calls = suitsEpoll && !prefersNode() ? await loadSystemCalls() : undefined
-  return calls ? EpollListener.open(calls, options, backlog) : openNodeListener(options)
+  // The engine does not parse the zone of an IPv6 address, and koffi can abort the process when a program terminates its worker.
+  const calls = prefersNode() || options.host.includes('%') || !isMainThread ? undefined : await loadSystemCalls()
+  const openSsl = calls && isSecure(options) ? await loadOpenSsl() : undefined
+  if (!calls || (isSecure(options) && !openSsl)) return openNodeListener(options)
+  return EpollListener.open(calls, options, backlog, openSsl)
 }
 
 function prefersNode(): boolean {
@@ -33,10 +37,9 @@ function prefersNode(): boolean {
 
 async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
   const { host, port, transport, pending } = options
-  const isHttp = transport === 'ws' || transport === 'wss'
   const acceptor = new ConnectionAcceptor(
     options,
-    isHttp ? (await import('./websocket-upgrade.ts')).upgradeServer : undefined,
+    isHttp(options) ? (await import('./websocket-upgrade.ts')).upgradeServer : undefined,
   )
   const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }, (socket) => {
     turns.accepted()
@@ -68,10 +71,10 @@ class ConnectionAcceptor {
 
   /** @param upgraded creates the HTTP server of WebSocket listeners */
   constructor(options: ListenOptions, upgraded: typeof upgradeServer | undefined) {
-    const { transport, settings } = options
+    const { settings } = options
     this.#options = options
     this.#settings = settings
-    this.#isSecure = transport === 'tls' || transport === 'wss'
+    this.#isSecure = isSecure(options)
     this.#isHttp = upgraded !== undefined
     this.#protocolServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
     this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
@@ -84,13 +87,7 @@ class ConnectionAcceptor {
     const { proxies } = this.#settings
     if (!proxies.has(connection.source.address)) return pending.admit(connection) ? this.#serve(connection) : undefined
     readProxyHeader(socket, this.#isHttp, (result) => {
-      if (result.kind === 'fault') return pending.refuse(connection, 'bad-proxy', result.why)
-      if (result.kind === 'none') connection.needsForwardedFor = true
-      else {
-        if (result.source) connection.setProxiedSource(result.source)
-        // Health checks of a proxy (PROXY command LOCAL) have no client address and no connection limit.
-        if (result.source && !pending.admit(connection)) return
-      }
+      if (!pending.admitProxied(connection, result)) return
       this.#serve(connection)
       // TLS reads from the file descriptor, not from the stream.
       if (!this.#isSecure) socket.resume()
@@ -112,9 +109,13 @@ class ConnectionAcceptor {
 
   #openStream(connection: PendingConnection, carrier: Socket): void {
     const stream = new SocketStream(carrier, connection)
-    stream.feed(this.#options.accept(stream))
+    stream.feed(this.#accepted(stream))
     this.#options.endedSockets.watch(carrier)
     this.#handOver(connection, carrier)
+  }
+
+  #accepted(stream: Stream): StreamEvents {
+    return new ClientEvents(stream, this.#options.accept(stream), this.#options.closed)
   }
 
   #handOver(connection: PendingConnection, carrier: Socket): void {
@@ -134,40 +135,22 @@ class ConnectionAcceptor {
     return upgraded(
       {
         path: this.#options.path,
-        messageBytes: this.#options.messageBytes,
-        refused: (request) => this.#refusalOf(request),
-        take: (webSocket, request) => {
-          const connection = this.#pendingOf(request.socket)
+        check: (socket, request, answer) =>
+          answer(checkUpgrade(request, this.#pendingOf(socket), this.#settings, this.#options)),
+        take: (webSocket, socket) => {
+          const connection = this.#pendingOf(socket)
           if (!connection) return webSocket.terminate()
-          const stream = new WebSocketStream(webSocket, request.socket, connection)
-          stream.feed(this.#options.accept(stream))
-          this.#handOver(connection, request.socket)
+          const stream = new WebSocketStream(webSocket, socket, connection)
+          stream.feed(this.#accepted(stream))
+          this.#handOver(connection, socket as Socket)
         },
         failed: (socket, why) => {
           const connection = this.#pendingOf(socket)
-          if (connection)
-            this.#options.pending.failed(connection, 'bad-web-socket', 'a WebSocket handshake failed', why)
+          if (connection) this.#options.pending.failed(connection, 'bad-web-socket', why)
         },
       },
       this.#isSecure ? this.#tlsOptions() : undefined,
     )
-  }
-
-  #refusalOf(request: IncomingMessage): { readonly status: number; readonly why: string } | undefined {
-    const { onlyPath } = this.#settings
-    const path = request.url!.split('?', 1)[0]!
-    if (onlyPath !== undefined && path !== onlyPath)
-      return { status: 404, why: `no WebSocket at ${path}; use ${onlyPath}` }
-    const { origin, host } = request.headers
-    if (origin !== undefined && !this.#settings.isOriginAllowed(origin, host))
-      return { status: 403, why: `pages of ${origin} may not connect: origins does not list it` }
-    const connection = this.#pendingOf(request.socket)
-    if (!connection?.needsForwardedFor) return undefined
-    const source = this.#settings.proxies.forwardedFor(request.headers['x-forwarded-for'] as string | undefined)
-    if (!source)
-      return { status: 400, why: 'the proxy must send the address of the client: PROXY header or X-Forwarded-For' }
-    connection.setProxiedSource(source)
-    return this.#options.pending.admit(connection) ? undefined : { status: 429, why: 'too many connections' }
   }
 
   #tlsOptions(): TlsOptions {
@@ -183,7 +166,7 @@ class ConnectionAcceptor {
     const connection = this.#pendingOf(socket)
     // For a rejected client certificate, only `authorizationError` contains the reason.
     const why = String((socket.authorizationError as Error | string | null) ?? tlsErrorText(err))
-    if (connection) this.#options.pending.failed(connection, 'bad-tls', 'a TLS handshake failed', why)
+    if (connection) this.#options.pending.failed(connection, 'bad-tls', why)
     socket.destroy()
   }
 
@@ -195,4 +178,22 @@ class ConnectionAcceptor {
 
 function certificateRequest({ requestCert }: TlsContexts): { requestCert: boolean; rejectUnauthorized: boolean } {
   return { requestCert, rejectUnauthorized: requestCert }
+}
+
+/** A class, because two closures for each connection would take three times the memory. */
+class ClientEvents implements StreamEvents {
+  constructor(
+    readonly stream: Stream,
+    readonly client: StreamEvents,
+    readonly ended: (stream: Stream) => void,
+  ) {}
+
+  data(chunk: Bytes): void {
+    this.client.data(chunk)
+  }
+
+  closed(fault?: Error): void {
+    this.client.closed(fault)
+    this.ended(this.stream)
+  }
 }

@@ -1,6 +1,8 @@
 import type { Socket } from 'node:net'
 import type { Clock, Log } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import type { PeerAddress } from './proxy-header.ts'
+import type { ProxyResult } from './trusted-proxies.ts'
 
 /** Connection limits for each client address (without port). */
 export interface ConnectionAdmission {
@@ -26,11 +28,6 @@ export interface PendingConnectionOptions {
   readonly limits: PendingConnectionLimits
   /** Most open sockets of clients: the limit of open files, less a reserve. */
   readonly maxSockets: number
-}
-
-export interface PeerAddress {
-  readonly address: string
-  readonly port: number
 }
 
 /** Why a connection was refused before CONNECT. */
@@ -134,9 +131,14 @@ export class PendingConnections {
   }
 
   closed(connection: PendingConnection): void {
-    this.#sockets--
     this.#remove(connection)
-    if (connection.admitted) this.#options.admission.close(connection.source.address, connection.isProxied)
+    this.left(connection.admitted ? connection.source.address : undefined, connection.isProxied)
+  }
+
+  /** Like `closed`, for a connection that has sent CONNECT. @param address undefined: `admit` was not called */
+  left(address: string | undefined, isProxied: boolean): void {
+    this.#sockets--
+    if (address !== undefined) this.#options.admission.close(address, isProxied)
   }
 
   /** Counts and logs an error of `accept`, for example EMFILE. */
@@ -154,6 +156,18 @@ export class PendingConnections {
     connection.admitted = why === undefined
     if (why !== undefined) this.refuse(connection, 'rate', why, admission.settings[why])
     return connection.admitted
+  }
+
+  /** Like `admit`, with what a trusted proxy has sent first. */
+  admitProxied(connection: PendingConnection, result: ProxyResult): boolean {
+    if (result.kind === 'fault') this.refuse(connection, 'bad-proxy', result.why)
+    else if (result.kind === 'none') connection.needsForwardedFor = true
+    // Health checks of a proxy (PROXY command LOCAL) have no client address and no connection limit.
+    else if (result.source) {
+      connection.setProxiedSource(result.source)
+      this.admit(connection)
+    }
+    return !connection.refused
   }
 
   find(socket: Socket): PendingConnection<Socket> | undefined {
@@ -187,11 +201,11 @@ export class PendingConnections {
   }
 
   /** Counts and logs a failed handshake. The connection is closed by its server. */
-  failed(connection: PendingConnection, failure: ConnectionFailure, message: string, why: string): void {
+  failed(connection: PendingConnection, failure: 'bad-tls' | 'bad-web-socket', why: string): void {
     if (connection.refused || connection.failed) return
     connection.failed = true
     this.refused[failure]++
-    this.#warn(connection, message, why)
+    this.#warn(connection, `a ${failure === 'bad-tls' ? 'TLS' : 'WebSocket'} handshake failed`, why)
   }
 
   /** Logs a warning; repeated ones for the same address are combined. */
@@ -276,7 +290,8 @@ export class PendingConnection<S extends Closable = Closable> {
 
   /** Address and port, for logs and permission. */
   get remote(): string {
-    return `${this.source.address}:${this.source.port}`
+    // A template would keep its parts in memory as long as the connection.
+    return [this.source.address, this.source.port].join(':')
   }
 
   /** Sets the client address that a trusted proxy has sent. */

@@ -1,6 +1,10 @@
 import { isIPv4, isIPv6, SocketAddress } from 'node:net'
 import type { Bytes } from '../../host.ts'
-import type { PeerAddress } from './pending-connections.ts'
+
+export interface PeerAddress {
+  readonly address: string
+  readonly port: number
+}
 
 /**
  * State of a PROXY header.

@@ -1,6 +1,5 @@
 import { BlockList, isIP, isIPv6, type Socket } from 'node:net'
-import type { PeerAddress } from './pending-connections.ts'
-import { ProxyHeader } from './proxy-header.ts'
+import { type PeerAddress, ProxyHeader } from './proxy-header.ts'
 
 /** Addresses and networks (`10.0.0.0/8`) of proxies whose statements about client addresses are trusted. */
 export class TrustedProxies {
@@ -55,19 +54,26 @@ export type ProxyResult =
  * @param optional an HTTP request may follow without the header
  */
 export function readProxyHeader(socket: Socket, optional: boolean, then: (result: ProxyResult) => void): void {
-  const header = new ProxyHeader()
-  let begun = false
-  const done = (result: ProxyResult, rest: Uint8Array): void => {
+  const take = proxyHeaderReader(optional, (result, rest) => {
     socket.off('data', take).pause()
     if (rest.length > 0) socket.unshift(rest)
     then(result)
-  }
-  const take = (chunk: Buffer): void => {
+  })
+  socket.on('data', take)
+}
+
+/** @param done gets the bytes after the header @returns a function that takes each chunk until then */
+export function proxyHeaderReader(
+  optional: boolean,
+  done: (result: ProxyResult, rest: Uint8Array) => void,
+): (chunk: Uint8Array) => void {
+  const header = new ProxyHeader()
+  let begun = false
+  return (chunk) => {
     if (!begun && optional && chunk[0] !== 0x50 && chunk[0] !== 0x0d) return done({ kind: 'none' }, chunk)
     begun = true
     const reading = header.receive(chunk)
     if (reading.kind === 'read') done({ kind: 'header', source: reading.source }, reading.rest)
     else if (reading.kind === 'fault') done(reading, new Uint8Array(0))
   }
-  socket.on('data', take)
 }

@@ -3,8 +3,7 @@ import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import type { Bytes, Stream, StreamEvents } from '../../host.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
-import { BaseStream, lingerMs } from './base-stream.ts'
-import type { PendingConnection } from './pending-connections.ts'
+import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
 
 /** A WebSocket as a byte stream: packets may start anywhere in its binary frames [MQTT-6.0.0-2]. */
 export class WebSocketStream extends BaseStream<WebSocket> implements Stream {
@@ -14,7 +13,7 @@ export class WebSocketStream extends BaseStream<WebSocket> implements Stream {
   readonly #unwritten: (() => void)[] = []
 
   /** @param below the TCP or TLS socket of the WebSocket */
-  constructor(socket: WebSocket, below: Duplex, pending: PendingConnection) {
+  constructor(socket: WebSocket, below: Duplex, pending: StreamOrigin) {
     super(socket, pending)
     this.transport = below
     this.remote = pending.remote

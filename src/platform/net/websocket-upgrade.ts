@@ -3,15 +3,14 @@ import { createServer as createHttpsServer } from 'node:https'
 import type { Duplex } from 'node:stream'
 import type { TlsOptions } from 'node:tls'
 import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
+import type { UpgradeAnswer, UpgradeRequest } from './upgrade-check.ts'
 
 export interface UpgradeOptions {
   /** Path of the WebSocket URL that messages show. */
   readonly path: string
-  /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
-  readonly messageBytes: () => number
-  /** Checks of the listener, in addition to those of HTTP and WebSocket. */
-  readonly refused: (request: IncomingMessage) => { readonly status: number; readonly why: string } | undefined
-  readonly take: (socket: WebSocket, request: IncomingMessage) => void
+  /** Checks of the listener, in addition to those of HTTP and WebSocket. They may run in another thread. */
+  readonly check: (socket: Duplex, request: UpgradeRequest, answer: (answer: UpgradeAnswer) => void) => void
+  readonly take: (webSocket: WebSocket, socket: Duplex) => void
   readonly failed: (socket: Duplex, why: string) => void
 }
 
@@ -20,7 +19,7 @@ const subprotocols = ['mqtt', 'mqttv3.1']
 const maxHeaders = 100
 
 /** HTTP server that only accepts WebSocket upgrades. It does not listen; emit `connection` for each socket. */
-export function upgradeServer(options: UpgradeOptions, secure: TlsOptions | undefined): HttpServer {
+export function upgradeServer(options: UpgradeOptions, secure?: TlsOptions): HttpServer {
   const { path, failed } = options
   const server = secure ? createHttpsServer(secure) : createHttpServer()
   // Unlimited here and checked in `refusalOf`: Node drops headers over its limit, and the Origin could be among them.
@@ -31,18 +30,21 @@ export function upgradeServer(options: UpgradeOptions, secure: TlsOptions | unde
   })
   server.on('upgrade', (request, socket, head) => {
     socket.on('error', () => socket.destroy())
-    const refusal = refusalOf(request) ?? options.refused(request)
-    if (refusal) {
-      failed(socket, refusal.why)
-      return refuse(socket, refusal.status, refusal.why)
+    const upgrade = (answer: UpgradeAnswer): void => {
+      if ('why' in answer) {
+        failed(socket, answer.why)
+        return refuse(socket, answer.status, answer.why)
+      }
+      // One for each upgrade, because its limits are fixed when it is created.
+      const sockets = new WebSocketServer(webSocketOptions(answer.messageBytes))
+      sockets.on('wsClientError', ({ message }) => upgrade({ status: 400, why: message }))
+      sockets.handleUpgrade(request, socket, head, (webSocket) => options.take(webSocket, socket))
     }
-    // One for each upgrade, because its limits are fixed when it is created.
-    const sockets = new WebSocketServer(webSocketOptions(options.messageBytes()))
-    sockets.on('wsClientError', (err) => {
-      failed(socket, err.message)
-      refuse(socket, 400, err.message)
-    })
-    sockets.handleUpgrade(request, socket, head, (webSocket) => options.take(webSocket, request))
+    const refusal = refusalOf(request)
+    if (refusal) return upgrade(refusal)
+    const { origin, host, 'x-forwarded-for': forwardedFor } = request.headers
+    const asked = { path: request.url!.split('?', 1)[0]!, origin, host, forwardedFor: forwardedFor?.toString() }
+    options.check(socket, asked, upgrade)
   })
   return server
 }

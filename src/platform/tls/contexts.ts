@@ -47,6 +47,7 @@ export class TlsFileError extends Error {
 export class TlsContexts {
   /** The default certificate, for clients without SNI or with another host name. */
   readonly options: SecureContextOptions
+  readonly settings: TlsSettings
   readonly requestCert: boolean
   /** Problems that do not prevent the use of the files, such as expired certificates. */
   readonly warnings: readonly string[]
@@ -57,6 +58,7 @@ export class TlsContexts {
   private constructor(settings: TlsSettings, warnings: readonly string[]) {
     const checks = verificationOptions(settings)
     this.options = { ...identityOptions(settings), ...checks }
+    this.settings = settings
     this.requestCert = settings.requestCert
     this.warnings = warnings
     const certificates = [settings, ...(settings.sni ?? [])].map(({ cert }) => new X509Certificate(cert.pem))
@@ -78,9 +80,23 @@ export class TlsContexts {
 
   /** @param host from the client @returns undefined for the default certificate */
   contextFor(host: string): SecureContext | undefined {
-    const name = host.toLowerCase()
-    return this.#hosts.get(name) ?? this.#hosts.get(`*${name.slice(name.indexOf('.'))}`)
+    return forHost(this.#hosts, host)
   }
+}
+
+/** The entry for a host name, or else the one for `*.` and its domain. */
+export function forHost<T>(hosts: ReadonlyMap<string, T>, host: string): T | undefined {
+  const name = host.toLowerCase()
+  return hosts.get(name) ?? hosts.get(`*${name.slice(name.indexOf('.'))}`)
+}
+
+/** For TLS 1.2: forward secrecy and authenticated encryption, which TLS 1.3 always has. */
+export const ciphers = 'ECDHE+AESGCM:ECDHE+CHACHA20'
+
+export function secureOptions({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
+  // Without tickets: a resumed session would skip the check of a certificate that was revoked meanwhile.
+  const tickets = requestCert ? constants.SSL_OP_NO_TICKET : 0
+  return constants.SSL_OP_NO_RENEGOTIATION | constants.SSL_OP_CIPHER_SERVER_PREFERENCE | tickets
 }
 
 function identityOptions({ cert, key, passphrase }: KeyPair): SecureContextOptions {
@@ -92,11 +108,8 @@ function verificationOptions({ ca, crl, requestCert }: TlsSettings): SecureConte
     ...(ca && { ca: ca.pem }),
     ...(crl && { crl: crl.flatMap(({ pem }) => listsIn(pem)) }),
     minVersion: 'TLSv1.2',
-    // For TLS 1.2: forward secrecy and authenticated encryption, which TLS 1.3 always has.
-    ciphers: 'ECDHE+AESGCM:ECDHE+CHACHA20',
-    honorCipherOrder: true,
-    // Without tickets: a resumed session would skip the check of a certificate that was revoked meanwhile.
-    secureOptions: constants.SSL_OP_NO_RENEGOTIATION | (requestCert ? constants.SSL_OP_NO_TICKET : 0),
+    ciphers,
+    secureOptions: secureOptions({ requestCert }),
   }
 }
 

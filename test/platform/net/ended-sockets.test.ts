@@ -1,27 +1,19 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { expect, test } from 'vitest'
-import { clock } from '../../../src/platform/host.ts'
-import { EndedSockets, socketsPerTurn } from '../../../src/platform/net/ended-sockets.ts'
 import { openListener } from '../../../src/platform/net/listener.ts'
-import { PendingConnections } from '../../../src/platform/net/pending-connections.ts'
-import { TrustedProxies } from '../../../src/platform/net/trusted-proxies.ts'
+import { socketsPerTurn } from '../../../src/platform/net/turn-queue.ts'
 import { startBroker } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
+import { listenOptions } from './listen-kit.ts'
 
 const clients = 3 * socketsPerTurn + 1
-const log = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** A TCP listener that records the events of its connections. */
 async function listening({ greeting }: { greeting?: Buffer } = {}) {
   const seen = { accepted: 0, closed: 0, faults: 0 }
-  const admission = { open: () => undefined, identified: () => {}, close: () => {}, settings: {} }
-  const limits = { connectSeconds: 60, packetBytesBeforeConnect: 1000, bytesBeforeConnectTotal: 1e9 }
   const server = await openListener({
-    ...{ transport: 'tcp', host: '127.0.0.1', port: 0, path: '', messageBytes: () => 1000 },
-    settings: { tls: undefined, proxies: new TrustedProxies([]), isOriginAllowed: () => true },
-    pending: new PendingConnections({ clock, log, admission, limits, maxSockets: 10_000 }),
-    endedSockets: new EndedSockets(clock),
+    ...listenOptions(),
     accept: (stream) => {
       seen.accepted++
       if (greeting) stream.write(greeting, () => {})

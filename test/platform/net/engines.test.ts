@@ -1,69 +1,22 @@
-import { once } from 'node:events'
-import { connect, type Socket } from 'node:net'
+import { connect } from 'node:net'
 import { constants, networkInterfaces } from 'node:os'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { Stream } from '../../../src/host.ts'
-import { clock } from '../../../src/platform/host.ts'
-import { EndedSockets } from '../../../src/platform/net/ended-sockets.ts'
+import { describe, expect, test, vi } from 'vitest'
 import { EpollListener } from '../../../src/platform/net/epoll/epoll-listener.ts'
 import { EINTR, loadSystemCalls, type SystemCalls } from '../../../src/platform/net/epoll/system-calls.ts'
-import type { ListenOptions, OpenListener } from '../../../src/platform/net/listen-options.ts'
 import { openListener } from '../../../src/platform/net/listener.ts'
-import { PendingConnections } from '../../../src/platform/net/pending-connections.ts'
-import { TrustedProxies } from '../../../src/platform/net/trusted-proxies.ts'
+import { TlsContexts } from '../../../src/platform/tls/contexts.ts'
+import { loadOpenSsl } from '../../../src/platform/tls/openssl.ts'
+import { Authority } from '../../support/authority.ts'
 import { SeededRandom } from '../../support/random.ts'
+import { listen, readAll, type Setup, textOf } from './listen-kit.ts'
 
-const calls = await loadSystemCalls()
+const [calls, openSsl] = [await loadSystemCalls(), await loadOpenSsl()]
 const hasIpv6 = Object.values(networkInterfaces()).some((all) => all?.some(({ address }) => address === '::1'))
-const log = { debug() {}, info() {}, warn() {}, error() {} }
 const large = Buffer.from(new SeededRandom(1).bytes(1000)).toString('hex').repeat(6000)
+const keyPair = await (await Authority.make('ours')).issue('CN=server')
+const tls = await TlsContexts.open({ ...keyPair, requestCert: false }, Date.now())
 
-interface Accepted {
-  readonly stream: Stream
-  readonly chunks: Uint8Array[]
-  readonly closed: Promise<Error | undefined>
-}
-
-type Open = (options: ListenOptions) => Promise<OpenListener>
-
-async function listen(open: Open, { host = '127.0.0.1', port = 0, proxies = [] as string[] } = {}) {
-  const accepted: Accepted[] = []
-  const admission = { open: () => undefined, identified() {}, close() {}, settings: {} }
-  const limits = { connectSeconds: 60, packetBytesBeforeConnect: 1000, bytesBeforeConnectTotal: 1e9 }
-  const pending = new PendingConnections({ clock, log, admission, limits, maxSockets: 100 })
-  const server = await open({
-    ...{ transport: 'tcp', host, port, path: '', messageBytes: () => 1000, pending },
-    settings: { tls: undefined, proxies: new TrustedProxies(proxies), isOriginAllowed: () => true },
-    endedSockets: new EndedSockets(clock),
-    accept(stream) {
-      const chunks: Uint8Array[] = []
-      let closed!: (fault?: Error) => void
-      accepted.push({ stream, chunks, closed: new Promise((resolve) => (closed = resolve)) })
-      stream.identified?.()
-      return { data: (chunk) => void chunks.push(chunk), closed }
-    },
-  })
-  onTestFinished(async () => {
-    for (const { stream } of accepted) stream.destroy()
-    await server.close()
-  })
-  async function pair(first = '', to = host): Promise<[Socket, Accepted]> {
-    const count = accepted.length
-    const socket = connect({ port: server.port, host: to, allowHalfOpen: true }).on('error', () => {})
-    onTestFinished(() => void socket.destroy())
-    socket.write(first)
-    await once(socket, 'connect')
-    await expect.poll(() => accepted.length, { interval: 1 }).toBe(count + 1)
-    return [socket, accepted[count]!]
-  }
-  return { server, pending, pair }
-}
-
-const textOf = (chunks: readonly Uint8Array[]): string => Buffer.concat(chunks).toString()
-
-async function readAll(socket: Socket): Promise<string> {
-  return textOf((await socket.toArray()) as Buffer[])
-}
+type Open = NonNullable<Setup['open']>
 
 /** Interrupts every third read, write and accept, and shortens the other writes. */
 function interrupted(real: SystemCalls): SystemCalls {
@@ -90,19 +43,27 @@ const withNode: Open = async (options) => {
   expect(server.engine).toBe('node')
   return server
 }
-const engines: [string, Open][] = [['node', withNode]]
+const withEpoll =
+  (used: SystemCalls): Open =>
+  (options) =>
+    EpollListener.open(used, options, 16, options.settings.tls && openSsl)
+const engines: [string, Setup][] = [['node', { open: withNode }]]
 if (calls)
   engines.push(
-    ['epoll', (options) => EpollListener.open(calls, options, 16)],
-    ['epoll with interrupted calls', (options) => EpollListener.open(interrupted(calls), options, 16)],
+    ['epoll', { open: withEpoll(calls) }],
+    ['epoll with interrupted calls', { open: withEpoll(interrupted(calls)) }],
+    ['epoll in a thread', { open: withEpoll(calls), threads: 1 }],
   )
+const setups = [...engines, ...engines.map(([name, setup]): [string, Setup] => [`${name}, TLS`, { ...setup, tls }])]
 
-test('epoll is available on Linux with 64 bits', () =>
-  expect(calls !== undefined).toBe(process.platform === 'linux' && ['x64', 'arm64'].includes(process.arch)))
+test('epoll and OpenSSL are available on Linux with 64 bits', () =>
+  expect(calls !== undefined && openSsl !== undefined).toBe(
+    process.platform === 'linux' && ['x64', 'arm64'].includes(process.arch),
+  ))
 
-describe.each(engines)('%s', (_, open) => {
+describe.each(setups)('%s', (_, setup) => {
   test('delivers chunks that do not change afterwards', async () => {
-    const [socket, { chunks, closed }] = await (await listen(open)).pair('small')
+    const [socket, { chunks, closed }] = await (await listen(setup)).pair('small')
     socket.end(large)
     expect(await closed).toBeUndefined()
     expect(textOf(chunks) === `small${large}`).toBe(true)
@@ -111,7 +72,7 @@ describe.each(engines)('%s', (_, open) => {
   test.each(['the broker', 'the client'])(
     'sends all that waits, in order, after %s has ended its side',
     async (who) => {
-      const [socket, { stream, closed }] = await (await listen(open)).pair()
+      const [socket, { stream, closed }] = await (await listen(setup)).pair()
       const confirmed: string[] = []
       for (const text of ['first', large, 'last']) stream.write(Buffer.from(text), () => confirmed.push(text))
       expect([confirmed.length, stream.tryWrite!(Buffer.from('early'), 5)]).toEqual([0, 0])
@@ -125,9 +86,11 @@ describe.each(engines)('%s', (_, open) => {
   )
 
   test('reads nothing while it is paused', async () => {
-    const { pair } = await listen(open)
+    const { pair } = await listen(setup)
     const [[socket, paused], [other, running]] = [await pair(), await pair()]
     paused.stream.pause(true)
+    // A thread has paused when it has done a later write.
+    await new Promise<void>((resolve) => paused.stream.write(Buffer.from('.'), resolve))
     socket.write('later')
     other.write('now')
     await expect.poll(() => textOf(running.chunks)).toBe('now')
@@ -137,30 +100,72 @@ describe.each(engines)('%s', (_, open) => {
   })
 
   test.each([false, true])('reports a reset and confirms the waiting writes; paused: %s', async (isPaused) => {
-    const [socket, { stream, closed }] = await (await listen(open)).pair()
+    const [, { stream, closed }, plain] = await (await listen(setup)).pair()
     const written = new Promise<void>((resolve) => stream.write(Buffer.from(large), resolve))
     stream.pause(isPaused)
-    socket.resetAndDestroy()
+    plain.resetAndDestroy()
     await Promise.all([written, closed])
     expect(stream.tryWrite!(Buffer.from('late'), 4)).toBe(0)
   })
 
   test('takes the address from a PROXY header, and passes on what follows it', async () => {
-    const { pair } = await listen(open, { proxies: ['127.0.0.1'] })
-    const [, { stream, chunks }] = await pair('PROXY TCP4 192.0.2.1 192.0.2.2 5000 1883\r\nrest')
+    const { pair } = await listen({ ...setup, proxies: ['127.0.0.1'] })
+    const [, { stream, chunks }] = await pair('rest', 'PROXY TCP4 192.0.2.1 192.0.2.2 5000 1883\r\n')
     await expect.poll(() => [stream.remote, textOf(chunks)]).toEqual(['192.0.2.1:5000', 'rest'])
   })
 
+  test('sends the answer to a client that has ended its side with its request', async () => {
+    const { pair } = await listen({ ...setup, answer: Buffer.from('answer') })
+    const [socket] = await pair()
+    socket.end('request')
+    expect(await readAll(socket)).toBe('answer')
+  })
+
+  test('keeps the bytes of interleaved connections apart', async () => {
+    const { pair } = await listen(setup)
+    const random = new SeededRandom(2)
+    const pairs = [await pair(), await pair(), await pair()]
+    const sent = pairs.map((): string[] => [])
+    const received = pairs.map(([socket]) => readAll(socket))
+    for (let count = 0; count < 600; count++) {
+      const at = random.below(pairs.length)
+      const text = `${at} ${count} ${large.slice(0, random.below(2 ** random.below(19)))}`
+      const [socket, { stream }] = pairs[at]!
+      const bytes = Buffer.from(text)
+      sent[at]!.push(text)
+      socket.write(text)
+      const taken = stream.tryWrite!(bytes, bytes.length)
+      if (taken < bytes.length) stream.write(bytes.subarray(taken), () => {}, count % 2 === 0)
+      if (count % 10 === 0) await new Promise(setImmediate)
+    }
+    for (const [at, [, { stream, chunks }]] of pairs.entries()) {
+      await new Promise<void>((resolve) => stream.write(Buffer.from('end'), resolve))
+      await expect.poll(() => textOf(chunks) === sent[at]!.join('')).toBe(true)
+      stream.end()
+      expect((await received[at]) === `${sent[at]!.join('')}end`).toBe(true)
+    }
+  })
+
   test.runIf(hasIpv6)('listens on IPv6', async () => {
-    const [socket, { stream }] = await (await listen(open, { host: '::1' })).pair()
+    const [, { stream }, socket] = await (await listen({ ...setup, host: '::1' })).pair()
     expect(stream.remote).toBe(`::1:${socket.localPort}`)
   })
 
   test('names the error of a port that is in use', async () => {
-    const { port } = (await listen(open)).server
+    const { port } = (await listen(setup)).server
     const message = `listen EADDRINUSE: address already in use 127.0.0.1:${port}`
-    await expect(listen(open, { port })).rejects.toMatchObject({ code: 'EADDRINUSE', message })
+    await expect(listen({ ...setup, port })).rejects.toMatchObject({ code: 'EADDRINUSE', message })
   })
+})
+
+test.each(engines)('%s: bytes that are not TLS end only their connection', async (_, setup) => {
+  const { pair, server, pending } = await listen({ ...setup, tls })
+  const [socket, { chunks }] = await pair()
+  const wrong = connect(server.port, '127.0.0.1').on('error', () => {})
+  wrong.resume().write('not TLS '.repeat(100))
+  await new Promise((resolve) => wrong.once('close', resolve))
+  socket.write('intact')
+  await expect.poll(() => [textOf(chunks), pending.refused['bad-tls']]).toEqual(['intact', 1])
 })
 
 test.runIf(calls)('epoll accepts a waiting connection when the system has memory again', async () => {
@@ -174,7 +179,7 @@ test.runIf(calls)('epoll accepts a waiting connection when the system has memory
     },
     errno: () => errno ?? calls!.errno(),
   }
-  const { pair, pending } = await listen((options) => EpollListener.open(limited, options, 16))
+  const { pair, pending } = await listen({ open: withEpoll(limited) })
   await pair()
   expect(pending.refused['not-accepted']).toBe(2)
 })

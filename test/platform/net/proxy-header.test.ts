@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import type { PeerAddress } from '../../../src/platform/net/pending-connections.ts'
+import type { PeerAddress } from '../../../src/platform/net/proxy-header.ts'
 import { ProxyHeader, type ProxyReading } from '../../../src/platform/net/proxy-header.ts'
 import { SeededRandom } from '../../support/random.ts'
 

@@ -1,10 +1,10 @@
 import type { Clock } from '../../../host.ts'
-import { copyInto } from '../../../mqtt/bytes.ts'
-import { socketsPerTurn } from '../ended-sockets.ts'
+import { chunkOf } from '../chunks.ts'
+import { socketsPerTurn, TurnQueue } from '../turn-queue.ts'
 import { Flag, type SystemCalls, systemError } from './system-calls.ts'
 
 export const Ready = { read: 1, write: 4, failed: 8 | 16 } as const
-const Operation = { add: 1, change: 3 } as const
+const Operation = { add: 1, remove: 2, change: 3 } as const
 
 /** Sockets that are served before the output is sent. With more, the first of them wait longer. */
 const eventsPerTurn = 256
@@ -24,9 +24,9 @@ export class EpollEngine {
   readonly calls: SystemCalls
   /** All sockets read into it. */
   input = Buffer.allocUnsafeSlow(readBytes)
-  readonly #clock: Pick<Clock, 'endOfTurn'>
+  readonly clock: Pick<Clock, 'endOfTurn'>
   readonly #fd: number
-  readonly #poll: { close(): void }
+  readonly #poll: { close(): void } | undefined
   readonly #event: Int32Array
   readonly #events: Int32Array
   /** By descriptor. They are small numbers, and a Map would cost a cache miss more for each event. */
@@ -34,20 +34,29 @@ export class EpollEngine {
   #count = 0
   /** Callbacks of writes that the kernel has taken at once. */
   #written: (() => void)[] = []
-  readonly #endings: (() => void)[] = []
+  readonly #endings: TurnQueue
   #isServing = false
   /** Closed after the reported events are served, so that none of them reaches a new socket with the same number. */
   readonly #toClose: number[] = []
 
-  /** It ends when its last descriptor is closed. @throws the system's error */
-  constructor(calls: SystemCalls, clock: Pick<Clock, 'endOfTurn'>) {
+  /**
+   * It ends when its last descriptor is closed.
+   * @param borrowed the epoll descriptor of an I/O thread. Then all descriptors stay open for their owner, and the thread calls `serve`.
+   * @throws the system's error
+   */
+  constructor(calls: SystemCalls, clock: Pick<Clock, 'endOfTurn'>, borrowed?: number) {
     this.calls = calls
-    this.#clock = clock
+    this.clock = clock
+    this.#endings = new TurnQueue(clock, socketsPerTurn)
     this.#event = new Int32Array(calls.eventLayout.words)
     this.#events = new Int32Array(calls.eventLayout.words * eventsPerTurn)
-    this.#fd = calls.epollCreate(Flag.closeOnExec)
+    this.#fd = borrowed ?? calls.epollCreate(Flag.closeOnExec)
     if (this.#fd < 0) throw systemError('epoll_create1', calls.errno())
-    this.#poll = calls.poll(this.#fd, () => this.#serve())
+    this.#poll = borrowed === undefined ? calls.poll(this.#fd, () => this.serve(0)) : undefined
+  }
+
+  get isOpen(): boolean {
+    return this.#count > 0 || this.#toClose.length > 0
   }
 
   /** Watches a descriptor for reading. False: the system has refused, and `errno` says why. */
@@ -64,7 +73,15 @@ export class EpollEngine {
     this.#control(Operation.change, fd, events)
   }
 
+  /** Stops watching a descriptor, and leaves it open. */
+  release(fd: number): void {
+    this.#control(Operation.remove, fd, 0)
+    this.#watched[fd] = undefined
+    this.#count--
+  }
+
   close(fd: number): void {
+    if (this.#poll === undefined) return this.release(fd)
     this.#watched[fd] = undefined
     this.#count--
     this.#toClose.push(fd)
@@ -74,14 +91,9 @@ export class EpollEngine {
   /** The first bytes of `input`, in a buffer that does not change any more. */
   take(length: number): Buffer {
     const { input } = this
-    if (length > readBytes / 2) {
-      this.input = Buffer.allocUnsafeSlow(readBytes)
-      return input.subarray(0, length)
-    }
-    // Small buffers come from a pool, so they need no allocation outside the heap.
-    const chunk = Buffer.allocUnsafe(length)
-    copyInto(chunk, 0, input, 0, length)
-    return chunk
+    if (length <= readBytes / 2) return chunkOf(input, 0, length)
+    this.input = Buffer.allocUnsafeSlow(readBytes)
+    return input.subarray(0, length)
   }
 
   /** Calls `written` when the current work is done. */
@@ -91,7 +103,7 @@ export class EpollEngine {
 
   /** Calls `run` at the end of a turn. Thousands of connections can end together, so each turn handles some of them. */
   whenEnding(run: () => void): void {
-    if (this.#endings.push(run) === 1) this.#clock.endOfTurn(this.#endSome)
+    this.#endings.add(run)
   }
 
   readonly #confirmAll = (): void => {
@@ -100,17 +112,12 @@ export class EpollEngine {
     for (const written of all) written()
   }
 
-  readonly #endSome = (): void => {
-    const some = this.#endings.splice(0, socketsPerTurn)
-    if (this.#endings.length > 0) this.#clock.endOfTurn(this.#endSome)
-    for (const run of some) run()
-  }
-
-  #serve(): void {
+  /** Serves the sockets that are ready. @param waitMs how long it blocks if there are none */
+  serve(waitMs: number): void {
     const events = this.#events
     const { words, dataWord } = this.calls.eventLayout
     // After EINTR the count is -1, and the descriptor is still readable.
-    const count = this.calls.epollWait(this.#fd, events, eventsPerTurn, 0)
+    const count = this.calls.epollWait(this.#fd, events, eventsPerTurn, waitMs)
     this.#isServing = true
     try {
       for (let at = 0; at < count * words; at += words) this.#watched[events[at + dataWord]!]?.ready(events[at]!)
@@ -123,7 +130,7 @@ export class EpollEngine {
   #closeAll(): void {
     for (const fd of this.#toClose.splice(0)) this.calls.close(fd)
     if (this.#count > 0) return
-    this.#poll.close()
+    this.#poll?.close()
     this.calls.close(this.#fd)
   }
 

@@ -1,60 +1,88 @@
 import { lookup } from 'node:dns/promises'
 import type { Bytes } from '../../../host.ts'
-import type { ListenOptions, ListenSettings, OpenListener } from '../listen-options.ts'
-import { plainBytes } from '../pending-connections.ts'
-import { ProxyHeader } from '../proxy-header.ts'
+import { nativeContexts } from '../../tls/native-contexts.ts'
+import type { OpenSsl } from '../../tls/openssl.ts'
+import { isHttp, type ListenOptions, type ListenSettings, type OpenListener } from '../listen-options.ts'
+import { plainBytes, tlsBytes } from '../pending-connections.ts'
+import { proxyHeaderReader } from '../trusted-proxies.ts'
+import { type Arrival, ClientStream, type StreamOwner } from './client-stream.ts'
 import { EpollEngine, Ready, type Watched } from './engine.ts'
-import { EpollStream } from './epoll-stream.ts'
+import { EpollSocket } from './epoll-socket.ts'
+import { Layers, type LayerSettings, loadWebSocketLayer } from './layers.ts'
 import { ListeningSocket } from './listening-socket.ts'
 import { EAGAIN, ECONNABORTED, EINTR, EMFILE, ENFILE, Flag, type SystemCalls, systemError } from './system-calls.ts'
+import type { WebSocketLayer } from './websocket-layer.ts'
 
 /** Each brings a CONNECT in the next turn, which takes much longer than a PUBLISH. */
 const acceptsPerTurn = 64
 /** After an error that refusing them does not end, new connections wait in the kernel for this time. */
 const retryMs = 100
 
-/** A listener for plain TCP without a Node.js object for each connection. */
-export class EpollListener implements OpenListener, Watched {
+/** A listener without a Node.js socket for each connection. It accepts and admits clients, and gives them to a thread or serves them. */
+export class EpollListener implements OpenListener, Watched, StreamOwner {
   readonly engine = 'epoll'
   readonly port: number
-  readonly #options: ListenOptions
+  readonly options: ListenOptions
   readonly #socket: ListeningSocket
   readonly #epoll: EpollEngine
+  readonly #openSsl: OpenSsl | undefined
+  readonly #layers: Layers
   /** A descriptor that is given up to refuse connections when there is no other one; -1: none. */
   #spare: number
-  #settings: ListenSettings
+  #current: Omit<Arrival, 'pending'>
   #retry: NodeJS.Timeout | undefined = undefined
+  #isClosed = false
   /** Connections whose end has not been reported. */
   #open = 0
   #whenEmpty: (() => void) | undefined = undefined
 
-  /** @throws the system's error, with `code`, when it cannot listen */
-  static async open(calls: SystemCalls, options: ListenOptions, backlog: number): Promise<EpollListener> {
+  /** @param openSsl for tls and wss @throws the system's error, with `code`, when it cannot listen */
+  static async open(
+    calls: SystemCalls,
+    options: ListenOptions,
+    backlog: number,
+    openSsl?: OpenSsl,
+  ): Promise<EpollListener> {
+    const webSockets = isHttp(options) ? await loadWebSocketLayer() : undefined
     const { address } = await lookup(options.host)
     const socket = new ListeningSocket(calls, address, options.port, backlog)
     try {
-      return new EpollListener(calls, socket, options)
+      return new EpollListener(calls, socket, options, openSsl, webSockets)
     } catch (error) {
       calls.close(socket.fd)
       throw error
     }
   }
 
-  private constructor(calls: SystemCalls, socket: ListeningSocket, options: ListenOptions) {
-    this.#options = options
-    this.#settings = options.settings
+  private constructor(
+    calls: SystemCalls,
+    socket: ListeningSocket,
+    options: ListenOptions,
+    openSsl: OpenSsl | undefined,
+    webSockets: WebSocketLayer | undefined,
+  ) {
+    this.options = options
+    this.#openSsl = openSsl
+    this.#current = this.#prepare(options.settings)
     this.#socket = socket
     this.port = socket.port
     this.#epoll = new EpollEngine(calls, options.pending.clock)
+    this.#layers = new Layers(this.#epoll, openSsl, webSockets)
     if (!this.#epoll.add(socket.fd, this)) throw systemError('epoll_ctl', calls.errno())
     this.#spare = calls.epollCreate(Flag.closeOnExec)
   }
 
   change(settings: ListenSettings): void {
-    this.#settings = settings
+    this.#current = this.#prepare(settings)
+  }
+
+  #prepare(settings: ListenSettings): { settings: ListenSettings; layers: LayerSettings } {
+    const tls = this.#openSsl && nativeContexts(this.#openSsl, settings.tls!.settings)
+    return { settings, layers: { tls, webSocketPath: isHttp(this.options) ? this.options.path : undefined } }
   }
 
   close(): Promise<void> {
+    this.#isClosed = true
     clearTimeout(this.#retry)
     if (this.#spare >= 0) this.#epoll.calls.close(this.#spare)
     this.#epoll.close(this.#socket.fd)
@@ -64,19 +92,28 @@ export class EpollListener implements OpenListener, Watched {
   ready(): void {
     const { calls } = this.#epoll
     for (let count = 0; count < acceptsPerTurn; count++) {
+      const starting = this.options.threads.prepare(calls)
+      if (starting) {
+        this.#epoll.watch(this.#socket.fd, 0)
+        return void starting.then(this.#resume)
+      }
       const fd = this.#socket.accept()
       if (fd >= 0) this.#accept(fd)
       else if (calls.errno() !== ECONNABORTED) return this.#notAccepted(calls.errno())
     }
   }
 
+  readonly #resume = (): void => {
+    if (!this.#isClosed) this.#epoll.watch(this.#socket.fd, Ready.read)
+  }
+
   #notAccepted(errno: number): void {
     if (errno === EAGAIN || errno === EINTR) return
     const { fd } = this.#socket
-    this.#options.pending.notAccepted(systemError('accept', errno), 'tcp')
+    this.options.pending.notAccepted(systemError('accept', errno), this.options.transport)
     if ((errno === EMFILE || errno === ENFILE) && this.#refuseOne()) return
     this.#epoll.watch(fd, 0)
-    this.#retry = setTimeout(() => this.#epoll.watch(fd, Ready.read), retryMs)
+    this.#retry = setTimeout(this.#resume, retryMs)
   }
 
   /** Closes a waiting connection, so that its client can try another broker. False: that is not possible either. */
@@ -90,41 +127,49 @@ export class EpollListener implements OpenListener, Watched {
   }
 
   #accept(fd: number): void {
-    const { pending } = this.#options
-    const epoll = this.#epoll
-    const stream = new EpollStream(epoll, fd, this.#ended)
-    if (!epoll.add(fd, stream)) {
-      pending.notAccepted(systemError('epoll_ctl', epoll.calls.errno()), 'tcp')
-      return void epoll.calls.close(fd)
-    }
+    const { pending, threads } = this.options
+    const { settings, layers } = this.#current
     this.#open++
-    const connection = (stream.pending = pending.track(stream, this.#socket.peer(), plainBytes))
-    if (connection.refused) return
-    if (this.#settings.proxies.has(connection.source.address)) this.#readProxyHeader(stream)
-    else if (pending.admit(connection)) stream.events = this.#options.accept(stream)
+    threads.connections++
+    const stream = new ClientStream(this)
+    const connection = pending.track(stream, this.#socket.peer(), layers.tls ? tlsBytes : plainBytes)
+    stream.arrival = { pending: connection, settings, layers }
+    const isProxy = settings.proxies.has(connection.source.address)
+    if (connection.refused || (!isProxy && !pending.admit(connection))) return this.#drop(stream, fd)
+    const thread = isProxy ? undefined : threads.next()
+    if (isProxy || thread || layers.tls || layers.webSocketPath !== undefined) pending.startTimer(connection)
+    if (thread) return void (stream.wire = thread.open(fd, this.#socket.fd, layers, stream, undefined))
+    const socket = (stream.wire = new EpollSocket(this.#epoll, fd))
+    if (!this.#epoll.add(fd, socket)) {
+      pending.notAccepted(systemError('epoll_ctl', this.#epoll.calls.errno()), this.options.transport)
+      this.#drop(stream, fd)
+    } else if (isProxy) this.#readProxyHeader(stream, socket, stream.arrival)
+    else this.#layers.start(socket, layers, stream)
   }
 
-  #readProxyHeader(stream: EpollStream): void {
-    const { pending, accept } = this.#options
-    const connection = stream.pending
-    const header = new ProxyHeader()
-    const data = (chunk: Bytes): void => {
-      const reading = header.receive(chunk)
-      if (reading.kind === 'fault') return pending.refuse(connection, 'bad-proxy', reading.why)
-      if (reading.kind !== 'read') return
-      connection.stopTimer()
-      if (reading.source) connection.setProxiedSource(reading.source)
-      // Health checks of a proxy (PROXY command LOCAL) have no client address and no connection limit.
-      if (reading.source && !pending.admit(connection)) return
-      stream.events = accept(stream)
-      if (reading.rest.length > 0) stream.events.data(reading.rest)
-    }
-    pending.startTimer(connection)
-    stream.events = { data, closed: () => {} }
+  #drop(stream: ClientStream, fd: number): void {
+    this.#epoll.calls.close(fd)
+    stream.closed()
   }
 
-  readonly #ended = (stream: EpollStream): void => {
-    this.#options.pending.closed(stream.pending)
+  #readProxyHeader(stream: ClientStream, socket: EpollSocket, { pending: connection, layers }: Arrival): void {
+    const { pending, threads } = this.options
+    const data = proxyHeaderReader(isHttp(this.options), (result, rest: Bytes) => {
+      if (!pending.admitProxied(connection, result)) return
+      const thread = this.#isClosed ? undefined : threads.next()
+      if (thread) stream.wire = thread.open(socket.release(), this.#socket.fd, layers, stream, rest)
+      else this.#layers.start(socket, layers, stream, rest)
+    })
+    socket.events = { data, ended: () => socket.destroy(), closed: () => stream.closed() }
+  }
+
+  afterOutput(run: () => void): void {
+    // The flush of this turn may not be scheduled yet.
+    this.#epoll.clock.endOfTurn(() => this.#epoll.whenEnding(run))
+  }
+
+  closed(): void {
+    this.options.threads.connections--
     if (--this.#open === 0) this.#whenEmpty?.()
   }
 }

@@ -1,5 +1,5 @@
 import { isIPv6 } from 'node:net'
-import type { PeerAddress } from '../pending-connections.ts'
+import type { PeerAddress } from '../proxy-header.ts'
 import { Flag, type SystemCalls, systemError } from './system-calls.ts'
 
 const Family = { v4: 2, v6: 10 } as const

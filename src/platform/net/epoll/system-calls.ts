@@ -14,6 +14,7 @@ export interface SystemCalls {
   readonly write: (fd: number, from: Uint8Array, bytes: number) => number
   readonly shutdown: (fd: number, how: number) => number
   readonly close: (fd: number) => number
+  readonly eventFd: (count: number, flags: number) => number
   readonly epollCreate: (flags: number) => number
   readonly epollControl: (epoll: number, operation: number, fd: number, event: Int32Array) => number
   readonly epollWait: (epoll: number, events: Int32Array, most: number, timeoutMs: number) => number
@@ -75,6 +76,7 @@ async function load(): Promise<SystemCalls | undefined> {
     write: libc.func('long write(int, void*, size_t)'),
     shutdown: libc.func('int shutdown(int, int)'),
     close: libc.func('int close(int)'),
+    eventFd: libc.func('int eventfd(unsigned int, int)'),
     epollCreate: libc.func('int epoll_create1(int)'),
     epollControl: libc.func('int epoll_ctl(int, int, int, void*)'),
     epollWait: libc.func('int epoll_wait(int, void*, int, int)'),

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { groupLimit } from '../../src/platform/memory.ts'
+import { memoryLimit, processorLimit } from '../../src/platform/control-groups.ts'
 
 const [two, one] = ['/sys/fs/cgroup', '/sys/fs/cgroup/memory']
 
@@ -37,5 +37,30 @@ test.each<[what: string, files: Record<string, string>, limit: number]>([
     5000,
   ],
 ])('reads the memory limit of control groups: %s', (_, files, limit) => {
-  expect(groupLimit((path) => files[path])).toBe(limit)
+  expect(memoryLimit((path) => files[path])).toBe(limit)
 })
+
+test.each<[string, Record<string, string>, number]>([
+  ['no control group', {}, Infinity],
+  ['version 2 without a limit', { '/proc/self/cgroup': '0::/\n', '/sys/fs/cgroup/cpu.max': 'max 100000\n' }, Infinity],
+  [
+    'version 2, limited in a parent',
+    {
+      '/proc/self/cgroup': '0::/pod/broker\n',
+      '/sys/fs/cgroup/pod/broker/cpu.max': '400000 100000\n',
+      '/sys/fs/cgroup/pod/cpu.max': '150000 100000\n',
+    },
+    1.5,
+  ],
+  [
+    'version 1',
+    {
+      '/proc/self/cgroup': '4:cpu,cpuacct:/broker\n3:cpuset:/\n',
+      '/sys/fs/cgroup/cpu/broker/cpu.cfs_quota_us': '200000\n',
+      '/sys/fs/cgroup/cpu/broker/cpu.cfs_period_us': '100000\n',
+      '/sys/fs/cgroup/cpu/cpu.cfs_quota_us': '-1\n',
+      '/sys/fs/cgroup/cpu/cpu.cfs_period_us': '100000\n',
+    },
+    2,
+  ],
+])('the CPU limit: %s', (_, files, limit) => expect(processorLimit((path) => files[path])).toBe(limit))

@@ -1,8 +1,8 @@
-import type { Bytes, Stream, StreamEvents } from '../../../host.ts'
+import type { Bytes } from '../../../host.ts'
 import { lingerMs } from '../base-stream.ts'
-import type { PendingConnection } from '../pending-connections.ts'
 import { type EpollEngine, readBytes, Ready, type Watched } from './engine.ts'
 import { EAGAIN, EINTR, systemError } from './system-calls.ts'
+import { noEvents, type Wire, type WireEvents } from './wire.ts'
 
 /** Full reads of one socket before the next socket is served. */
 const readsPerTurn = 4
@@ -14,44 +14,28 @@ interface Unsent {
 }
 
 /** A TCP connection of the engine. It has buffers only while its socket is full. */
-export class EpollStream implements Stream, Watched {
-  /** Set before the first event. */
-  pending!: PendingConnection
-  /** The broker, or the reader of a PROXY header. Undefined: the connection is refused. */
-  events: StreamEvents | undefined = undefined
-  readonly #ended: (stream: EpollStream) => void
+export class EpollSocket implements Wire, Watched {
+  events: WireEvents = noEvents
   readonly #engine: EpollEngine
   /** -1: closed. */
   #fd: number
   #unsent: Unsent[] | undefined = undefined
   #isPaused = false
-  #isIdentified = false
   #hasPeerEnded = false
   /** Set by `end`. */
   #linger: NodeJS.Timeout | undefined = undefined
 
-  /** @param ended called before `events.closed` */
-  constructor(engine: EpollEngine, fd: number, ended: (stream: EpollStream) => void) {
-    this.#ended = ended
+  constructor(engine: EpollEngine, fd: number) {
     this.#engine = engine
     this.#fd = fd
   }
 
-  get remote(): string {
-    return this.pending.remote
-  }
-
-  get protocol(): string {
-    return 'tcp'
-  }
-
-  get openedMs(): number {
-    return this.pending.openedMs
-  }
-
-  identified(): void {
-    this.#isIdentified = true
-    this.pending.identified()
+  /** Ends without an event, and leaves the descriptor open for another thread. */
+  release(): number {
+    const fd = this.#fd
+    this.#fd = -1
+    this.#engine.release(fd)
+    return fd
   }
 
   tryWrite(bytes: Bytes, length: number): number {
@@ -69,13 +53,14 @@ export class EpollStream implements Stream, Watched {
   }
 
   pause(paused: boolean): void {
-    if (this.#linger !== undefined) return
+    if (this.#linger !== undefined || paused === this.#isPaused) return
     this.#isPaused = paused
     this.#watch()
   }
 
   end(): void {
     if (this.#fd < 0 || this.#linger !== undefined) return
+    if (this.#hasPeerEnded && this.#unsent === undefined) return this.destroy()
     // Keeps reading: unread bytes would cause a TCP reset, which could drop our last packet.
     if (this.#isPaused) this.pause(false)
     this.#linger = setTimeout(() => this.destroy(), lingerMs)
@@ -83,23 +68,13 @@ export class EpollStream implements Stream, Watched {
   }
 
   destroy(fault?: Error): void {
-    if (this.#close()) this.#engine.whenEnding(() => this.#report(fault))
-  }
-
-  /** False: it was closed already. */
-  #close(): boolean {
-    if (this.#fd < 0) return false
+    if (this.#fd < 0) return
     this.#engine.close(this.#fd)
     this.#fd = -1
     clearTimeout(this.#linger)
     for (const { written } of this.#unsent ?? []) this.#engine.confirm(written)
     this.#unsent = undefined
-    return true
-  }
-
-  #report(fault: Error | undefined): void {
-    this.#ended(this)
-    this.events?.closed(fault)
+    this.#engine.whenEnding(() => this.events.closed(fault))
   }
 
   ready(events: number): void {
@@ -116,21 +91,16 @@ export class EpollStream implements Stream, Watched {
       const length = calls.read(this.#fd, engine.input, readBytes)
       if (length === 0) return this.#peerEnded()
       if (length < 0) return this.#failed('read')
-      this.events?.data(engine.take(length))
-      // After the event, so that the bytes of an accepted CONNECT do not count.
-      if (!this.#isIdentified) this.pending.count(length)
+      this.events.data(engine.take(length))
       if (length < readBytes || this.#isPaused) return
     }
   }
 
-  /** The answers to its last packets are sent at the end of the turn, so the socket stays open until then. */
   #peerEnded(): void {
     this.#hasPeerEnded = true
     if (this.#linger !== undefined && this.#unsent === undefined) return this.destroy()
     this.#watch()
-    this.#engine.whenEnding(() => {
-      if (this.#unsent === undefined && this.#close()) this.#report(undefined)
-    })
+    this.events.ended()
   }
 
   /** @returns how many bytes the kernel has taken */
@@ -154,8 +124,9 @@ export class EpollStream implements Stream, Watched {
   }
 
   #allSent(): void {
+    if (this.#linger === undefined) return
     if (this.#hasPeerEnded) this.destroy()
-    else if (this.#linger !== undefined) this.#engine.calls.shutdown(this.#fd, shutDownWriting)
+    else this.#engine.calls.shutdown(this.#fd, shutDownWriting)
   }
 
   /** After EAGAIN and EINTR the engine reports the socket again. */

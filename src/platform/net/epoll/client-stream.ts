@@ -1,0 +1,132 @@
+import { X509Certificate } from 'node:crypto'
+import type { Bytes, PeerCertificate, Stream, StreamEvents } from '../../../host.ts'
+import type { ListenOptions, ListenSettings } from '../listen-options.ts'
+import type { PendingConnection } from '../pending-connections.ts'
+import { checkUpgrade, type UpgradeAnswer, type UpgradeRequest } from '../upgrade-check.ts'
+import type { LayerSettings } from './layers.ts'
+import { type LayerEvents, noWire, type Wire } from './wire.ts'
+
+/** What the streams of a listener share. */
+export interface StreamOwner {
+  readonly options: ListenOptions
+  /** Calls `run` when the output of this turn is sent. */
+  afterOutput(run: () => void): void
+  /** Called last. */
+  closed(): void
+}
+
+/** Needed only until CONNECT. */
+export interface Arrival {
+  readonly pending: PendingConnection
+  readonly settings: ListenSettings
+  /** Keeps the TLS contexts in memory. */
+  readonly layers: LayerSettings
+}
+
+/** A connection of the epoll engine as the broker gets it. It is in the core's thread, wherever its wire is. */
+export class ClientStream implements Stream, LayerEvents {
+  /** The highest layer that has started. */
+  wire: Wire = noWire
+  arrival: Arrival | undefined = undefined
+  /** Set when the stream is open. */
+  remote = ''
+  readonly #owner: StreamOwner
+  /** Undefined until the handshakes are complete. */
+  #broker: StreamEvents | undefined = undefined
+  #certificate: Bytes | undefined = undefined
+  /** What remains of `arrival`: whether the address has a connection limit, and which. */
+  #admitted: 'direct' | 'proxied' | undefined = undefined
+
+  constructor(owner: StreamOwner) {
+    this.#owner = owner
+  }
+
+  get protocol(): string {
+    return this.#owner.options.transport
+  }
+
+  get openedMs(): number | undefined {
+    return this.arrival?.pending.openedMs
+  }
+
+  get certificate(): PeerCertificate | undefined {
+    return this.#certificate && { ...new X509Certificate(this.#certificate).toLegacyObject(), authorized: true }
+  }
+
+  identified(): void {
+    const pending = this.arrival?.pending
+    if (!pending) return
+    pending.identified()
+    if (pending.admitted) this.#admitted = pending.isProxied ? 'proxied' : 'direct'
+    this.arrival = undefined
+    this.wire.identified?.()
+  }
+
+  write(bytes: Bytes, written: () => void, isShared?: boolean): void {
+    this.wire.write(bytes, written, isShared)
+  }
+
+  tryWrite(bytes: Bytes, length: number): number {
+    return this.wire.tryWrite?.(bytes, length) ?? 0
+  }
+
+  pause(paused: boolean): void {
+    this.wire.pause(paused)
+  }
+
+  end(): void {
+    this.wire.end()
+  }
+
+  destroy(): void {
+    this.wire.destroy()
+  }
+
+  // ── From the layers ──
+
+  opened(wire: Wire, certificate: Bytes | undefined): void {
+    const { pending } = this.arrival!
+    this.wire = wire
+    this.#certificate = certificate
+    this.remote = pending.remote
+    pending.stopTimer()
+    if (!pending.refused) this.#broker = this.#owner.options.accept(this)
+  }
+
+  failed(failure: 'bad-tls' | 'bad-web-socket', why: string): void {
+    if (this.arrival) this.#owner.options.pending.failed(this.arrival.pending, failure, why)
+  }
+
+  checkUpgrade(request: UpgradeRequest, answer: (answer: UpgradeAnswer) => void): void {
+    const { arrival } = this
+    if (arrival && !arrival.pending.refused)
+      answer(checkUpgrade(request, arrival.pending, arrival.settings, this.#owner.options))
+  }
+
+  received(bytes: number): void {
+    this.arrival?.pending.count(bytes)
+  }
+
+  data(chunk: Bytes): void {
+    this.#broker?.data(chunk)
+    // After the event, so that the bytes of an accepted CONNECT do not count. A WebSocket counts for itself.
+    if (this.arrival !== undefined && this.arrival.layers.webSocketPath === undefined) this.received(chunk.length)
+  }
+
+  ended(): void {
+    this.#owner.afterOutput(() => this.wire.end())
+  }
+
+  closed(fault?: Error): void {
+    const { arrival, remote } = this
+    const { options } = this.#owner
+    if (arrival) options.pending.closed(arrival.pending)
+    else options.pending.left(this.#admitted && remote.slice(0, remote.lastIndexOf(':')), this.#admitted === 'proxied')
+    this.arrival = undefined
+    if (this.#broker) {
+      this.#broker.closed(fault)
+      options.closed(this)
+    }
+    this.#owner.closed()
+  }
+}

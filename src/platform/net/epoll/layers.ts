@@ -1,0 +1,43 @@
+import type { Bytes } from '../../../host.ts'
+import type { NativeContexts } from '../../tls/native-contexts.ts'
+import type { OpenSsl } from '../../tls/openssl.ts'
+import type { EpollEngine } from './engine.ts'
+import type { EpollSocket } from './epoll-socket.ts'
+import { TlsService, TlsWire } from './tls-wire.ts'
+import type { WebSocketLayer } from './websocket-layer.ts'
+import type { LayerEvents, Wire, WireEvents } from './wire.ts'
+
+/** What a listener puts on its TCP connections. It can be sent to a thread. */
+export interface LayerSettings {
+  readonly tls: NativeContexts | undefined
+  /** Path of the WebSocket URL that messages show; undefined: no WebSocket. */
+  readonly webSocketPath: string | undefined
+}
+
+/** Starts the layers of the connections of one engine. */
+export class Layers {
+  readonly #tls: TlsService | undefined
+  readonly #webSockets: WebSocketLayer | undefined
+
+  /** Without an argument, that layer cannot be used. */
+  constructor(engine: EpollEngine, openSsl: OpenSsl | undefined, webSockets: WebSocketLayer | undefined) {
+    this.#tls = openSsl && new TlsService(openSsl, engine)
+    this.#webSockets = webSockets
+  }
+
+  /** @param first bytes that were read with a PROXY header */
+  start(socket: EpollSocket, { tls, webSocketPath }: LayerSettings, events: LayerEvents, first?: Bytes): void {
+    const above = (wire: Wire, certificate?: Bytes): WireEvents => {
+      if (webSocketPath !== undefined) return this.#webSockets!.start(wire, webSocketPath, certificate, events)
+      events.opened(wire, certificate)
+      return events
+    }
+    socket.events = tls ? new TlsWire(this.#tls!, socket, tls, events, above) : above(socket)
+    if (first?.length) socket.events.data(first)
+  }
+}
+
+/** Loaded on request, because `ws` and `node:http` take memory. */
+export async function loadWebSocketLayer(): Promise<WebSocketLayer> {
+  return new (await import('./websocket-layer.ts')).WebSocketLayer()
+}

@@ -1,0 +1,211 @@
+import type { Bytes } from '../../../host.ts'
+import { chunkOf } from '../chunks.ts'
+import { forHost } from '../../tls/contexts.ts'
+import type { NativeContexts } from '../../tls/native-contexts.ts'
+import { certificateOf, type OpenSsl, type Pointer, takeError, verifyError } from '../../tls/openssl.ts'
+import { TurnQueue } from '../turn-queue.ts'
+import { type EpollEngine, readBytes } from './engine.ts'
+import type { EpollSocket } from './epoll-socket.ts'
+import type { LayerEvents, Wire, WireEvents } from './wire.ts'
+
+/** A step takes up to 2 ms with RSA-2048. */
+const handshakeStepsPerTurn = 4
+const recordBytes = 16 * 1024
+/** `SSL_ERROR_WANT_READ` */
+const wantsInput = 2
+
+/** What the TLS connections of an engine share. */
+export class TlsService {
+  readonly ssl: OpenSsl
+  readonly engine: EpollEngine
+  readonly handshakes: TurnQueue
+
+  constructor(ssl: OpenSsl, engine: EpollEngine) {
+    this.ssl = ssl
+    this.engine = engine
+    this.handshakes = new TurnQueue(engine.clock, handshakeStepsPerTurn)
+  }
+}
+
+/** A chunk can complete a record that began before it. */
+const plain = Buffer.allocUnsafeSlow(readBytes + 2 * recordBytes)
+const encrypted = Buffer.allocUnsafeSlow(readBytes + recordBytes)
+
+/**
+ * The server's side of TLS. All connections of a thread use the same two memory buffers of OpenSSL, `input` and `output`, so each
+ * method leaves both empty before it calls another layer. An idle connection has no buffers.
+ */
+export class TlsWire implements Wire, WireEvents {
+  readonly #service: TlsService
+  readonly #socket: EpollSocket
+  /** Undefined: freed. */
+  #connection: Pointer | undefined
+  /** The layer above, or the core until the handshake is complete. */
+  #events: WireEvents
+  #handshake: Handshake | undefined
+  /** Encrypted when the socket has room, so that clients share the memory of a large message. */
+  #waiting: { readonly bytes: Bytes; readonly written: () => void }[] | undefined = undefined
+  /** Writes that the socket has not completed. */
+  #unsent = 0
+
+  /** @param above starts the layer above after the handshake, and returns its events */
+  constructor(
+    service: TlsService,
+    socket: EpollSocket,
+    contexts: NativeContexts,
+    events: LayerEvents,
+    above: Handshake['above'],
+  ) {
+    this.#service = service
+    this.#socket = socket
+    this.#events = events
+    this.#handshake = { contexts, events, above, chunks: [], isPaused: false }
+    this.#connection = service.ssl.accept(contexts.main, contexts.hosts.size > 0)
+  }
+
+  // ── From the socket ──
+
+  data(chunk: Bytes): void {
+    const handshake = this.#handshake
+    if (!handshake) return this.#receive(chunk)
+    if (handshake.chunks.push(chunk) === 1) this.#service.handshakes.add(() => this.#step(handshake))
+    else this.#socket.pause((handshake.isPaused = true))
+  }
+
+  ended(): void {
+    // The client may have sent its last handshake message, its packets and the end together.
+    if (this.#handshake) this.#step(this.#handshake)
+    if (this.#handshake) this.destroy()
+    else this.#events.ended()
+  }
+
+  closed(fault?: Error): void {
+    if (this.#connection) this.#handshake?.events.failed('bad-tls', fault?.message ?? 'socket hang up')
+    this.#free()
+    this.#events.closed(fault)
+  }
+
+  #step(handshake: Handshake): void {
+    if (handshake.isPaused) this.#socket.pause((handshake.isPaused = false))
+    for (const chunk of handshake.chunks.splice(0)) this.#receive(chunk)
+  }
+
+  #receive(chunk: Bytes): void {
+    const connection = this.#connection
+    if (!connection) return
+    const { ssl } = this.#service
+    const handshake = this.#handshake
+    if (handshake) ssl.chooseContext = (host) => forHost(handshake.contexts.hosts, host)
+    ssl.clearErrors()
+    ssl.bioWrite(ssl.input, chunk, chunk.length)
+    let length = 0
+    let read: number
+    do {
+      read = ssl.read(connection, length === 0 ? plain : plain.subarray(length), recordBytes)
+      if (read > 0) length += read
+    } while (read > 0 && ssl.bioPending(ssl.input) > 0)
+    const isOver = read <= 0 && ssl.errorOf(connection, read) !== wantsInput
+    const why = isOver ? takeError(ssl) : undefined
+    if (read <= 0) ssl.discardInput()
+    // Each request for a renegotiation is answered, so a peer that does not read could fill the memory.
+    const isFlood = this.#unsent > 0 && !handshake && ssl.bioPending(ssl.output) > 0
+    this.#flush()
+    if (handshake && ssl.isEstablished(connection)) {
+      this.#handshake = undefined
+      this.#events = handshake.above(this, certificateOf(ssl, connection))
+    }
+    if (length > 0 && this.#connection) this.#events.data(chunkOf(plain, 0, length))
+    if (isFlood) this.destroy()
+    else if (isOver && this.#connection) this.#over(why)
+  }
+
+  /** @param why undefined: the peer has closed TLS in order */
+  #over(why: string | undefined): void {
+    if (!this.#handshake && why === undefined) return this.#events.ended()
+    const reason = verifyError(this.#service.ssl, this.#connection!) ?? why ?? 'socket hang up'
+    this.#handshake?.events.failed('bad-tls', reason)
+    this.#free()
+    // A peer whose handshake has failed should get the alert, which a reset could drop.
+    if (this.#handshake) this.#socket.end()
+    else this.#socket.destroy(new Error(`TLS: ${reason}`))
+  }
+
+  // ── To the socket ──
+
+  tryWrite(bytes: Bytes, length: number): number {
+    if (this.#unsent > 0 || !this.#connection) return 0
+    this.#encrypt(bytes, length)
+    return length
+  }
+
+  write(bytes: Bytes, written: () => void): void {
+    if (this.#unsent > 0 && this.#connection) return void (this.#waiting ??= []).push({ bytes, written })
+    this.#encrypt(bytes, bytes.length)
+    this.#service.engine.confirm(written)
+  }
+
+  pause(paused: boolean): void {
+    this.#socket.pause(paused)
+  }
+
+  end(): void {
+    if (!this.#connection) return
+    for (const { bytes } of this.#waiting ?? []) this.#encrypt(bytes, bytes.length)
+    if (this.#connection && this.#service.ssl.shutdown(this.#connection) < 0) takeError(this.#service.ssl)
+    this.#flush()
+    this.#free()
+    this.#socket.end()
+  }
+
+  destroy(): void {
+    // A handshake keeps its state, so that `closed` reports it as failed.
+    if (!this.#handshake) this.#free()
+    this.#socket.destroy()
+  }
+
+  #encrypt(bytes: Bytes, length: number): void {
+    if (!this.#connection || length === 0) return
+    const { ssl } = this.#service
+    const hasFailed = ssl.write(this.#connection, bytes, length) <= 0
+    this.#flush()
+    if (hasFailed) this.#over(takeError(ssl) ?? 'cannot encrypt')
+  }
+
+  #flush(): void {
+    const { ssl } = this.#service
+    for (let length = encrypted.length; length === encrypted.length;) {
+      length = ssl.bioRead(ssl.output, encrypted, encrypted.length)
+      if (length <= 0) return
+      const sent = this.#socket.tryWrite(encrypted, length)
+      if (sent < length) this.#writeLater(chunkOf(encrypted, sent, length))
+    }
+  }
+
+  #writeLater(bytes: Bytes): void {
+    this.#unsent++
+    this.#socket.write(bytes, () => {
+      this.#unsent--
+      while (this.#unsent === 0 && this.#waiting) {
+        const next = this.#waiting.shift()
+        if (next) this.write(next.bytes, next.written)
+        else this.#waiting = undefined
+      }
+    })
+  }
+
+  #free(): void {
+    if (this.#connection) this.#service.ssl.free(this.#connection)
+    this.#connection = undefined
+    for (const { written } of this.#waiting ?? []) this.#service.engine.confirm(written)
+    this.#waiting = undefined
+  }
+}
+
+interface Handshake {
+  readonly contexts: NativeContexts
+  readonly events: LayerEvents
+  readonly above: (wire: Wire, certificate: Bytes | undefined) => WireEvents
+  /** Received, and waiting for their turn. */
+  readonly chunks: Bytes[]
+  isPaused: boolean
+}

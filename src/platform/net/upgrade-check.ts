@@ -1,0 +1,33 @@
+import type { ListenOptions, ListenSettings } from './listen-options.ts'
+import type { PendingConnection } from './pending-connections.ts'
+
+/** The parts of a WebSocket request that the settings of a listener apply to. */
+export interface UpgradeRequest {
+  readonly path: string
+  readonly origin: string | undefined
+  readonly host: string | undefined
+  readonly forwardedFor: string | undefined
+}
+
+/** A refusal, or the size of the largest message of the accepted connection. */
+export type UpgradeAnswer = { readonly status: number; readonly why: string } | { readonly messageBytes: number }
+
+export function checkUpgrade(
+  { path, origin, host, forwardedFor }: UpgradeRequest,
+  connection: PendingConnection | undefined,
+  { onlyPath, isOriginAllowed, proxies }: ListenSettings,
+  { pending, messageBytes }: ListenOptions,
+): UpgradeAnswer {
+  if (onlyPath !== undefined && path !== onlyPath)
+    return { status: 404, why: `no WebSocket at ${path}; use ${onlyPath}` }
+  if (origin !== undefined && !isOriginAllowed(origin, host))
+    return { status: 403, why: `pages of ${origin} may not connect: origins does not list it` }
+  if (connection?.needsForwardedFor) {
+    const source = proxies.forwardedFor(forwardedFor)
+    if (!source)
+      return { status: 400, why: 'the proxy must send the address of the client: PROXY header or X-Forwarded-For' }
+    connection.setProxiedSource(source)
+    if (!pending.admit(connection)) return { status: 429, why: 'too many connections' }
+  }
+  return { messageBytes: messageBytes() }
+}

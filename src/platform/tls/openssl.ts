@@ -1,0 +1,131 @@
+import type { Bytes } from '../../host.ts'
+
+// The OpenSSL that Node.js contains and exports for add-ons. Only its public interface is used.
+
+/** The address of an object of OpenSSL. */
+export type Pointer = bigint
+
+/** The functions for connections. Each thread has its own instance. */
+export interface OpenSsl {
+  /** Declares another function by its C prototype. */
+  readonly declare: <Result = number>(prototype: string) => (...args: unknown[]) => Result
+  /** Memory buffers with the encrypted bytes of all connections. */
+  readonly input: Pointer
+  readonly output: Pointer
+  /** Called during a handshake with the host name that the client asks for. Undefined: the connection keeps its context. */
+  chooseContext: (host: string) => Pointer | undefined
+  /** Creates the server's side of a connection. */
+  readonly accept: (context: Pointer, callsChooseContext: boolean) => Pointer
+  readonly free: (connection: Pointer) => void
+  readonly read: (connection: Pointer, into: Bytes, most: number) => number
+  readonly write: (connection: Pointer, from: Bytes, length: number) => number
+  /** Why `read` has returned `result`. It needs an empty list of errors before that call. */
+  readonly errorOf: (connection: Pointer, result: number) => number
+  readonly clearErrors: () => void
+  readonly isEstablished: (connection: Pointer) => number
+  readonly shutdown: (connection: Pointer) => number
+  readonly bioRead: (bio: Pointer, into: Bytes, most: number) => number
+  readonly bioWrite: (bio: Pointer, from: Bytes, length: number) => number
+  readonly bioPending: (bio: Pointer) => number
+  readonly discardInput: () => void
+}
+
+const bioReset = 1
+
+let loaded: Promise<OpenSsl | undefined> | undefined
+
+/** Undefined: koffi cannot be loaded, or this build of Node.js does not export OpenSSL 3. */
+export function loadOpenSsl(): Promise<OpenSsl | undefined> {
+  return (loaded ??= load().catch(() => undefined))
+}
+
+async function load(): Promise<OpenSsl | undefined> {
+  if (!process.versions.openssl.startsWith('3.')) return undefined
+  const { default: koffi } = await import('koffi')
+  const library = koffi.load(null)
+  const declared = new Map<string, (...args: unknown[]) => unknown>()
+  const declare = <Result = number>(prototype: string): ((...args: unknown[]) => Result) => {
+    if (!declared.has(prototype)) declared.set(prototype, library.func(prototype))
+    return declared.get(prototype) as (...args: unknown[]) => Result
+  }
+  const newBuffer = (): Pointer => declare<Pointer>('void* BIO_new(void*)')(declare('void* BIO_s_mem()')())
+  const chooseCertificate = koffi.register(
+    (connection: Pointer): number => {
+      const host = declare<string | null>('const char* SSL_get_servername(void*, int)')(connection, 0)
+      const context = host === null ? undefined : ssl.chooseContext(host)
+      if (context) declare('void* SSL_set_SSL_CTX(void*, void*)')(connection, context)
+      return 1
+    },
+    koffi.pointer(koffi.proto('int', ['void*', 'void*'])),
+  )
+  const ssl: OpenSsl = {
+    declare,
+    input: newBuffer(),
+    output: newBuffer(),
+    chooseContext: () => undefined,
+    accept(context, callsChooseContext) {
+      const connection = declare<Pointer>('void* SSL_new(void*)')(context)
+      // The connection takes one reference to each.
+      for (const bio of [ssl.input, ssl.output]) declare('int BIO_up_ref(void*)')(bio)
+      declare('void SSL_set_bio(void*, void*, void*)')(connection, ssl.input, ssl.output)
+      if (callsChooseContext) declare('void SSL_set_cert_cb(void*, void*, void*)')(connection, chooseCertificate, null)
+      declare('void SSL_set_accept_state(void*)')(connection)
+      return connection
+    },
+    free: declare('void SSL_free(void*)'),
+    read: declare('int SSL_read(void*, void*, int)'),
+    write: declare('int SSL_write(void*, void*, int)'),
+    errorOf: declare('int SSL_get_error(void*, int)'),
+    clearErrors: declare('void ERR_clear_error()'),
+    isEstablished: declare('int SSL_is_init_finished(void*)'),
+    shutdown: declare('int SSL_shutdown(void*)'),
+    bioRead: declare('int BIO_read(void*, void*, int)'),
+    bioWrite: declare('int BIO_write(void*, void*, int)'),
+    bioPending: declare('size_t BIO_ctrl_pending(void*)'),
+    discardInput: () => void declare('long BIO_ctrl(void*, int, long, void*)')(ssl.input, bioReset, 0, null),
+  }
+  return ssl
+}
+
+/** The reason of the first error; undefined without one. Empties the thread's list of errors, which Node.js uses too. */
+export function takeError({ declare, clearErrors }: OpenSsl): string | undefined {
+  const code = declare('unsigned long ERR_peek_error()')()
+  if (code === 0) return undefined
+  clearErrors()
+  return declare<string | null>('const char* ERR_reason_error_string(unsigned long)')(code) ?? `error ${code}`
+}
+
+/** The common results of a verification, by the names that Node.js gives them. */
+const verifyErrors: Readonly<Partial<Record<number, string>>> = {
+  3: 'UNABLE_TO_GET_CRL',
+  7: 'CERT_SIGNATURE_FAILURE',
+  9: 'CERT_NOT_YET_VALID',
+  10: 'CERT_HAS_EXPIRED',
+  12: 'CRL_HAS_EXPIRED',
+  18: 'DEPTH_ZERO_SELF_SIGNED_CERT',
+  19: 'SELF_SIGNED_CERT_IN_CHAIN',
+  // Node.js goes on after an unknown issuer, and reports the error that follows.
+  20: 'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  23: 'CERT_REVOKED',
+  26: 'INVALID_PURPOSE',
+}
+
+/** Why the peer's certificate was rejected; undefined: it was not. */
+export function verifyError({ declare }: OpenSsl, connection: Pointer): string | undefined {
+  const result = declare('long SSL_get_verify_result(void*)')(connection)
+  if (result === 0) return undefined
+  return verifyErrors[result] ?? declare<string>('const char* X509_verify_cert_error_string(long)')(result)
+}
+
+/** The peer's certificate as DER; undefined without one. */
+export function certificateOf(
+  { declare, output, bioPending, bioRead }: OpenSsl,
+  connection: Pointer,
+): Bytes | undefined {
+  const certificate = declare<Pointer | null>('void* SSL_get0_peer_certificate(void*)')(connection)
+  if (certificate === null) return undefined
+  declare('int i2d_X509_bio(void*, void*)')(output, certificate)
+  const der = Buffer.allocUnsafeSlow(bioPending(output))
+  bioRead(output, der, der.length)
+  return der
+}

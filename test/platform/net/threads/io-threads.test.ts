@@ -1,0 +1,113 @@
+import { once } from 'node:events'
+import { readdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { availableProcessors } from '../../../../src/platform/control-groups.ts'
+import type { ClientStream } from '../../../../src/platform/net/epoll/client-stream.ts'
+import { loadSystemCalls } from '../../../../src/platform/net/epoll/system-calls.ts'
+import { RingWriter } from '../../../../src/platform/net/threads/ring.ts'
+import { Client } from '../../../clients/kit.ts'
+import { Authority } from '../../../support/authority.ts'
+import { startBroker, temporaryFolder } from '../../../support/broker.ts'
+import { greeted, transports } from '../kit.ts'
+import { listen, readAll, textOf } from '../listen-kit.ts'
+
+const hasThreads = (await loadSystemCalls()) !== undefined && process.env['GODWIT_SOCKET_ENGINE'] !== 'node'
+
+function errorLog() {
+  const errors: string[] = []
+  const error = (fields: object, message: string) =>
+    void errors.push(`${message}: ${String((fields as { err: Error }).err)}`)
+  return { errors, log: { debug() {}, info() {}, warn() {}, error } }
+}
+
+/** The bytes that the core has put into rings since the call. */
+function bytesToThreads(): () => number {
+  const put = vi.spyOn(RingWriter.prototype, 'put')
+  onTestFinished(() => put.mockRestore())
+  return () => put.mock.calls.reduce((sum, call, at) => sum + (put.mock.results[at]!.value ? call[5] - call[4] : 0), 0)
+}
+
+describe.runIf(hasThreads)('I/O threads', () => {
+  test('with auto, they start when 64 connections are open', async () => {
+    const { pair, threads } = await listen({ threads: 'auto' })
+    for (let count = 0; count < 63; count++) await pair()
+    expect(threads.running).toBe(0)
+    await pair()
+    const [, { stream, chunks }] = await pair('text')
+    const processors = availableProcessors()
+    expect(threads.running).toBe(processors < 2 ? 0 : Math.min(processors, 8))
+    expect((stream as ClientStream).wire.constructor.name).toBe(processors < 2 ? 'EpollSocket' : 'ThreadWire')
+    await expect.poll(() => textOf(chunks)).toBe('text')
+  })
+
+  test.each(['throws', 'is terminated'])('one that %s closes only its connections, and is replaced', async (how) => {
+    const { errors, log } = errorLog()
+    const { pair, threads } = await listen({ threads: 2, log })
+    const [[lost, ofFailed], [kept, ofOther]] = [await pair(), await pair()]
+    const failing = threads.next()!
+    const written = new Promise<void>((resolve) => ofFailed.stream.write(Buffer.alloc(30_000_000), resolve))
+    // Kind 1 announces a message that the port does not have.
+    if (how === 'throws') failing.send(1, 0, 0)
+    else await failing.worker.terminate()
+    expect(await ofFailed.closed).toBeInstanceOf(Error)
+    await Promise.all([written, once(lost.resume(), 'end')])
+    expect(errors).toEqual([expect.stringContaining('an I/O thread has failed')])
+    kept.write('still')
+    await expect.poll(() => textOf(ofOther.chunks)).toBe('still')
+    const [, { chunks }] = await pair('new')
+    await expect.poll(() => [textOf(chunks), threads.running]).toEqual(['new', 2])
+  })
+
+  test('the core serves the clients when no thread can start', async () => {
+    const script = join(temporaryFolder(), 'thread.mjs')
+    writeFileSync(script, 'throw new Error("broken")')
+    const { errors, log } = errorLog()
+    const { pair, threads } = await listen({ threads: 2, log, script: pathToFileURL(script) })
+    for (const text of ['first', 'second']) {
+      const [, { chunks }] = await pair(text)
+      await expect.poll(() => textOf(chunks)).toBe(text)
+    }
+    expect([threads.running, errors]).toEqual([0, [expect.stringMatching(/could not start.*broken/)]])
+  })
+
+  test('a large message for many clients crosses once for each thread', async () => {
+    const broker = await startBroker({ config: { threads: 2 } })
+    const clients = await Promise.all(Array.from({ length: 20 }, () => Client.join(broker, 5)))
+    await Promise.all(clients.map(({ mqtt }) => mqtt.subscribeAsync('firmware', { qos: 1 })))
+    const payloads = clients.map(
+      ({ mqtt }) => new Promise<Buffer>((resolve) => mqtt.once('message', (_, got) => resolve(got))),
+    )
+    const payload = Buffer.alloc(200_000, 'firmware')
+    const crossed = bytesToThreads()
+    await clients[0]!.mqtt.publishAsync('firmware', payload, { qos: 1 })
+    expect((await Promise.all(payloads)).every((got) => got.equals(payload))).toBe(true)
+    expect(Math.floor(crossed() / payload.length)).toBe(2)
+  })
+
+  test('takes a bounded amount without a confirmation, and confirms only what the kernel has', async () => {
+    const [socket, { stream }] = await (await listen({ threads: 1 })).pair()
+    let taken = 0
+    while (stream.tryWrite!(Buffer.alloc(100, 'a'), 100) > 0) taken += 100
+    expect(taken).toBe(16_300)
+    const order: string[] = []
+    stream.write(Buffer.alloc(30_000_000, 'b'), () => void (order.push('written'), stream.end()))
+    await once(socket, 'readable')
+    order.push('reading')
+    expect([(await readAll(socket)).length, order]).toEqual([30_016_300, ['reading', 'written']])
+  })
+
+  test('serves all transports, and leaves no descriptor open', async () => {
+    const keyPair = await (await Authority.make('ours')).issue('CN=server')
+    const descriptors = async (): Promise<number> => {
+      const broker = await startBroker({ tls: { ...keyPair, requestCert: false }, config: { threads: 2 } })
+      for (const transport of transports) (await greeted(broker, transport))!()
+      await broker.node.close()
+      return readdirSync('/proc/self/fd').length
+    }
+    // The first broker also opens those that the process keeps.
+    const first = await descriptors()
+    expect(await descriptors()).toBeLessThanOrEqual(first)
+  })
+})
