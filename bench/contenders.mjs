@@ -12,7 +12,7 @@ const both = ['memory', 'disk']
 /**
  * @param main godwit's dist/main.js
  * @param others other builds of godwit, each as `godwit@` and the path of its main.js
- * @returns name → { command({ port, anotherPort, folder, group }), groups: scenario groups that it runs in,
+ * @returns name → { command({ port, anotherPort, folder, group, tls }), groups: scenario groups that it runs in,
  *   lacks: missing features that scenarios may need, syncs: whether it acknowledges only after fsync, missing: why it cannot run }
  */
 export function contenders(main, others = []) {
@@ -51,12 +51,13 @@ const unlimited = { queueMessages: 1e9, queueBytes: 2 ** 40, queueBytesTotal: 2 
 
 /** @param config more configuration for the disk scenarios */
 export function godwit(main, config = {}) {
-  const command = ({ port, folder, group }) => {
-    const start = node(main, 'start', '--listen', `tcp://127.0.0.1:${port}`, '--log-level', 'warn')
-    start.push('--data', path.join(folder, 'data'))
-    if (group !== 'disk') return start
+  const command = ({ port, folder, group, tls }) => {
+    const start = node(main, 'start', '--log-level', 'warn', '--data', path.join(folder, 'data'))
+    if (!tls) start.push('--listen', `tcp://127.0.0.1:${port}`)
+    if (group !== 'disk' && !tls) return start
     const file = path.join(folder, 'godwit.yaml')
-    writeFileSync(file, JSON.stringify({ limits: unlimited, ...config }))
+    const listeners = [{ url: `tls://127.0.0.1:${port}`, tls }]
+    writeFileSync(file, JSON.stringify(tls ? { listeners } : { limits: unlimited, ...config }))
     return [...start, '--config', file]
   }
   return { command, groups: both, lacks: [], syncs: true }
@@ -64,7 +65,7 @@ export function godwit(main, config = {}) {
 
 // Without limits on in-flight and queued messages, because dropped messages would distort the rates.
 function mosquitto(persistent) {
-  return ({ port, folder }) => {
+  return ({ port, folder, tls }) => {
     const file = path.join(folder, 'mosquitto.conf')
     const lines = [
       `listener ${port} 127.0.0.1`,
@@ -74,9 +75,10 @@ function mosquitto(persistent) {
       `persistence ${persistent}`,
       'log_type none',
     ]
+    if (tls) lines.push(`certfile ${tls.cert}`, `keyfile ${tls.key}`)
     if (persistent) lines.push(`persistence_location ${folder}/`)
-    // When started by root, Mosquitto changes to a user without write access to the folder.
-    if (persistent && process.getuid?.() === 0) lines.push('user root')
+    // When started by root, Mosquitto changes to a user without access to the folder.
+    if ((persistent || tls) && process.getuid?.() === 0) lines.push('user root')
     writeFileSync(file, `${lines.join('\n')}\n`)
     return ['mosquitto', '-c', file]
   }

@@ -2,24 +2,31 @@
 //
 //   npm run bench:fleet -- [--rounds N] [--only scenario,…] [--contenders godwit,godwit-node,mosquitto,godwit@PATH]
 //
-// Needs Linux and a C compiler for the generator, mqload.c. `godwit-node` is godwit with the sockets of Node.js. Each run has a new
-// broker on core 0 and the generator on core 1; the figures are medians. The exit code is 1 when godwit lost a message.
+// Needs Linux, a C compiler and the headers of OpenSSL (Debian: gcc, libssl-dev) for the generator, mqload.c. Each run has a new broker
+// on core 0 and the generator on core 1; the figures are medians. The exit code is 1 when godwit lost a message. Other contenders:
+//
+//   godwit-node     with the sockets of Node.js
+//   godwit-thread   with one I/O thread, on the same core. "core µs" is then the CPU time of the core's thread alone.
+//   godwit-cores    with all cores, which it shares with the generator
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { generate } from 'selfsigned'
 import { contenders } from './contenders.mjs'
 import { freePorts, memoryOf, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
 
 /** Arguments of mqload. All have QoS 1. */
 const scenarios = {
-  pairs: '-m p2p -P 4000 -S 4000 -w 1 -n 160000',
-  'pairs-synced': '-m p2p -P 4000 -S 4000 -w 1 -c 0 -n 160000',
+  pairs: '-m p2p -P 4000 -S 4000 -w 1 -n 320000',
+  'pairs-synced': '-m p2p -P 4000 -S 4000 -w 1 -c 0 -n 320000',
   'pairs-10k/s': '-m p2p -P 4000 -S 4000 -r 10000 -d 5',
   'fan-in': '-m shared -P 8000 -S 20 -w 1 -n 240000',
   'fan-out': '-m fanout -P 1 -S 8000 -w 1 -n 25',
   connect: '-i 15000 -K 1',
+  'pairs-tls': '-L -m p2p -P 1000 -S 1000 -w 1 -n 160000',
+  'connect-tls': '-L -i 3000',
   // The basic scenarios of the Open MQTT Benchmark Suite, for 5 s: one message of 16 bytes a second from each publisher.
   'open-connect': '-i 10000 -K 1',
   'open-fan-out': '-m fanout -P 1 -S 1000 -s 16 -r 1 -d 5',
@@ -34,25 +41,36 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     only: { type: 'string', default: Object.keys(scenarios).join() },
+    main: { type: 'string', default: fileURLToPath(new URL('../dist/main.js', import.meta.url)) },
     contenders: { type: 'string', default: 'godwit,godwit-node,mosquitto' },
   },
 })
 const [ids, names, rounds] = [values.only.split(','), values.contenders.split(','), Number(values.rounds)]
-const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
 const brokers = contenders(
-  main,
+  values.main,
   names.filter((name) => name.startsWith('godwit@')),
 )
 brokers.set('godwit-node', { ...brokers.get('godwit'), env: { GODWIT_SOCKET_ENGINE: 'node' } })
+brokers.set('godwit-thread', { ...brokers.get('godwit'), env: { GODWIT_THREADS: '1' } })
+brokers.set('godwit-cores', { ...brokers.get('godwit'), isUnpinned: true })
 if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a whole number, 1 or more')
 for (const id of ids) if (!Object.hasOwn(scenarios, id)) throw new Error(`--only: there is no scenario ${id}`)
 for (const name of names) if (!brokers.has(name)) throw new Error(`--contenders: there is no broker ${name}`)
 for (const name of names) if (brokers.get(name).missing) console.error(brokers.get(name).missing)
 
 const mqload = path.join(temporaryFolder(), 'mqload')
-execFileSync('cc', ['-O2', '-w', '-o', mqload, fileURLToPath(new URL('mqload.c', import.meta.url))])
+execFileSync('cc', [
+  '-O2',
+  '-w',
+  '-o',
+  mqload,
+  fileURLToPath(new URL('mqload.c', import.meta.url)),
+  '-lssl',
+  '-lcrypto',
+])
+const keyPair = await createKeyPair()
 
-printRow('scenario', 'broker', ['per second', 'user µs', 'system µs', 'p50 µs', 'p99 µs', 'peak MB', 'lost'])
+printRow('scenario', 'broker', ['per second', 'user µs', 'system µs', 'core µs', 'p50 µs', 'p99 µs', 'peak MB', 'lost'])
 for (const id of ids) {
   const runs = new Map()
   const canRun = ({ missing, syncs }) => !missing && (syncs || id !== 'pairs-synced')
@@ -67,14 +85,15 @@ for (const id of ids) {
   }
 }
 
-async function measure({ command, env }, scenario) {
+async function measure({ command, env, isUnpinned }, scenario) {
   const [port, anotherPort] = await freePorts(2)
   const folder = temporaryFolder()
-  const start = command({ port, anotherPort, folder, group: 'memory' })
-  const server = await startServer(0, start, port, folder, undefined, env)
-  await load(port, warmUp)
-  const before = cpuTicks(server.pid)
-  const result = await load(port, scenario)
+  const isTls = scenario.startsWith('-L')
+  const start = command({ port, anotherPort, folder, group: 'memory', tls: isTls ? keyPair : undefined })
+  const server = await startServer(isUnpinned ? undefined : 0, start, port, folder, undefined, env)
+  await load(port, isTls ? `-L ${warmUp}` : warmUp)
+  let before = cpuTicks(server.pid)
+  const result = await load(port, scenario, () => (before = cpuTicks(server.pid)))
   const count = result.got ?? result.connected
   const cpuUs = cpuTicks(server.pid).map((ticks, at) => ((ticks - before[at]) * tickUs) / count)
   const peakMb = memoryOf(server.pid).peakBytes / 2 ** 20
@@ -85,15 +104,29 @@ async function measure({ command, env }, scenario) {
   return { figures: [rate, ...cpuUs, result.p50_us ?? 0, result.p99_us ?? 0, peakMb], lost }
 }
 
-async function load(port, scenario) {
-  const { stdout, stderr } = await runToEnd(1, [mqload, '-j', '-p', `${port}`, '-q', '1', ...scenario.split(' ')], 120)
+/** @param publishing called when the clients are connected and begin to publish */
+async function load(port, scenario, publishing) {
+  const command = [mqload, '-j', '-p', `${port}`, '-q', '1', ...scenario.split(' ')]
+  const onOutput = (text) => String(text).includes('publishing') && publishing?.()
+  const { stdout, stderr } = await runToEnd(1, command, 120, {}, onOutput)
   if (stdout === '') throw new Error(`mqload has failed: ${stderr}`)
   return JSON.parse(stdout)
 }
 
-/** User and system time. */
+/** User and system time of the process, and the total of its main thread. */
 function cpuTicks(pid) {
-  return readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ').slice(11, 13).map(Number)
+  const ticksIn = (file) => readFileSync(file, 'utf8').split(') ').at(-1).split(' ').slice(11, 13).map(Number)
+  const [user, system] = ticksIn(`/proc/${pid}/task/${pid}/stat`)
+  return [...ticksIn(`/proc/${pid}/stat`), user + system]
+}
+
+async function createKeyPair() {
+  const pems = await generate([{ name: 'commonName', value: 'localhost' }], { keySize: 2048, algorithm: 'sha256' })
+  const folder = temporaryFolder()
+  const files = { cert: path.join(folder, 'cert.pem'), key: path.join(folder, 'key.pem') }
+  writeFileSync(files.cert, pems.cert)
+  writeFileSync(files.key, pems.private)
+  return files
 }
 
 function median(numbers) {
@@ -101,5 +134,5 @@ function median(numbers) {
 }
 
 function printRow(scenario, broker, cells) {
-  console.log(scenario.padEnd(14) + broker.padEnd(13) + cells.map((cell) => String(cell).padStart(11)).join(''))
+  console.log(scenario.padEnd(14) + broker.padEnd(15) + cells.map((cell) => String(cell).padStart(11)).join(''))
 }

@@ -62,13 +62,14 @@ export async function startServer(core, command, port, folder, atMostMs = longes
 }
 
 /** Runs a program until it exits, but kills it after `seconds`. @returns its exit code (or signal) and its output */
-export async function runToEnd(core, command, seconds, env = {}) {
+export async function runToEnd(core, command, seconds, env = {}, onOutput = () => {}) {
   const { child, ended } = launch(core, command, {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, ...env },
   })
   const written = { stdout: '', stderr: '' }
   for (const name of ['stdout', 'stderr']) child[name].on('data', (text) => (written[name] += text))
+  for (const name of ['stdout', 'stderr']) child[name].on('data', onOutput)
   const timer = setTimeout(() => child.kill('SIGKILL'), seconds * 1000)
   const code = await ended
   clearTimeout(timer)

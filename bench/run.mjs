@@ -3,6 +3,7 @@
 //   npm run bench -- [--quick] [--rounds N] [--only scenario,…] [--contenders a,b] [--generator mqload=PATH] [--main PATH]
 //                    [--baseline FILE]
 //
+// The fleet scenarios (fleet.mjs) run first, unless `--only` leaves out `fleet`.
 // `--only memory` and `--only disk` select a whole group of scenarios. Data is written to the temporary folder of the system
 // (TMPDIR), which should be on a disk. To compare with another build of godwit, use `--contenders godwit,godwit@PATH`, where PATH
 // is its dist/main.js. `--baseline` compares with a file in bench/results.
@@ -30,6 +31,7 @@ const normal = { seconds: 1.5, warmupSeconds: 0.5, probe: 20_000, rounds: 3 }
 const quick = { seconds: 0.5, warmupSeconds: 0.25, probe: 10_000, rounds: 1 }
 /** Measures the subscription tree without a broker, in separate programs (routing*.mjs). */
 const subscriptions = 'subscriptions'
+const fleet = 'fleet'
 const groups = ['memory', 'disk', 'queues']
 const scenarios = [...mqttScenarios, ...queueScenarios]
 /** The `type` that statfs returns for tmpfs. */
@@ -67,6 +69,8 @@ note(`load generator: ${generatorName}, ${pace.rounds} round${pace.rounds === 1 
 if (!canPin) note('processes are not pinned to cores, which needs taskset and two cores: the figures vary more')
 
 if (options.quick) note('--quick: the loads are smaller than the titles say')
+
+const fleetLines = ids.includes(fleet) ? await measureFleet() : undefined
 
 const wanted = scenarios.filter(({ id }) => ids.includes(id)).map((scenario) => sized(scenario))
 if (wanted.some(({ group }) => group !== 'memory') && statfsSync(os.tmpdir()).type === tmpfs)
@@ -126,6 +130,18 @@ function sized(scenario) {
   return options.quick ? { ...scenario, load: { ...scenario.load, ...scenario.quick } } : scenario
 }
 
+async function measureFleet() {
+  const compared = chosen.filter((name) => name.startsWith('godwit') || name === 'mosquitto')
+  if (compared.length === 0) return undefined
+  const command = [process.execPath, `${root}bench/fleet.mjs`, '--rounds', `${pace.rounds}`, '--main', options.main]
+  command.push('--contenders', compared.join(), ...(options.quick ? ['--only', 'pairs,pairs-tls'] : []))
+  process.stdout.write('fleet\n')
+  const { code, stdout } = await runToEnd(undefined, command, 3600, {}, (text) => process.stdout.write(text))
+  process.stdout.write('\n')
+  if (code !== 0) process.exitCode = 1
+  return stdout.trim().split('\n')
+}
+
 async function measureSubscriptions() {
   const folder = fileURLToPath(new URL('.', import.meta.url))
   const results = {}
@@ -143,7 +159,11 @@ function save() {
   mkdirSync(folder, { recursive: true })
   const file = `${folder}${machine.date.replaceAll(':', '-').slice(0, 19)}.json`
   const settings = { generator: generatorName, rounds: pace.rounds, seconds: pace.seconds, contenders: names }
-  const text = JSON.stringify({ schemaVersion: 1, machine, settings, rows, faults, runs, routing }, undefined, 2)
+  const text = JSON.stringify(
+    { schemaVersion: 1, machine, settings, rows, faults, runs, routing, fleet: fleetLines },
+    undefined,
+    2,
+  )
   writeFileSync(file, `${text}\n`)
   note(`saved ${file}`)
 }
@@ -178,9 +198,9 @@ function readOptions() {
 
 function pickScenarios(given) {
   const known = scenarios.map(({ id }) => id)
-  if (given === undefined) return mqttScenarios.map(({ id }) => id)
-  const named = pick('--only', given, [...groups, ...known, subscriptions])
-  return [...known, subscriptions].filter(
+  if (given === undefined) return [fleet, ...mqttScenarios.map(({ id }) => id)]
+  const named = pick('--only', given, [fleet, ...groups, ...known, subscriptions])
+  return [fleet, ...known, subscriptions].filter(
     (id) => named.includes(id) || named.includes(scenarios.find((scenario) => scenario.id === id)?.group),
   )
 }
