@@ -22,11 +22,14 @@ const scenarios = {
   pairs: '-m p2p -P 4000 -S 4000 -w 1 -n 320000',
   'pairs-synced': '-m p2p -P 4000 -S 4000 -w 1 -c 0 -n 320000',
   'pairs-10k/s': '-m p2p -P 4000 -S 4000 -r 10000 -d 5',
+  'steady-10k/s': '-m p2p -P 4000 -S 4000 -r 10000 -d 8 -U 3',
   'fan-in': '-m shared -P 8000 -S 20 -w 1 -n 240000',
   'fan-out': '-m fanout -P 1 -S 8000 -w 1 -n 25',
   connect: '-i 15000 -K 1',
   'pairs-tls': '-L -m p2p -P 1000 -S 1000 -w 1 -n 160000',
   'connect-tls': '-L -i 3000',
+  // Only the server's first answer, with key exchange and signature, so that the generator leaves both cores to the broker.
+  'tls-hello': '-L -E -i 4000',
   // The basic scenarios of the Open MQTT Benchmark Suite, for 5 s: one message of 16 bytes a second from each publisher.
   'open-connect': '-i 10000 -K 1',
   'open-fan-out': '-m fanout -P 1 -S 1000 -s 16 -r 1 -d 5',

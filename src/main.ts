@@ -18,7 +18,10 @@ if (process.pid === 1)
 // Keeps V8's young generation small: collections pause for 0.3 ms instead of 1.5 ms, which would show in the 99th percentile of
 // the latency, and it fits the CPU cache (10% more throughput). Must be set first, because V8 does not shrink it under load;
 // a start lets it grow temporarily while it reads its state.
-setFlagsFromString('--semi-space-growth-factor=1')
+const keepYoungGenerationSmall = (): void => setFlagsFromString('--semi-space-growth-factor=1')
+keepYoungGenerationSmall()
+// V8 resets this flag when it creates the heap of a thread.
+process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall))
 // The clock is read for each packet, and the global is a getter that looks up its module each time.
 Object.defineProperty(globalThis, 'performance', { value: performance, writable: true, configurable: true })
 if (process.argv[2] === 'start') {

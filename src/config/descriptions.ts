@@ -7,8 +7,10 @@ import type { StoreConfig } from './store.ts'
 export const limitTexts: Record<keyof Limits, string> = {
   packetBytes: 'Largest packet that a client may send. MQTT 5 clients are told this limit.',
   packetBytesBeforeConnect: 'Largest packet that a client may send before its CONNECT has been accepted.',
-  bytesBeforeConnectTotal: 'Most memory that all connections together may take up before CONNECT.',
-  connectSeconds: 'Time for the PROXY header, TLS, WebSocket and CONNECT together.',
+  bytesBeforeConnectTotal:
+    'Most memory that all connections together may take up before CONNECT. Log-ins that wait for their password check may use as much again.',
+  connectSeconds:
+    'Time for the PROXY header, TLS, WebSocket and CONNECT together, without the wait for a password check.',
   hookSeconds: 'Time for the answer of a hook of a host program. Without an answer in time, the request is denied.',
   clientIdBytes: 'Longest client id that is accepted.',
   userProperties: 'Most user properties in one packet.',

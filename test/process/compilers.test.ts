@@ -40,3 +40,25 @@ test.each([
     expect(/completed.*hotLoop.*TURBOFAN/.test(broker.out.text)).toBe(isOptimized)
   },
 )
+
+test('the young generation stays small after a thread has started', async () => {
+  const script = join(temporary(), 'grow.cjs')
+  writeFileSync(
+    script,
+    `process.on('SIGUSR2', () => {
+      new (require('node:worker_threads').Worker)('', { eval: true, execArgv: [] }).on('exit', () => {
+        const size = () => require('node:v8').getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size
+        const before = size()
+        const kept = Array.from({ length: 1e6 }, (_, at) => ({ at }))
+        console.log('growth', (size() - before) >> 22, 'with', kept.length)
+        process.exit()
+      })
+    })`,
+  )
+  const start = ['start', '--listen', 'tcp://127.0.0.1:0', '--admin', 'off']
+  const broker = new Program(process.execPath, ['--require', script, main, ...start])
+  await broker.out.until('tcp://127.0.0.1:')
+  broker.signal('SIGUSR2')
+  await broker.code
+  expect(broker.out.text).toContain('growth 0 with')
+})

@@ -30,8 +30,8 @@ function interrupted(real: SystemCalls): SystemCalls {
   }
   return {
     ...real,
-    read: sometimes(real.read),
-    write: sometimes((fd, bytes, length) => real.write(fd, bytes, Math.min(length, 50_001))),
+    recv: sometimes(real.recv),
+    send: sometimes((fd, bytes, length, flags) => real.send(fd, bytes, Math.min(length, 50_001), flags)),
     accept4: sometimes(real.accept4),
     errno: () => errno ?? real.errno(),
   }

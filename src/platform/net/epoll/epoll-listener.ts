@@ -14,9 +14,12 @@ import { EAGAIN, ECONNABORTED, EINTR, EMFILE, ENFILE, Flag, type SystemCalls, sy
 import type { WebSocketLayer } from './websocket-layer.ts'
 
 /** Each brings a CONNECT in the next turn, which takes much longer than a PUBLISH. */
-const acceptsPerTurn = 64
+const acceptsPerTurn = 24
 /** After an error that refusing them does not end, new connections wait in the kernel for this time. */
 const retryMs = 100
+/** `F_DUPFD_CLOEXEC` */
+const duplicateFrom = 1030
+const expectedDescriptors = 16_384
 
 /** A listener without a Node.js socket for each connection. It accepts and admits clients, and gives them to a thread or serves them. */
 export class EpollListener implements OpenListener, Watched, StreamOwner {
@@ -70,6 +73,9 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     this.#layers = new Layers(this.#epoll, openSsl, webSockets)
     if (!this.#epoll.add(socket.fd, this)) throw systemError('epoll_ctl', calls.errno())
     this.#spare = calls.epollCreate(Flag.closeOnExec)
+    // The kernel blocks for some milliseconds each time the table of descriptors doubles. Now no client waits for that.
+    const high = calls.fcntl(socket.fd, duplicateFrom, expectedDescriptors - 1)
+    if (high >= 0) calls.close(high)
   }
 
   change(settings: ListenSettings): void {

@@ -88,7 +88,7 @@ export class EpollSocket implements Wire, Watched {
     const engine = this.#engine
     const { calls } = engine
     for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
-      const length = calls.read(this.#fd, engine.input, readBytes)
+      const length = calls.recv(this.#fd, engine.input, readBytes, 0)
       if (length === 0) return this.#peerEnded()
       if (length < 0) return this.#failed('read')
       this.events.data(engine.take(length))
@@ -106,7 +106,7 @@ export class EpollSocket implements Wire, Watched {
   /** @returns how many bytes the kernel has taken */
   #send(bytes: Bytes, length: number): number {
     if (this.#fd < 0) return 0
-    const sent = this.#engine.calls.write(this.#fd, bytes, length)
+    const sent = this.#engine.calls.send(this.#fd, bytes, length, 0)
     if (sent >= 0) return sent
     this.#failed('write')
     return 0

@@ -10,8 +10,11 @@ export interface SystemCalls {
   readonly getsockname: (fd: number, address: Buffer, bytes: Int32Array) => number
   readonly accept4: (fd: number, address: Buffer, bytes: Int32Array, flags: number) => number
   readonly read: (fd: number, into: Uint8Array, bytes: number) => number
-  /** Node.js ignores SIGPIPE, so a closed socket gives an error. */
   readonly write: (fd: number, from: Uint8Array, bytes: number) => number
+  /** For sockets, these two take less time than `read` and `write`. Node.js ignores SIGPIPE, so a closed socket gives an error. */
+  readonly recv: (fd: number, into: Uint8Array, bytes: number, flags: number) => number
+  readonly send: (fd: number, from: Uint8Array, bytes: number, flags: number) => number
+  readonly fcntl: (fd: number, command: number, value: number) => number
   readonly shutdown: (fd: number, how: number) => number
   readonly close: (fd: number) => number
   readonly eventFd: (count: number, flags: number) => number
@@ -74,6 +77,9 @@ async function load(): Promise<SystemCalls | undefined> {
     accept4: libc.func('int accept4(int, void*, void*, int)'),
     read: libc.func('long read(int, void*, size_t)'),
     write: libc.func('long write(int, void*, size_t)'),
+    recv: libc.func('long recv(int, void*, size_t, int)'),
+    send: libc.func('long send(int, void*, size_t, int)'),
+    fcntl: libc.func('int fcntl(int, int, int)'),
     shutdown: libc.func('int shutdown(int, int)'),
     close: libc.func('int close(int)'),
     eventFd: libc.func('int eventfd(unsigned int, int)'),
