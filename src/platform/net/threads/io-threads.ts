@@ -16,7 +16,7 @@ export interface IoThreadsOptions extends Pick<ThreadData, 'hasTls' | 'hasWebSoc
 
 /** More threads would only wait for the core. */
 const mostAutomatic = 8
-/** With `auto`, the core serves this many connections itself: a thread would cost them latency, and the broker memory. */
+/** With `auto`, the core serves new connections while fewer are open: a thread would cost them latency, and the broker memory. */
 const connectionsOfCore = 64
 
 /** The I/O threads of a broker. They start when a connection needs them, and one that fails is replaced for the next connection. */
@@ -61,12 +61,8 @@ export class IoThreads {
   next(): IoThread | undefined {
     if (!this.#areNeeded) return undefined
     let least: IoThread | undefined
-    let served = 0
-    for (const thread of this.#threads) {
-      served += thread.connections
-      if (!least || thread.connections < least.connections) least = thread
-    }
-    return this.#options.threads === 'auto' && this.connections - served <= connectionsOfCore ? undefined : least
+    for (const thread of this.#threads) if (!least || thread.connections < least.connections) least = thread
+    return least
   }
 
   /** Ends the threads, and with them their connections. */
