@@ -411,11 +411,11 @@ class BrokerNode implements RunningNode {
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)
-    await this.#clientListeners.stopThreads()
     this.broker.settle()
     await this.#parts.replication?.stopStandIns()
     await cluster?.close()
     this.broker.stop()
+    await this.#clientListeners.stopThreads()
     await tracing?.close()
     await access.close()
     // The listener would wait for the event streams.

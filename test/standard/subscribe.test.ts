@@ -509,6 +509,8 @@ covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", 
         client.publish('t', 'own', { qos, messageId: 1 })
         expect(await heard(client)).toEqual(own)
         await publishEach(other, [['other', qos]])
+        // Nothing else tells that the broker has a QoS 0 message.
+        await heard(other)
         expect(await heard(client)).toEqual(others)
       }
     },

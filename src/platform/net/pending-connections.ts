@@ -205,7 +205,7 @@ export class PendingConnections {
     if (connection.refused || connection.failed) return
     connection.failed = true
     this.refused[failure]++
-    this.#warn(connection, `a ${failure === 'bad-tls' ? 'TLS' : 'WebSocket'} handshake failed`, why)
+    this.#warn(connection, failure === 'bad-tls' ? 'a TLS handshake failed' : 'a WebSocket handshake failed', why)
   }
 
   /** Logs a warning; repeated ones for the same address are combined. */

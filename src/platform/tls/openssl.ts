@@ -97,6 +97,7 @@ export function takeError({ declare, clearErrors }: OpenSsl): string | undefined
 
 /** The common results of a verification, by the names that Node.js gives them. */
 const verifyErrors: Readonly<Partial<Record<number, string>>> = {
+  2: 'UNABLE_TO_GET_ISSUER_CERT',
   3: 'UNABLE_TO_GET_CRL',
   7: 'CERT_SIGNATURE_FAILURE',
   9: 'CERT_NOT_YET_VALID',

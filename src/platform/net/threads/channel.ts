@@ -53,7 +53,7 @@ const one = Uint8Array.of(1, 0, 0, 0, 0, 0, 0, 0)
 const counter = new Uint8Array(8)
 
 /** One thread's end of the two rings between the core and an I/O thread. Frames are published together at the end of the turn. */
-export abstract class Channel implements Watched, FrameReceiver {
+export abstract class RingChannel implements Watched, FrameReceiver {
   protected readonly engine: EpollEngine
   protected readonly writer: RingWriter
   readonly #reader: RingReader

@@ -9,14 +9,14 @@ import type { Layers, LayerSettings } from '../epoll/layers.ts'
 import { systemError } from '../epoll/system-calls.ts'
 import { type LayerEvents, nothing, type Wire } from '../epoll/wire.ts'
 import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
-import { Channel, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
+import { RingChannel, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
 import type { ThreadData, ThreadFault } from './io-thread.ts'
 
 /** Frames of the core that the thread handles before it reads sockets again. */
 const framesPerTurn = 1024
 
 /** An I/O thread's end of the channel. It does what the frames of the core say. */
-export class CoreChannel extends Channel {
+export class CoreChannel extends RingChannel {
   readonly #layers: Layers
   readonly #port: MessagePort
   readonly #settings = new Map<number, LayerSettings>()

@@ -6,7 +6,7 @@ import type { EpollEngine } from '../epoll/engine.ts'
 import type { LayerSettings } from '../epoll/layers.ts'
 import type { LayerEvents, Wire } from '../epoll/wire.ts'
 import type { UpgradeRequest } from '../upgrade-check.ts'
-import { Channel, type Direction, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
+import { RingChannel, type Direction, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
 import { ThreadWire } from './thread-wire.ts'
 
 /** What a thread gets at its start. */
@@ -40,7 +40,7 @@ const framesPerTurn = 512
  * The core's end of an I/O thread. The descriptors belong to the core, which closes one when the thread has reported its end. So a
  * descriptor identifies a connection in both threads, and a thread that fails leaves none open.
  */
-export class IoThread extends Channel {
+export class IoThread extends RingChannel {
   readonly worker: Worker
   connections = 0
   /** By descriptor. */
