@@ -332,6 +332,7 @@ describe('after failed attempts', () => {
     await failed.expect('connack')
     hasher.take()
     const clients = await Promise.all(Array.from({ length: 100 }, () => RawClient.open(broker, 5)))
+    await expect.poll(() => broker.node.broker.connections).toBe(100)
     for (const client of clients) client.send(connect('right'))
     await Promise.all(clients.map((client) => client.drop()))
     await expect.poll(() => broker.node.broker.connections).toBe(0)
