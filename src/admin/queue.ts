@@ -149,11 +149,11 @@ export class QueueAdmin {
     if (store.full) throw storeFull(store)
     const { outbox } = session
     if (outbox?.full) throw new AdminProblem(409, 'queue-full', `the queue is full (limits.${outbox.limitReached})`)
-    message.persistent = store.next !== 0
+    message.persistent = store.hasDisk
     const { qos, retain } = message
     const delivery = { subscriber: session, qos, retainAsPublished: retain, subscriptionIds }
     const isRecorded = session.deliverUnfiltered(message, { ...delivery, own: undefined, group: undefined }, retain)
-    return isRecorded ? store.message(message, false, 0, 0, 'fsync') : 0
+    return isRecorded ? store.endMessage(message, 'fsync') : 0
   }
 
   /**

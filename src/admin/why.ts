@@ -120,7 +120,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       found: `it would be delivered but not retained: ${refusal.limit} is reached`,
     }
   const durability = durabilityClass(broker.durabilityFor(topic, connection), store.replica !== undefined)
-  if (qos > 0 && store.next !== 0)
+  if (qos > 0 && store.hasDisk)
     yield { check: 'durability', result: 'ok', found: `${durability}: ${acknowledged[durability]}` }
 }
 

@@ -62,7 +62,7 @@ export class AedesOutgoing {
       queue.identify(item, identityOf(packet))
       this.#store.recipient(message, number, item.seq, flagsOf(message), undefined, undefined)
     }
-    return this.#store.message(message, false, 0, 0, 'fsync')
+    return this.#store.endMessage(message, 'fsync')
   }
 
   /**

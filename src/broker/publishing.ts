@@ -64,7 +64,7 @@ export class Publishing {
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
-    this.#stores = parts.store.next !== 0
+    this.#stores = parts.store.hasDisk
     this.#full = parts.store.full
     this.#hasReplica = parts.store.replica !== undefined
     this.#clustered = !parts.cluster.alone
@@ -195,7 +195,7 @@ export class Publishing {
     if (member === undefined || message.expiresAtMs <= now()) return undefined
     message.persistent = this.#stores && durability !== 'memory'
     ledger.topics.of(message.topic).copies++
-    return deliver(message, member) ? store.message(message, false, 0, 0, durability) : 0
+    return deliver(message, member) ? store.endMessage(message, durability) : 0
   }
 
   pubrel(from: Client, packetId: number): void {
@@ -227,7 +227,7 @@ export class Publishing {
     if (!next && (name === undefined || !cluster.redeliver(message, durability, name))) return false
     // `deliver` counts the copy again.
     ledger.copies--
-    if (next && deliver(message, next)) store.message(message, false, 0, 0, durability)
+    if (next && deliver(message, next)) store.endMessage(message, durability)
     return true
   }
 
@@ -342,7 +342,7 @@ export class Publishing {
     }
     let lsn = 0
     if (isPersistent) lsn = this.#record(message, recorded, retains, publisher, packetId, durability, addReceipt)
-    else if (recorded) lsn = this.#parts.store.message(message, false, 0, 0, durability)
+    else if (recorded) lsn = this.#parts.store.endMessage(message, durability)
     if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
     account.copies += ledger.copies - copiesBefore
     return lsn

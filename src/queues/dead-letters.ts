@@ -221,9 +221,9 @@ export class DeadLetters extends StoredMessages {
       // The limit was lowered.
       while (this.size >= this.#countQuota.limit) this.remove(this.head)
       const seq = this.next
-      letter.persistent = store.next !== 0 && !store.full
+      letter.persistent = store.hasDisk && !store.full
       if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner))
-        store.message(letter, false, 0, 0, 'fsync')
+        store.endMessage(letter, 'fsync')
       this.#charge(seq, owner)
       if (publishes) this.publish(letter)
     }

@@ -143,7 +143,7 @@ export class DelayedMessages extends StoredMessages {
     if (copy === undefined) return store.fetch(lsn, () => {})
     const { message, note } = copy
     message.persistent = lsn !== 0
-    if (this.#append(message, parsePublisher(note))) store.message(message, false, 0, 0, 'fsync')
+    if (this.#append(message, parsePublisher(note))) store.endMessage(message, 'fsync')
     this.remove(seq)
   }
 

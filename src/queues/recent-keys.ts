@@ -141,9 +141,9 @@ export class RecentKeys extends StoredMessages {
     }
     const topic = this.#context.topics.named('$keys')
     const message = new Message(topic, 1, false, writer.view(), 0, writer.length)
-    message.persistent = store.next !== 0
+    message.persistent = store.hasDisk
     this.#blocks.set(this.next, block)
-    if (this.addMessage(message, 0)) store.message(message, false, 0, 0, 'fsync')
+    if (this.addMessage(message, 0)) store.endMessage(message, 'fsync')
   }
 
   /** Removes the oldest blocks while they have expired or there are too many keys. False: more are left to remove. */

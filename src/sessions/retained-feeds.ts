@@ -56,9 +56,9 @@ export class RetainedFeeds {
 
   #deliver(message: Message, delivery: Delivery<Session>): void {
     const { store, ledger, effects } = this.#context
-    message.persistent = store.next !== 0 && !store.full
+    message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
-    if (effects.deliverRetained(this.#session, message, delivery)) store.message(message, false, 0, 0, 'fsync')
+    if (effects.deliverRetained(this.#session, message, delivery)) store.endMessage(message, 'fsync')
   }
 
   #continueLater(): void {

@@ -464,7 +464,7 @@ export class Session implements Timed, SessionState {
     this.openOutbox().importMessage(seq, entry, message, options, stored, maybeSentTo)
     if (!stored) return 0
     store.recipient(message, this.number, seq, entry & Entry.flagBits, options.subscriptionIds, options.shared)
-    const lsn = store.message(message, false, 0, 0, 'fsync')
+    const lsn = store.endMessage(message, 'fsync')
     return (entry & Entry.stateBits) === Entry.released ? store.pubrec(this.number, seq) : lsn
   }
 

@@ -1,5 +1,6 @@
 import type { DiskFault } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
+import { assert } from '../mqtt/reason.ts'
 import { type DiskStoreOptions, sizesOf, type StoreFigures, type StoreSizes } from './disk-options.ts'
 import { DurabilityWaiters } from './durability-waiters.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
@@ -44,6 +45,7 @@ export function openDiskStore(given: DiskStoreOptions): { store: DiskStore; reco
  *        └─▶ dirty session ─▶ checkpoint ─▶ index ─▶ remove old segments    (`StoreMaintenance`)
  */
 export class DiskStore implements Store {
+  readonly hasDisk = true
   readonly maintenance: StoreMaintenance
   readonly log: WriteAheadLog
   readonly dirtySessions: DirtySessions
@@ -101,6 +103,7 @@ export class DiskStore implements Store {
       this.#writeClock()
     })
     log.onProgress(() => {
+      assert(log.durable <= log.written && log.written <= log.next, 'the log is durable beyond its end')
       this.maintenance.progress()
       this.#waiters.release()
       this.#notifyProgress()
@@ -251,7 +254,12 @@ export class DiskStore implements Store {
     this.#openMessage = 0
     if (retained) this.dirtySessions.dirtyTopics.add(message.topic.name)
     if (qos2Publisher !== 0) this.#queueChanged(qos2Publisher)
-    return this.#endMessage(durability)
+    return this.#endRecord(durability)
+  }
+
+  endMessage(message: Message, durability: Durability): Lsn {
+    assert(this.#openMessage !== 0, 'the record of a message has no recipient')
+    return this.message(message, false, 0, 0, durability)
   }
 
   pubrel(session: number, packetId: number): Lsn {
@@ -323,10 +331,10 @@ export class DiskStore implements Store {
     writer.varint(publisher)
     writer.u16(packetId)
     this.#queueChanged(publisher)
-    return this.#endMessage(durability)
+    return this.#endRecord(durability)
   }
 
-  #endMessage(durability: Durability): Lsn {
+  #endRecord(durability: Durability): Lsn {
     const syncs = durability === 'fsync' || this.#hasQos2Recipient || this.replica !== undefined
     this.#hasQos2Recipient = false
     const lsn = this.log.end(syncs)

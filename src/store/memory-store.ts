@@ -2,6 +2,7 @@ import type { Lsn, Store, StoredCopy } from './port.ts'
 
 /** For brokers without a data directory. It stores nothing, so no acknowledgement has to wait. */
 export class MemoryStore implements Store {
+  readonly hasDisk = false
   readonly offsetMs = 0
   readonly next: Lsn = 0
   readonly durable: Lsn = Infinity
@@ -47,6 +48,10 @@ export class MemoryStore implements Store {
   recipient(): void {}
 
   message(): Lsn {
+    return 0
+  }
+
+  endMessage(): Lsn {
     return 0
   }
 

@@ -174,7 +174,9 @@ export class StaleEpochError extends Error {
 export interface Store {
   /** Difference between the store's time (`StoreTime`), which is used for expiries on disk, and the monotonic clock. */
   readonly offsetMs: number
-  /** Lsn of the next record; 0: this store has no disk. */
+  /** False: it stores nothing, and all lsns are 0. */
+  readonly hasDisk: boolean
+  /** Lsn of the next record. */
   readonly next: Lsn
   /** Records before it survive a power failure. Invariant: durable <= written <= next. */
   readonly durable: Lsn
@@ -212,8 +214,8 @@ export interface Store {
   unsubscribed(session: number, filter: string): Lsn
 
   /**
-   * Adds a recipient of `message`, which gets the number `seq` in its queue. A call of `message` below must follow the
-   * last recipient, without other changes in between. The record gets the lsn that `next` has before the first call.
+   * Adds a recipient of `message`, which gets the number `seq` in its queue. `message` or `endMessage` must follow the
+   * last recipient; any other change or commit before that fails an assertion. The record gets the lsn that `next` has before the first call.
    * @param flags `Entry.qos2`, `Entry.retain` and `Entry.shared`
    */
   recipient(
@@ -232,6 +234,8 @@ export interface Store {
    * @param packetId 0: the message did not come with QoS 2
    */
   message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn
+  /** Like `message`, for a record that has only recipients. There must be one. */
+  endMessage(message: Message, durability: Durability): Lsn
   /** A publisher has sent PUBREL, so it may use the packet id again. */
   pubrel(session: number, packetId: number): Lsn
   /** A subscriber has sent PUBREC for message `seq`. PUBREL may be sent when this record is durable. */

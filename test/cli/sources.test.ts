@@ -127,7 +127,9 @@ test('store and backup count the messages in the segments of a stream', async ()
   expect((await godwit(['store', 'ls', data])).out).toContain('1 session, 40 messages queued')
   expect((await godwit(['store', 'verify', data])).code).toBe(0)
   const backup = await godwit(['backup', 'create', temporaryFolder(), '--data', data])
-  expect((await godwit(['backup', 'verify', backup.out.trim()])).out).toMatch(/nothing is damaged.* 40 queued/)
+  expect((await godwit(['backup', 'verify', backup.out.trim()])).out).toMatch(
+    /nothing is damaged: 0 sessions, 40 queued/,
+  )
 })
 
 test('positions without a zone are in local time', () => {

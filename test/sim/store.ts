@@ -39,6 +39,10 @@ export class RecordingStore implements Store {
     return this.#store.offsetMs
   }
 
+  get hasDisk(): boolean {
+    return this.#store.hasDisk
+  }
+
   get next(): Lsn {
     return this.#store.next
   }
@@ -121,10 +125,17 @@ export class RecordingStore implements Store {
   }
 
   message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn {
-    const lsn = this.#store.message(message, retains, publisher, packetId, durability)
+    return this.#noteMessage(message, this.#store.message(message, retains, publisher, packetId, durability))
+  }
+
+  #noteMessage(message: Message, lsn: Lsn): Lsn {
     if (lsn !== 0) this.#records.message(idOf(message.payload()), isRedelivery ? -1 : lsn, this.#recipients)
     this.#recipients = []
     return lsn
+  }
+
+  endMessage(message: Message, durability: Durability): Lsn {
+    return this.#noteMessage(message, this.#store.endMessage(message, durability))
   }
 
   pubrel(session: number, packetId: number): Lsn {

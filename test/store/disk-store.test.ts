@@ -1,4 +1,6 @@
 import { describe, expect, test } from 'vitest'
+import { Message } from '../../src/mqtt/message.ts'
+import { TopicTable } from '../../src/mqtt/topic.ts'
 import { StoreSimulation } from './model.ts'
 
 const seeds = Number(process.env.STORE_SEEDS ?? 150)
@@ -50,4 +52,20 @@ describe('after a regular close', () => {
       expect(simulation.store.figures.quarantined).toBe(0)
       expect(cut).toBeGreaterThan(0)
     })
+})
+
+describe('the record of a message', () => {
+  const message = new Message(new TopicTable(1).named('a'), 1, false, Buffer.from('payload'))
+
+  test('cannot be ended without a recipient', () => {
+    const { store } = new StoreSimulation(1, tiny)
+    expect(() => store.endMessage(message, 'fsync')).toThrow('has no recipient')
+  })
+
+  test('cannot be overwritten by another change while it is open', () => {
+    const { store } = new StoreSimulation(1, tiny)
+    store.recipient(message, 1, 0, 0, undefined, undefined)
+    expect(() => store.subscribed(1, 'a', 0)).toThrow('before the previous one was complete')
+    expect(store.read(store.endMessage(message, 'fsync'), 1, 0)?.message.payload()).toEqual(message.payload())
+  })
 })

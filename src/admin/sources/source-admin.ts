@@ -86,7 +86,7 @@ export class SourceAdmin<Kind extends Source = Source> {
     const named = parseField('topic', () => parts.topics.named(topic))
     const message = new RequestMessageReader(this.broker).message(named, false, content)
     if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
-    message.persistent = parts.store.next !== 0
+    message.persistent = parts.store.hasDisk
     return this.change(name, () => sources.add(hosted, message))
   }
 

@@ -139,7 +139,7 @@ export class Admission {
       if (error instanceof MqttError) return error
       throw error
     }
-    stored.persistent = store.next !== 0 && durability !== 'memory'
+    stored.persistent = store.hasDisk && durability !== 'memory'
     const why = stored.persistent && store.full ? whyFull(store) : delayed.refusal(stored, publisher)
     return why === undefined ? stored : noRoom(why)
   }
@@ -148,7 +148,7 @@ export class Admission {
     const { delayed, store } = this.#parts
     const stored = this.delayable(message, publisher, durability)
     if (stored instanceof MqttError) return stored
-    if (delayed.add(stored, publisher)) store.message(stored, false, 0, 0, durability)
+    if (delayed.add(stored, publisher)) store.endMessage(stored, durability)
     return undefined
   }
 

@@ -168,7 +168,7 @@ export class HostedSource extends Session {
     const { store, sessions } = this.#context.parts
     this.#countedBytes += more
     this.#share!.add(more)
-    if (store.next === 0) sessions.queued.bytes += more
+    if (!store.hasDisk) sessions.queued.bytes += more
   }
 
   #takeShares(): void {

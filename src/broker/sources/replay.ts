@@ -51,9 +51,9 @@ export class SessionReplay implements FeedTarget {
     if (delivery === undefined) return Outcome.acknowledged
     const own = properties && Uint8Array.from(properties)
     const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, own, expiresAtMs).keep()
-    copy.persistent = store.next !== 0
+    copy.persistent = store.hasDisk
     const before = ledger.copies
-    if (this.#session.deliverUnfiltered(copy, delivery, false)) store.message(copy, false, 0, 0, 'fsync')
+    if (this.#session.deliverUnfiltered(copy, delivery, false)) store.endMessage(copy, 'fsync')
     ledger.topics.of(topic).copies += ledger.copies - before
     if (this.#session.mayReceive(topic)) this.#messages += ledger.copies - before
     return Outcome.acknowledged

@@ -105,7 +105,7 @@ export class Sources {
 
   /** Adds a message to a source of this node, without publishing it. */
   add(hosted: HostedSource, message: Message): void {
-    if (hosted.source.append(message)) this.#parts.store.message(message, false, 0, 0, 'fsync')
+    if (hosted.source.append(message)) this.#parts.store.endMessage(message, 'fsync')
   }
 
   /** Calls `then` when the changes of a source are durable, and the other nodes send it their messages. */
@@ -288,8 +288,7 @@ export function noSuchSource(address: string): MqttError {
 
 /** The limit follows the free space, so sources are refused before the disk is full, whatever else is on it. */
 function spaceQuota({ sessions: { quotas }, store, limits }: BrokerParts): Quota {
-  if (store.next === 0)
-    return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
+  if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
   const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
     Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
   )

@@ -234,7 +234,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (message.qos === 0 || isLocal(message.topic)) return undefined
     const { deliveries, groups } = this.#subscriptions.match(message.topic)
     if (deliveries.length === 0 && groups.length === 0) return undefined
-    const isStored = durability !== 'memory' && this.store.next !== 0
+    const isStored = durability !== 'memory' && this.store.hasDisk
     for (const { subscriber, qos } of deliveries) {
       const reason = this.#refusalOf(subscriber, message, qos === persistentQos, isStored)
       if (reason !== undefined) return reason
@@ -378,11 +378,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const group = this.#subscriptions.group(name)
     const queue = group && this.#pickMember(group, tried, false)
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
-    message.persistent = this.store.next !== 0 && durability !== 'memory'
+    message.persistent = this.store.hasDisk && durability !== 'memory'
     const options = new StreamDeliveryOptions(durability, false, [name], group!.persists(queue), tried)
     if (message.qos === 0) queue.sendQos0(message, options)
     else if (queue.push(message, options, pendingWait)) {
-      const recordedAt = this.store.message(message, false, 0, 0, durability)
+      const recordedAt = this.store.endMessage(message, durability)
       if (pendingWait && recordedAt > pendingWait.lsn) pendingWait.lsn = recordedAt
     }
     return true

@@ -99,7 +99,7 @@ export class PersistedTables {
   /** Stores a changed value of a node's table, if it is about persistent sessions. */
   persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)
-    if (this.get(node, key) === persistent || this.#store.next === 0) return
+    if (this.get(node, key) === persistent || !this.#store.hasDisk) return
     this.#changed.add(node)
     this.#write(node, key, persistent)
   }

@@ -314,7 +314,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
         else if (message.persistent) {
           outbox.moveToStore(seq)
           this.#record(message, seq, options)
-          lsn = store.message(message, false, 0, 0, options.durability)
+          lsn = store.endMessage(message, options.durability)
         }
       }
       const first = this.#waits[this.#firstWait]

@@ -170,14 +170,14 @@ export class SessionMerger {
     if ((entry & Entry.stateBits) === Entry.released) return
     if (!this.#context.duplicates.accept(session, message, options.shared)) return
     const qos = entry & Entry.qos2 ? 2 : 1
-    message.persistent = store.next !== 0
+    message.persistent = store.hasDisk
     const delivery = new MergedDelivery(session).add(
       packGrant({ qos, noLocal: false, retainAsPublished: true, subscriptionId: 0 }),
     )
     delivery.subscriptionIds = options.subscriptionIds as number[] | undefined
     this.#context.counts.mergedMessages++
     const retain = (entry & Entry.retain) !== 0
-    if (session.deliverUnfiltered(message, delivery, retain)) store.message(message, false, 0, 0, 'fsync')
+    if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message, 'fsync')
   }
 
   #sendProgress({ from, id, progress }: OfferedSession): void {

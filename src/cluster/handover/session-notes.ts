@@ -94,6 +94,6 @@ export class SessionNoteWriter {
 
   write(write: (store: Store) => void): void {
     // A memory store stores no sessions.
-    if (this.#store.next !== 0) this.#pending.push(write)
+    if (this.#store.hasDisk) this.#pending.push(write)
   }
 }

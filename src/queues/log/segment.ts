@@ -47,7 +47,7 @@ export class SourceSegment extends StoredMessages {
     this.saveSummary()
     const message = new Message(topic, 1, false, content)
     message.persistent = this.number !== 0
-    if (this.addMessage(message, 0)) this.context.store.message(message, false, 0, 0, 'fsync')
+    if (this.addMessage(message, 0)) this.context.store.endMessage(message, 'fsync')
     this.#keepNewest()
   }
 

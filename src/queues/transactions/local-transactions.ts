@@ -162,7 +162,7 @@ export class LocalTransactions {
   #handle(request: TransactionRequest): TransactionOutcome {
     const { store } = this.#context.queues
     const { action } = request
-    if (action === Action.add) return this.add(request, true, (message) => store.message(message, false, 0, 0, 'fsync'))
+    if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message, 'fsync'))
     const key = keyOf(request)
     const status = this.#status(key)
     if (status === TransactionOutcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))
@@ -259,7 +259,7 @@ export class LocalTransactions {
     const { topics, queues } = this.#context
     const empty = new Message(topics.named('$tx'), 1, false, Buffer.alloc(0))
     transaction.addReceipt(empty)
-    queues.store.message(empty, false, 0, 0, 'fsync')
+    queues.store.endMessage(empty, 'fsync')
   }
 
   #abort(transaction: Transaction, why: TransactionOutcome = TransactionOutcome.aborted): TransactionOutcome {

@@ -61,7 +61,7 @@ export class Transaction extends Receipts implements Timed {
 
   /** True: the caller must complete the store's record. */
   add(message: Message, publisher: string | undefined): boolean {
-    message.persistent = this.context.store.next !== 0
+    message.persistent = this.context.store.hasDisk
     return this.addMessage(message, 0, publisher)
   }
 

@@ -1,3 +1,4 @@
+import { assert } from '../../mqtt/reason.ts'
 import type { CachedExtent, WalReadCache } from './read-cache.ts'
 import {
   beginFrame,
@@ -71,6 +72,7 @@ export class WalAppendBuffer {
   #end: Lsn = 0
   /** The record between `begin` and `end`. */
   #recordStart: Lsn = 0
+  #isRecordOpen = false
   /** Complete records in the current frame. */
   #frameRecords = 0
   /** The current batch contains a record that must be synced. */
@@ -119,6 +121,9 @@ export class WalAppendBuffer {
 
   /** Begins a record. The caller writes its content, and then calls `end`; otherwise the next `begin` overwrites it. */
   begin(type: number): RecordWriter {
+    // The new record would overwrite the open one, to which queues already refer.
+    assert(!this.#isRecordOpen, 'a record began before the previous one was complete')
+    this.#isRecordOpen = true
     const writer = this.#writer
     this.#followWriter()
     // Without `| 0`, V8 would keep the position of all writers as a floating-point number.
@@ -138,6 +143,8 @@ export class WalAppendBuffer {
 
   /** Completes the record. @param sync it must be synced */
   end(sync: boolean): Lsn {
+    assert(this.#isRecordOpen, 'no record is open')
+    this.#isRecordOpen = false
     this.#followWriter()
     const writer = this.#writer
     const lsn = this.#recordStart
@@ -165,6 +172,7 @@ export class WalAppendBuffer {
 
   /** Removes and returns the oldest batch. Undefined: there is nothing to write. */
   take(): WalBatch | undefined {
+    assert(!this.#isRecordOpen, 'a record was left open until the commit')
     if (this.#batches.length === 0) {
       if (this.#frameRecords > 0) this.#sealFrame()
       if (this.#batches.length === 0) this.#closeBatch()

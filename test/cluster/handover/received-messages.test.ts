@@ -12,7 +12,7 @@ function noteStore() {
   const subscriptions = new PackedSubscriptions()
   let commit = () => {}
   const store = {
-    next: 1,
+    hasDisk: true,
     newSessionNumber: () => 1,
     onCommit: (listener: () => void) => (commit = listener),
     session: () => 1,
