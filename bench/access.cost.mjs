@@ -6,7 +6,7 @@ import { isMainThread, parentPort, Worker, workerData } from 'node:worker_thread
 import mqttPacket from 'mqtt-packet'
 import { compileRules } from '../dist/access/rules.js'
 import { Broker } from '../dist/broker/broker.js'
-import { defaultLimits } from '../dist/broker/limits.js'
+import { defaultLimits } from '../dist/services/limits.js'
 import { alone } from '../dist/cluster/alone.js'
 import { MemoryStore } from '../dist/store/memory-store.js'
 

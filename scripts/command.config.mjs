@@ -28,7 +28,10 @@ const moduleUrls = {
 const mutableFields = {
   name: 'mutable-fields',
   transform: {
-    filter: { id: /[\\/]src[\\/](broker|mqtt|platform|routing|sessions|store)[\\/].*\.ts$/, code: 'class ' },
+    filter: {
+      id: /[\\/]src[\\/](broker|destinations|mqtt|platform|publish|routing|services|sessions|store)[\\/].*\.ts$/,
+      code: 'class ',
+    },
     handler(code) {
       const statements = this.parse(code, { lang: 'ts' }).body.map((node) => node.declaration ?? node)
       for (const { body, superClass } of statements.filter(({ type }) => type === 'ClassDeclaration').reverse()) {

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { z } from 'zod'
-import { isReserved } from '../broker/admission/address.ts'
+import { isReserved } from '../publish/admission/address.ts'
 import type { Broker } from '../broker/broker.ts'
 import { isAboutDeadLetters } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'

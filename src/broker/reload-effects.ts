@@ -5,11 +5,11 @@ import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
-import { subscribeDenial } from './admission/permission-checks.ts'
-import { type PolicySet, SessionPermissions } from './authorization.ts'
-import { type Client, lacksLogIn } from './client.ts'
+import { subscribeDenial } from '../publish/admission/permission-checks.ts'
+import { type PolicySet, SessionPermissions } from '../services/access/authorization.ts'
+import { type Client, lacksLogIn } from '../services/client.ts'
 import type { BrokerParts } from './parts.ts'
-import type { ConfiguredTenants } from './tenants.ts'
+import type { ConfiguredTenants } from '../services/tenants.ts'
 
 /** Log-ins and permissions that a reload would bring. */
 export interface NextAccess {

@@ -1,5 +1,5 @@
 import type { ParsedFilter } from '../mqtt/topic.ts'
-import { isSourceKey, parseSourceFilter } from '../queues/address.ts'
+import { isSourceKey, parseSourceFilter } from '../destinations/address.ts'
 import type { Grant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
 import { isPropertyEntry, PropertyFilters } from '../sessions/property-filters.ts'

@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import { inSlices } from '../access/steps.ts'
-import { durabilityClass } from '../broker/durability.ts'
+import { durabilityClass } from '../services/durability.ts'
 import type { Config } from '../config/config.ts'
 import type { Flags } from '../config/overrides.ts'
 import type { Log } from '../host.ts'

@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError } from 'commander'
 import type { GroupSummary } from '../admin/sources/figures.ts'
 import { parseDuration } from '../admin/units.ts'
-import type { ReplayResult } from '../broker/sources/replay.ts'
+import type { ReplayResult } from '../destinations/consumers/replay.ts'
 import { AdminClient } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { type Column, numbers } from './output.ts'

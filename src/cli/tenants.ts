@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { TenantFigures, TenantReport } from '../broker/tenant-figures.ts'
+import type { TenantFigures, TenantReport } from '../broker/monitoring/tenant-figures.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'

@@ -1,4 +1,4 @@
-import type { Channel, ChannelKind, ChannelListener } from '../queues/channel.ts'
+import type { Channel, ChannelKind, ChannelListener } from '../services/channel.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 import type { Forwarding } from './forwarding/forwarding.ts'
 import type { SubscriptionTable } from './forwarding/subscriptions.ts'

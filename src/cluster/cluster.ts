@@ -5,13 +5,13 @@ import {
   type Forwarded,
   type SessionRequest,
   RemoteAckCounter,
-} from '../broker/cluster-port.ts'
+} from '../services/cluster-port.ts'
 import { isRouted } from '../broker/session-tree.ts'
 import type { Stream, StreamEvents } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter } from '../mqtt/topic.ts'
-import type { OpenChannel } from '../queues/channel.ts'
+import type { OpenChannel } from '../services/channel.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'

@@ -1,4 +1,4 @@
-import { storedSessionText } from '../queues/stored-sessions.ts'
+import { storedSessionText } from '../services/stored/stored-sessions.ts'
 
 // The cluster keeps its data in the store as internal sessions. Their client ids begin with U+0000, which MQTT strings must not contain
 // [MQTT-1.5.4-2]. Stored data and other releases depend on these names.

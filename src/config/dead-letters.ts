@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { plainFilter, wholeNumber } from '../admin/fields.ts'
-import { type DeadLetterPolicy, defaultDeadLetterPolicy as defaults } from '../queues/dead-letters.ts'
+import { type DeadLetterPolicy, defaultDeadLetterPolicy as defaults } from '../destinations/dead-letters.ts'
 import { object } from './schema-parts.ts'
 
 const shape = {

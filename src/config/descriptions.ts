@@ -1,4 +1,4 @@
-import type { Limits } from '../broker/limits.ts'
+import type { Limits } from '../services/limits.ts'
 import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { StoreConfig } from './store.ts'
 

@@ -1,4 +1,4 @@
-import { type DurabilityClass, type DurabilityRule, storeDurability } from '../broker/durability.ts'
+import { type DurabilityClass, type DurabilityRule, storeDurability } from '../services/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import type { RequestedListener } from './listeners.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { DurabilityClass } from '../broker/durability.ts'
+import type { DurabilityClass } from '../services/durability.ts'
 import { parseV4, parseV6 } from '../access/address.ts'
 import { parseAddress } from './listener.ts'
 import { fileName, flag, object } from './schema-parts.ts'

@@ -1,4 +1,4 @@
-import type { DurabilityClass } from '../broker/durability.ts'
+import type { DurabilityClass } from '../services/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'

@@ -1,4 +1,4 @@
-import { defaultLimits, type Limits } from '../broker/limits.ts'
+import { defaultLimits, type Limits } from '../services/limits.ts'
 import { ConfigError, type Problem, shown } from './problem.ts'
 import { closest, didYouMean } from './suggest.ts'
 

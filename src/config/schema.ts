@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { nodeName, plainFilter, wholeNumber } from '../admin/fields.ts'
 import { tokenScopes } from '../admin/route.ts'
-import type { Limits } from '../broker/limits.ts'
+import type { Limits } from '../services/limits.ts'
 import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import { authSchema } from './auth-schema.ts'

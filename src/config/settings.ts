@@ -1,5 +1,5 @@
 import type { ConfigChange, Setting } from '../admin/configuration.ts'
-import { durabilityClass } from '../broker/durability.ts'
+import { durabilityClass } from '../services/durability.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { definitionSchemas, type SourceKind } from '../admin/sources/settings.ts'
-import { isSourceName, sourceNameRule } from '../queues/address.ts'
+import { isSourceName, sourceNameRule } from '../destinations/address.ts'
 
 /** The section `queues` or `streams`, as pairs of address and definition. */
 export function sourcesSchema(kind: SourceKind) {

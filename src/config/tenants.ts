@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { wholeNumber } from '../admin/fields.ts'
-import type { ConfiguredTenants, TenantSettings } from '../broker/tenants.ts'
+import type { ConfiguredTenants, TenantSettings } from '../services/tenants.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { object } from './schema-parts.ts'
 import { sendingSchema } from './rates.ts'

@@ -1,5 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
-import type { PolicySet } from '../broker/authorization.ts'
+import type { PolicySet } from '../services/access/authorization.ts'
 import type { Config } from '../config/config.ts'
 import { policiesOf } from '../config/permissions.ts'
 

@@ -1,5 +1,5 @@
 import { Broker } from '../broker/broker.ts'
-import type { Client } from '../broker/client.ts'
+import type { Client } from '../services/client.ts'
 import type { BrokerCoreOptions } from '../broker/options.ts'
 import type { Stream } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'

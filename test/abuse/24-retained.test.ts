@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../src/broker/limits.ts'
+import { defaultLimits } from '../../src/services/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 /** ABUSE_RETAINED sets the number of retained messages (docs/security.md: 500,000). */

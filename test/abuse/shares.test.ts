@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
-import type { Limits } from '../../src/broker/limits.ts'
+import type { Limits } from '../../src/services/limits.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
-import { defaultDeadLetterPolicy } from '../../src/queues/dead-letters.ts'
-import { queueDefaults, streamDefaults } from '../../src/queues/definition.ts'
-import type { MessageStream } from '../../src/streams/stream.ts'
+import { defaultDeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
+import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
+import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import type { SessionOptions, TestClient } from '../cluster/support/client.ts'
-import { SourceCluster } from '../queues/source-cluster.ts'
+import { SourceCluster } from '../destinations/source-cluster.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 const mebibyte = 2 ** 20

@@ -1,4 +1,4 @@
-import type { TenantReport } from '../../src/broker/tenant-figures.ts'
+import type { TenantReport } from '../../src/broker/monitoring/tenant-figures.ts'
 import {
   type ClusterControl,
   type ClusterStatus,

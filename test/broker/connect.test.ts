@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Cluster, SessionDecision } from '../../src/broker/cluster-port.ts'
+import type { Cluster, SessionDecision } from '../../src/services/cluster-port.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { advanceClock, join } from '../standard/kit.ts'

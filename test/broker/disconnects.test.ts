@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { DisconnectHistory } from '../../src/broker/disconnects.ts'
+import { DisconnectHistory } from '../../src/broker/monitoring/disconnects.ts'
 
 const one = (atMs: number) => ({ atMs, remote: '127.0.0.1:1', reason: 'disconnected' })
 const times = (history: DisconnectHistory, key: string) => history.of(key).map(({ atMs }) => atMs)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules, type DurabilityRule } from '../../src/broker/durability.ts'
+import { DurabilityRules, type DurabilityRule } from '../../src/services/durability.ts'
 import { parseFilter, Topic } from '../../src/mqtt/topic.ts'
 import type { Durability } from '../../src/store/port.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { defaultConnectionRates } from '../../src/access/connection-rates.ts'
-import { defaultLimits } from '../../src/broker/limits.ts'
+import { defaultLimits } from '../../src/services/limits.ts'
 import { limitsWithin } from '../../src/config/memory.ts'
 import { maxLevels } from '../../src/mqtt/topic.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Rates } from '../../src/broker/rates.ts'
+import type { Rates } from '../../src/services/rates.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { join } from '../standard/kit.ts'
 import { startBroker } from '../support/broker.ts'

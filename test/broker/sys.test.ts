@@ -1,6 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
-import { type SysFigures, SysTopics } from '../../src/broker/sys.ts'
+import { type SysFigures, SysTopics } from '../../src/broker/monitoring/sys.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 const figures: SysFigures = {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { TopicActivity } from '../../src/broker/topic-activity.ts'
+import { TopicActivity } from '../../src/services/monitoring/topic-activity.ts'
 
 test('counts topics above the limit in their parents, and ends when nobody reads', () => {
   const activity = new TopicActivity()

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { queueDefaults, streamDefaults } from '../../src/queues/definition.ts'
+import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import { errorText, load } from './given.ts'
 
 test('reads queues and streams with units and defaults', () => {

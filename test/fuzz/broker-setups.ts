@@ -1,8 +1,8 @@
 import { Denied, type Hooks } from '../../src/access/hooks.ts'
 import { compileRules, type Rule } from '../../src/access/rules.ts'
-import type { PolicySet } from '../../src/broker/authorization.ts'
-import { defaultLimits, type Limits } from '../../src/broker/limits.ts'
-import type { Rates } from '../../src/broker/rates.ts'
+import type { PolicySet } from '../../src/services/access/authorization.ts'
+import { defaultLimits, type Limits } from '../../src/services/limits.ts'
+import type { Rates } from '../../src/services/rates.ts'
 
 /** A configuration of a broker: limits, hooks, rules and rates. */
 export interface BrokerSetup {

@@ -4,7 +4,7 @@ import { Message } from '../../src/mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../src/mqtt/message-properties.ts'
 import { Topic, topicMatches } from '../../src/mqtt/topic.ts'
 import { propertyEntry, PropertyFilters } from '../../src/sessions/property-filters.ts'
-import { SourceBroker } from '../queues/kit.ts'
+import { SourceBroker } from '../destinations/kit.ts'
 import { SeededRandom } from '../support/random.ts'
 
 function publishAll(hand: SourceBroker) {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { AckGate } from '../../src/broker/ack-gate.ts'
+import { AckGate } from '../../src/services/ack-gate.ts'
 import { Message } from '../../src/mqtt/message.ts'
 import { Output, OutputPages } from '../../src/mqtt/output.ts'
 import { PacketSender } from '../../src/mqtt/sender.ts'

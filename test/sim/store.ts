@@ -1,4 +1,4 @@
-import { Publishing } from '../../src/broker/publishing.ts'
+import { Publishing } from '../../src/publish/publishing.ts'
 import type { Message } from '../../src/mqtt/message.ts'
 import type { Durability, Lsn, SessionHead, StateSource, Store, StoredCopy } from '../../src/store/port.ts'
 import { patch } from './patch.ts'

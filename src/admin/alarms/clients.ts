@@ -1,5 +1,5 @@
-import type { Client } from '../../broker/client.ts'
-import type { BrokerEvent } from '../../broker/events.ts'
+import type { Client } from '../../services/client.ts'
+import type { BrokerEvent } from '../../services/monitoring/events.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import type { Session } from '../../sessions/session.ts'
 import { unacknowledgedSeconds } from '../slow.ts'

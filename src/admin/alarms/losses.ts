@@ -1,6 +1,6 @@
 import { internalSessionText, outPrefix } from '../../cluster/internal-names.ts'
 import type { Message } from '../../mqtt/message.ts'
-import { isSourceKey } from '../../queues/address.ts'
+import { isSourceKey } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
 import { type AlarmNames, clientNames, counted, namesText, type AlarmCause, shortened } from './alarm.ts'

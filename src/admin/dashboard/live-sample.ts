@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { ratesBetween, type TrafficTotals } from '../../broker/traffic-rates.ts'
+import { ratesBetween, type TrafficTotals } from '../../broker/monitoring/traffic-rates.ts'
 import { type ProcessFigures, ProcessMeter } from '../../platform/process-figures.ts'
 import { durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'

@@ -1,5 +1,5 @@
-import type { SysFigures } from '../../broker/sys.ts'
-import type { TenantFigures } from '../../broker/tenant-figures.ts'
+import type { SysFigures } from '../../broker/monitoring/sys.ts'
+import type { TenantFigures } from '../../broker/monitoring/tenant-figures.ts'
 import type { ProcessFigures } from '../../platform/process-figures.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { DurationHistogram } from '../../store/duration-histogram.ts'

@@ -1,4 +1,4 @@
-import type { TenantFigures } from '../../broker/tenant-figures.ts'
+import type { TenantFigures } from '../../broker/monitoring/tenant-figures.ts'
 import { kindNames } from '../alarms/kinds.ts'
 import { type Metric, metricsFrom, type NodeFigures } from './metric.ts'
 

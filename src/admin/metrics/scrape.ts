@@ -1,5 +1,5 @@
 import type { Broker } from '../../broker/broker.ts'
-import { busiestTenants } from '../../broker/tenant-figures.ts'
+import { busiestTenants } from '../../broker/monitoring/tenant-figures.ts'
 import type { ProcessFigures } from '../../platform/process-figures.ts'
 import type { StoreFigures } from '../../store/disk-options.ts'
 import type { Alarms } from '../alarms/alarms.ts'

@@ -1,5 +1,5 @@
-import type { HostedSource } from '../../broker/sources/hosted-source.ts'
-import { MessageStream } from '../../streams/stream.ts'
+import type { HostedSource } from '../../destinations/hosted-source.ts'
+import { MessageStream } from '../../destinations/stream/stream.ts'
 import { groupsOf, groupSummaryOf, type SourceSummary, summaryOf } from '../sources/figures.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { DeadLetters } from '../../queues/dead-letters.ts'
+import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { contentOf, shownContent } from '../messages.ts'
 import { listRoute, selectPage } from '../pages.ts'
 import { missing } from '../problem.ts'

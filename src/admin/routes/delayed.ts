@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { dateOf } from '../../platform/host.ts'
-import type { DelayedMessages } from '../../queues/delayed.ts'
+import type { DelayedMessages } from '../../publish/delayed/delayed.ts'
 import { listRoute, selectPage } from '../pages.ts'
 import { missing } from '../problem.ts'
 import { route, type Route } from '../route.ts'

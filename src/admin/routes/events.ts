@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { eventTypes, type EventLog } from '../../broker/events.ts'
+import { eventTypes, type EventLog } from '../../services/monitoring/events.ts'
 import { dateOf } from '../../platform/host.ts'
 import { pageLimit } from '../fields.ts'
 import { positionOf, positions } from '../positions.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import type { LogInCounts } from '../../broker/authentication.ts'
-import type { TenantReport } from '../../broker/tenant-figures.ts'
+import type { LogInCounts } from '../../broker/connect/authentication.ts'
+import type { TenantReport } from '../../broker/monitoring/tenant-figures.ts'
 import { route, type Route } from '../route.ts'
 
 type Counts = Readonly<Record<string, number>>

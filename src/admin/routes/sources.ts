@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { isSourceName, sourceNameRule } from '../../queues/address.ts'
-import type { WorkQueue } from '../../queues/work-queue.ts'
+import { isSourceName, sourceNameRule } from '../../destinations/address.ts'
+import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { messageContent } from '../messages.ts'
 import { listRoute } from '../pages.ts'
 import { route, type Route } from '../route.ts'

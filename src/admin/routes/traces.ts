@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { traceKinds, type TraceTarget, type Tracing } from '../../broker/trace.ts'
+import { traceKinds, type TraceTarget, type Tracing } from '../../services/monitoring/trace.ts'
 import { parseFilter } from '../../mqtt/topic.ts'
 import { dateOf } from '../../platform/host.ts'
 import { positionOf, positions } from '../positions.ts'

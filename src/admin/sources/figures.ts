@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import type { HostedSource } from '../../broker/sources/hosted-source.ts'
+import type { HostedSource } from '../../destinations/hosted-source.ts'
 import { dateOf } from '../../platform/host.ts'
-import type { Dispatcher } from '../../queues/dispatch/dispatcher.ts'
-import type { Source } from '../../queues/source.ts'
-import type { WorkQueue } from '../../queues/work-queue.ts'
+import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
+import type { Source } from '../../destinations/source.ts'
+import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import type { StreamReader } from '../../streams/reader.ts'
-import { MessageStream } from '../../streams/stream.ts'
+import type { StreamReader } from '../../destinations/stream/reader.ts'
+import { MessageStream } from '../../destinations/stream/stream.ts'
 import { settingsOf } from './settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
-import { type Definition, overflows, queueDefaults, strategies, streamDefaults } from '../../queues/definition.ts'
+import { type Definition, overflows, queueDefaults, strategies, streamDefaults } from '../../destinations/definition.ts'
 import { nodeName, plainFilter, wholeNumber } from '../fields.ts'
 import { formatDuration, parseDuration, parseSize } from '../units.ts'
 

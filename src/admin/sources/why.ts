@@ -1,6 +1,6 @@
-import type { Sources } from '../../broker/sources/sources.ts'
+import type { Sources } from '../../destinations/sources.ts'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
-import { parseSourceFilter } from '../../queues/address.ts'
+import { parseSourceFilter } from '../../destinations/address.ts'
 import type { Check } from '../verdict.ts'
 
 /** Whether a message reaches a client through a queue or stream. Undefined: not with this subscription. */

@@ -1,4 +1,4 @@
-import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../broker/admission/rule-test.ts'
+import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../publish/admission/rule-test.ts'
 import type { AclTestFlags } from '../acl.ts'
 import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'

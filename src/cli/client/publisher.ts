@@ -1,5 +1,5 @@
 import type { IClientPublishOptions, MqttClient, Packet } from 'mqtt'
-import { defaultLimits } from '../../broker/limits.ts'
+import { defaultLimits } from '../../services/limits.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { CliError, Exit } from '../io.ts'
 import { causeOf, codeOf, reasonWords } from './fault.ts'

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from 'commander'
 import { parseDuration } from '../../admin/units.ts'
-import { parseStart } from '../../streams/start.ts'
+import { parseStart } from '../../destinations/stream/start.ts'
 
 export const positionRule =
   'earliest, latest, an offset, an age like 10m, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'

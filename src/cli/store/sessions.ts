@@ -1,5 +1,5 @@
 import { overheadBytes } from '../../mqtt/message.ts'
-import { sourcePrefix } from '../../queues/source.ts'
+import { sourcePrefix } from '../../destinations/source.ts'
 import type { OfflineSession, OfflineStore } from '../../store/inspect/offline.ts'
 import type { FigureVolume } from './figures.ts'
 

@@ -1,4 +1,4 @@
-import { type BrokerSide, type Forwarded, RemoteAckCounter } from '../../broker/cluster-port.ts'
+import { type BrokerSide, type Forwarded, RemoteAckCounter } from '../../services/cluster-port.ts'
 import type { Clock } from '../../host.ts'
 import { type Message, Slab } from '../../mqtt/message.ts'
 import type { Topic, TopicTable } from '../../mqtt/topic.ts'

@@ -1,4 +1,4 @@
-import type { RemoteAckCounter } from '../../broker/cluster-port.ts'
+import type { RemoteAckCounter } from '../../services/cluster-port.ts'
 import type { Connection } from '../../mqtt/connection.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'

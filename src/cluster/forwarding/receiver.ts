@@ -1,4 +1,4 @@
-import type { ForwardedMessage, BrokerSide } from '../../broker/cluster-port.ts'
+import type { ForwardedMessage, BrokerSide } from '../../services/cluster-port.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
 import type { Durability, Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'

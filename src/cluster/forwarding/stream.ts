@@ -1,4 +1,4 @@
-import type { RemoteAckCounter } from '../../broker/cluster-port.ts'
+import type { RemoteAckCounter } from '../../services/cluster-port.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'

@@ -1,4 +1,4 @@
-import type { BrokerSide, SessionDecision, SessionRequest } from '../../broker/cluster-port.ts'
+import type { BrokerSide, SessionDecision, SessionRequest } from '../../services/cluster-port.ts'
 import type { Clock, Log } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'

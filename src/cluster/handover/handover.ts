@@ -1,4 +1,4 @@
-import type { SessionDecision, SessionRequest } from '../../broker/cluster-port.ts'
+import type { SessionDecision, SessionRequest } from '../../services/cluster-port.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'

@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
 import type { BrokerCoreOptions } from '../../../src/broker/options.ts'
-import type { Limits } from '../../../src/broker/limits.ts'
+import type { Limits } from '../../../src/services/limits.ts'
 import type { ClusterNode, ClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import { SimulationRandom } from '../../sim/random.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Broker } from '../../../src/broker/broker.ts'
-import { AckGate } from '../../../src/broker/ack-gate.ts'
+import { AckGate } from '../../../src/services/ack-gate.ts'
 import { ImportBuffer } from '../../../src/cluster/handover/imported-session.ts'
 import { SessionClaims } from '../../../src/cluster/handover/claims.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'

@@ -1,4 +1,4 @@
-import type { DurabilityRule } from '../../../src/broker/durability.ts'
+import type { DurabilityRule } from '../../../src/services/durability.ts'
 import { parseFilter } from '../../../src/mqtt/topic.ts'
 import { SimulationRandom } from '../random.ts'
 import { Checker } from './checker.ts'

@@ -1,5 +1,5 @@
 import type { ClusterSettings } from '../../../src/cluster/cluster.ts'
-import { DurabilityRules, type DurabilityRule } from '../../../src/broker/durability.ts'
+import { DurabilityRules, type DurabilityRule } from '../../../src/services/durability.ts'
 import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'

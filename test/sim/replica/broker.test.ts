@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../../src/broker/durability.ts'
+import { DurabilityRules } from '../../../src/services/durability.ts'
 import { copiedFolders } from '../../../src/replica/watched-disk.ts'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'

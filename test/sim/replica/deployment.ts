@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { queueDefaults } from '../../../src/queues/definition.ts'
+import { queueDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/replica/replicator.ts'
 import { WatchedDisk } from '../../../src/replica/watched-disk.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { KeyQueue } from '../../../src/queues/dispatch/key-queues.ts'
-import { SourceSegment } from '../../../src/queues/log/segment.ts'
-import { Source } from '../../../src/queues/source.ts'
-import { StreamReader } from '../../../src/streams/reader.ts'
+import { KeyQueue } from '../../../src/destinations/dispatch/key-queues.ts'
+import { SourceSegment } from '../../../src/destinations/log/segment.ts'
+import { Source } from '../../../src/destinations/source.ts'
+import { StreamReader } from '../../../src/destinations/stream/reader.ts'
 import { patch } from '../patch.ts'
 import { SourceSimulation } from './simulation.ts'
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { type Definition, queueDefaults, strategies, streamDefaults } from '../../../src/queues/definition.ts'
+import { type Definition, queueDefaults, strategies, streamDefaults } from '../../../src/destinations/definition.ts'
 import type { DiskStore } from '../../../src/store/disk-store.ts'
 import type { SessionOptions, TestClient } from '../../cluster/support/client.ts'
 import type { Machine } from '../../cluster/support/machine.ts'

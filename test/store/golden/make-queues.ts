@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, vi } from 'vitest'
 import { defaultStore } from '../../../src/config/store.ts'
 import { type AdminNode, adminNode } from '../../admin/node.ts'
-import { withId } from '../../queues/producer.ts'
+import { withId } from '../../publish/producer.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
 

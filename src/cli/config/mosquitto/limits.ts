@@ -1,4 +1,4 @@
-import type { Limits } from '../../../broker/limits.ts'
+import type { Limits } from '../../../services/limits.ts'
 import { fileSchema } from '../../../config/schema.ts'
 import type { ConfLine } from './lines.ts'
 

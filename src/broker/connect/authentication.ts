@@ -1,0 +1,430 @@
+import type { Audit } from '../../access/audit.ts'
+import { Backoff } from '../../access/backoff.ts'
+import type { Chain, LogIn } from '../../access/chain.ts'
+import { type ExchangeAnswer, type ExchangeStep, Unanswered } from '../../access/hooks.ts'
+import {
+  type Credentials,
+  type Denial,
+  type DenyingSource,
+  type Identity,
+  type PasswordTurn,
+  sources,
+} from '../../access/identity.ts'
+import { type ScramExchange, scramMethod } from '../../access/scram.ts'
+import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
+import { assert, MqttError, Reason } from '../../mqtt/reason.ts'
+import {
+  addressOf,
+  type Client,
+  clientInfo,
+  holdUntilAnswered,
+  holdWhileConnected,
+  lacksLogIn,
+} from '../../services/client.ts'
+import type { BrokerParts } from '../parts.ts'
+import { clientLeft, PasswordQueue } from './password-queue.ts'
+
+/** Where log-ins are checked and recorded. A reload replaces both members: read them on each use. */
+export interface Access {
+  /** Undefined: clients need not log in. */
+  logIns: LogInSources | undefined
+  audit: Audit | undefined
+}
+
+export interface LogInSources {
+  readonly chain: Pick<Chain, 'authenticate'>
+  /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
+  readonly scram: (() => ScramExchange) | undefined
+  /** Users have separate client ids. Otherwise a client id whose session belongs to another user is refused. */
+  readonly separate: boolean
+}
+
+/** Who denied a log-in. `nobody`: no source knew the user; `busy`: no source could check the log-in. */
+const denyingSources = [...sources, 'host-program', 'nobody', 'busy'] as const
+
+export interface LogInCounts {
+  readonly denied: Record<(typeof denyingSources)[number], number>
+  /** Attempts that had to wait since the start because of earlier failures, and those that wait now. */
+  readonly waited: number
+  readonly waiting: number
+  /** Pairs of address and user with failed attempts, and those that were dropped because there were too many. */
+  readonly failing: number
+  readonly forgotten: number
+}
+
+type LogInDenial = Omit<Denial, 'busy'> & {
+  readonly busy?: boolean | undefined
+  readonly by: DenyingSource | undefined
+}
+
+/** An enhanced authentication that has begun. */
+interface AuthExchange {
+  /** The CONNECT that began it; undefined for a re-authentication. */
+  readonly packet: ConnectPacket | undefined
+  /** Undefined: the host program decides. */
+  readonly scram: ScramLogIn | undefined
+  readonly then: (data: Uint8Array | undefined) => void
+}
+
+interface ScramLogIn {
+  readonly exchange: ScramExchange
+  /** The users that were known when it began. */
+  readonly sources: LogInSources
+}
+
+const maxWaitingLogIns = 10_000
+
+/**
+ * Finds out who a client is (MQTT 5.0, 3.1.4 and 4.12).
+ *
+ *   CONNECT ─▶ no method ─▶ must log in? ─▶ back-off ─▶ log-in chain ──────┬─▶ hook authenticate ─▶ authenticated
+ *          ├─▶ SCRAM ─▶ client-first ─▶ back-off ─▶ ⇄ AUTH, client-final ──┘                          ▲
+ *          └─▶ other method ─▶ back-off ─▶ hook exchange ⇄ AUTH ──────────────────────────────────────┘
+ *   AUTH after CONNACK: the same exchange once more, for the same user; then the permissions are renewed
+ */
+export class ClientAuthentication {
+  readonly #parts: BrokerParts
+  readonly #exchanges = new Map<Client, AuthExchange>()
+  readonly #backoff = new Backoff()
+  readonly #passwords: PasswordQueue
+  readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
+  #waited = 0
+  #waiting = 0
+  #wasRequired: boolean
+
+  constructor(parts: BrokerParts) {
+    this.#parts = parts
+    this.#passwords = new PasswordQueue(parts, this.#backoff)
+    this.#wasRequired = this.isRequired
+  }
+
+  /** Clients must log in. */
+  get isRequired(): boolean {
+    return this.#parts.access.logIns !== undefined
+  }
+
+  /** Every user name is verified, so a session can belong to a user. */
+  get verifiesUsers(): boolean {
+    return this.isRequired || this.#hostAuthenticates()
+  }
+
+  get counts(): LogInCounts {
+    const { size: failing, dropped: forgotten } = this.#backoff
+    return { denied: { ...this.#denied }, waited: this.#waited, waiting: this.#waiting, failing, forgotten }
+  }
+
+  // ── CONNECT ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** Calls `then` with the authentication data for CONNACK when the client is authenticated; else refuses the client. */
+  connect(client: Client, packet: ConnectPacket, then: (data: Uint8Array | undefined) => void): void {
+    const { authenticationMethod: method, authenticationData: data } = packet
+    if (method !== undefined) this.#beginExchange(client, { method, data, step: 'connect' }, packet, then)
+    else if (this.#needsLogIn(client, packet))
+      this.#logIn(client, packet, () => this.#askHost(client, packet, undefined, then))
+    else this.#askHost(client, packet, undefined, then)
+  }
+
+  /** With `allowAnonymous` a client that sends no credentials need not log in. */
+  #needsLogIn(client: Client, { username, password }: ConnectPacket): boolean {
+    if (!this.isRequired) return false
+    const hasCredentials = username !== undefined || password !== undefined || client.peer.certificate !== undefined
+    return hasCredentials || !client.allowAnonymous
+  }
+
+  #logIn(client: Client, packet: ConnectPacket, then: () => void): void {
+    const user = packet.username ?? ''
+    const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
+    const credentials = credentialsOf(client, packet, turn)
+    this.#whenPaced(client, () => this.#backOff(client, user, () => this.#askChain(client, credentials, then)))
+  }
+
+  /** Hundreds of log-ins can arrive in one turn, and each takes as long as a closed connection. */
+  #whenPaced(client: Client, then: () => void): void {
+    const ask = (release: () => void): void => {
+      if (!this.#parts.pace.endMustWait({ release })) release()
+    }
+    holdWhileConnected<void>(client, ask, then)
+  }
+
+  #askChain(client: Client, credentials: Credentials, then: () => void): void {
+    const { access } = this.#parts
+    const { logIns } = access
+    if (!logIns) return then()
+    holdUntilAnswered<LogIn>(
+      client,
+      (answer) => void logIns.chain.authenticate(credentials).then(answer),
+      (logIn) => {
+        if ('denied' in logIn && logIn.denied === clientLeft.message) return
+        // A reload has replaced the sources that gave this answer.
+        if (access.logIns !== logIns) this.#askChain(client, credentials, then)
+        else this.#handleLogIn(client, credentials.username, logIn, then)
+      },
+    )
+  }
+
+  /** Handles the answer of the chain or of SCRAM, also when the client has disconnected: failed guesses count. */
+  #handleLogIn(client: Client, username: string | undefined, logIn: LogIn, then: () => void): void {
+    if ('denied' in logIn) return this.#deny(client, username, logIn)
+    const { identity } = logIn
+    const refusal = this.#tenantRefusal(identity)
+    if (refusal !== undefined) return this.#deny(client, username, { denied: refusal, by: identity.source })
+    // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
+    if (!this.#hostAuthenticates() || client.state === 'connected')
+      this.#backoff.succeeded(addressOf(client), username ?? '')
+    this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
+    if (client.state === 'closed') return
+    client.username = identity.user
+    if (identity.tenant !== undefined) client.topicPrefix = this.#parts.tenants.get(identity.tenant).topicPrefix
+    this.#parts.identities.set(client, identity, username ?? '')
+    then()
+  }
+
+  #tenantRefusal({ tenant }: Identity): string | undefined {
+    return tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant)
+  }
+
+  // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** Continues an exchange, or begins a re-authentication. */
+  auth(client: Client, { reason, method, data }: AuthPacket): void {
+    assert(method !== undefined, 'AUTH was checked against the method of CONNECT')
+    const exchange = this.#exchanges.get(client)
+    if ((reason === Reason.continueAuthentication) !== (exchange !== undefined))
+      return client.fail(
+        new MqttError(
+          Reason.protocolError,
+          'MQTT-4.12.0-3',
+          exchange ? 'an exchange is under way' : 'no exchange is under way',
+        ),
+      )
+    if (exchange?.scram) this.#scramFinal(client, exchange, exchange.scram, data)
+    else if (exchange) this.#askExchange(client, { method, data, step: 'continue' }, exchange)
+    else
+      this.#beginExchange(client, { method, data, step: 'reauthenticate' }, undefined, (answer) => {
+        client.session!.rights = this.#parts.permissions.of(client)
+        client.authenticate(Reason.success, answer)
+      })
+  }
+
+  #beginExchange(
+    client: Client,
+    step: ExchangeStep,
+    packet: ConnectPacket | undefined,
+    then: (data: Uint8Array | undefined) => void,
+  ): void {
+    const { access, hooks } = this.#parts
+    const { logIns } = access
+    const begin = step.method === scramMethod ? logIns?.scram : undefined
+    // Where clients must log in, the host program alone cannot accept them.
+    if (!begin && (logIns || !hooks.exchange))
+      return client.fail(
+        new MqttError(
+          Reason.badAuthenticationMethod,
+          'MQTT-4.12.0-1',
+          `authentication method "${step.method}" is not known here`,
+        ),
+      )
+    const scram = begin && { exchange: begin(), sources: logIns! }
+    const exchange = { packet, scram, then }
+    this.#exchanges.set(client, exchange)
+    if (scram) this.#scramFirst(client, scram.exchange, step.data)
+    else this.#backOffForHost(client, () => this.#askExchange(client, step, exchange))
+  }
+
+  /** Answers client-first with server-first (RFC 5802, 3). */
+  #scramFirst(client: Client, exchange: ScramExchange, message: Uint8Array | undefined): void {
+    const answer = message ? exchange.first(message) : noScramData
+    if ('denied' in answer) this.#deny(client, undefined, { ...answer, by: 'scram' })
+    else this.#backOff(client, exchange.user!, () => client.authenticate(Reason.continueAuthentication, answer.data))
+  }
+
+  /** Checks client-final. */
+  #scramFinal(client: Client, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
+    const { access, identities } = this.#parts
+    const { user } = scram.exchange
+    const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
+    if (scram.sources !== access.logIns) return deny({ denied: 'SCRAM: the users were reloaded meanwhile', busy: true })
+    const answer = message ? scram.exchange.final(message) : noScramData
+    if ('denied' in answer) return deny(answer)
+    const known = identities.get(client)?.identity
+    const isSameUser = known?.user === answer.identity.user && known.tenant === answer.identity.tenant
+    if (client.state === 'connected' && !isSameUser) return deny({ denied: `SCRAM: ${anotherUser.message}` })
+    this.#handleLogIn(client, user, answer, () => {
+      this.#exchanges.delete(client)
+      if (exchange.packet) this.#askHost(client, exchange.packet, answer.data, exchange.then)
+      else exchange.then(answer.data)
+    })
+  }
+
+  /** Leaves the step to the hook `exchange` of the host program. */
+  #askExchange(client: Client, step: ExchangeStep, exchange: AuthExchange): void {
+    const { hooks, hookRunner } = this.#parts
+    hookRunner.run<ExchangeAnswer>(
+      client,
+      () => hooks.exchange!(clientInfo(client), step),
+      (result) => {
+        if ('denied' in result) return this.#deniedByHost(client, result.denied)
+        const { done, data, username } = result.value
+        if (!done) return client.authenticate(Reason.continueAuthentication, data)
+        if (!exchange.packet && username !== undefined && username !== client.username)
+          return this.#deniedByHost(client, anotherUser)
+        this.#acceptedByHost(client, username)
+        if (username !== undefined) client.username = username
+        this.#exchanges.delete(client)
+        exchange.then(data)
+      },
+    )
+  }
+
+  // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
+
+  #hostAuthenticates(): boolean {
+    return this.#parts.hooks.authenticate !== undefined
+  }
+
+  /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
+  #askHost(
+    client: Client,
+    { password }: ConnectPacket,
+    data: Uint8Array | undefined,
+    then: (data: Uint8Array | undefined) => void,
+  ): void {
+    const { hooks, hookRunner } = this.#parts
+    if (!hooks.authenticate) return then(data)
+    const hook = () => hooks.authenticate!(clientInfo(client), password)
+    this.#backOffForHost(client, () =>
+      hookRunner.run(client, hook, (result) => {
+        if ('denied' in result) return this.#deniedByHost(client, result.denied)
+        this.#acceptedByHost(client, client.username)
+        then(data)
+      }),
+    )
+  }
+
+  /** @param user the verified name; `client` still has the one of CONNECT */
+  #acceptedByHost(client: Client, user: string | undefined): void {
+    const logIn = this.#parts.identities.get(client)
+    this.#backoff.succeeded(addressOf(client), logIn ? logIn.backoffUser : (client.username ?? ''))
+    // The log-in of a client that the configuration knows is in the audit log already.
+    if (!logIn) this.#parts.audit.loggedIn(client, 'host-program', user ?? client.username)
+  }
+
+  /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
+  #deniedByHost(client: Client, denied: MqttError): void {
+    const isLate = denied instanceof Unanswered
+    const fault = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
+    const busy = fault.reason === Reason.serverBusy || fault.reason === Reason.serverUnavailable
+    const backoffUser = this.#parts.identities.get(client)?.backoffUser
+    this.#recordDenial(client, client.username, { denied: fault.message, busy, by: 'host-program' }, backoffUser)
+    client.fail(fault)
+  }
+
+  // ── denied log-ins and back-off ────────────────────────────────────────────────────────────────────────────────
+
+  #deny(client: Client, username: string | undefined, denial: LogInDenial): void {
+    this.#recordDenial(client, username, denial)
+    const { denied, busy, by } = denial
+    const reason = busy
+      ? Reason.serverBusy
+      : username === undefined
+        ? Reason.notAuthorized
+        : Reason.badUserNameOrPassword
+    const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
+    // The client gets the same text in all cases, so that it cannot learn which part was wrong.
+    client.fail(new MqttError(reason, 'MQTT-3.1.4-2', why, busy ? 'try again later' : 'not authorized'))
+  }
+
+  #recordDenial(
+    client: Client,
+    username: string | undefined,
+    { denied, busy, by }: LogInDenial,
+    backoffUser = username ?? '',
+  ): void {
+    if (!busy) this.#backoff.failed(addressOf(client), backoffUser, this.#parts.clock.now())
+    this.#denied[busy ? 'busy' : (by ?? 'nobody')]++
+    this.#parts.audit.logInDenied(client, by, username, denied)
+  }
+
+  /** A client that the configuration has authenticated has waited already. */
+  #backOffForHost(client: Client, then: () => void): void {
+    if (this.#parts.identities.get(client)) then()
+    else this.#backOff(client, client.username ?? '', then)
+  }
+
+  /** Delays the attempt if earlier ones from this address as this user have failed. */
+  #backOff(client: Client, user: string, then: () => void): void {
+    const { clock, watchdogs } = this.#parts
+    const address = addressOf(client)
+    const waitMs = this.#backoff.attempt(address, user, clock.now())
+    if (waitMs === 0) return then()
+    if (this.#waiting >= maxWaitingLogIns) {
+      this.#backoff.withdraw(address, user)
+      return this.#deny(client, user, { denied: 'too many log-ins wait', busy: true, by: undefined })
+    }
+    this.#waited++
+    // The delay does not count towards the time limit for CONNECT.
+    watchdogs.get(client)?.extendConnectTime(waitMs)
+    holdUntilAnswered<'due' | 'disconnected'>(
+      client,
+      (answer) => this.#wait(client, waitMs, answer),
+      (end) => {
+        if (end === 'disconnected') this.#backoff.withdraw(address, user)
+        else if (client.state !== 'closed') then()
+      },
+    )
+  }
+
+  /** Calls `then` after `waitMs`, or when the client disconnects before. */
+  #wait(client: Client, waitMs: number, then: (end: 'due' | 'disconnected') => void): void {
+    const { wheel, clock } = this.#parts
+    const finish = (end: 'due' | 'disconnected') => {
+      this.#waiting--
+      client.endedWhileHeld = undefined
+      then(end)
+    }
+    const timer = wheel.at(clock.now() + waitMs, () => finish('due'))
+    this.#waiting++
+    client.endedWhileHeld = () => {
+      timer.discard()
+      finish('disconnected')
+    }
+  }
+
+  // ── reload and disconnect ──────────────────────────────────────────────────────────────────────────────────────
+
+  /**
+   * Applies new log-in sources to the connected clients.
+   * @param judge gives the current identity for an earlier one; undefined: the client must log in again
+   * @returns the clients that must log in again
+   */
+  review(judge: (identity: Identity) => Identity | undefined, clients: Iterable<Client>): readonly Client[] {
+    const isNewlyRequired = this.isRequired && !this.#wasRequired
+    this.#wasRequired = this.isRequired
+    return [...clients].filter((client) => {
+      const logIn = this.#parts.identities.get(client)
+      if (!logIn) return isNewlyRequired && lacksLogIn(client)
+      const identity = judge(logIn.identity)
+      if (!identity || this.#tenantRefusal(identity) !== undefined) return true
+      logIn.identity = identity
+      return false
+    })
+  }
+
+  /** The client has disconnected. */
+  forget(client: Client): void {
+    this.#exchanges.delete(client)
+    this.#passwords.forget(client)
+    this.#parts.identities.delete(client)
+  }
+}
+
+const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
+
+const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')
+
+function credentialsOf({ clientId, remote, peer }: Client, packet: ConnectPacket, turn: PasswordTurn): Credentials {
+  const { username, password } = packet
+  const { protocol = 'tcp', certificate } = peer
+  const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}
+  return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...(certificate && { certificate }) }
+}

@@ -1,0 +1,296 @@
+import type { IConnackPacket } from 'mqtt-packet'
+import type { Clock, Log } from '../../host.ts'
+import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
+import { MqttError, Reason, reasonName } from '../../mqtt/reason.ts'
+import { sessionKey } from '../../sessions/client-key.ts'
+import type { Session } from '../../sessions/session.ts'
+import { type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
+import type { ClientAuthentication } from './authentication.ts'
+import { type Client, holdUntilAnswered, holdWhileConnected } from '../../services/client.ts'
+import type { SessionDecision } from '../../services/cluster-port.ts'
+import type { Limits } from '../../services/limits.ts'
+import type { BrokerParts } from '../parts.ts'
+import type { Consuming } from '../../destinations/consumers/consuming.ts'
+import type { Wills } from './wills.ts'
+
+interface HandshakeParts extends BrokerParts {
+  readonly authentication: ClientAuthentication
+  readonly wills: Wills
+  readonly consuming: Consuming
+}
+
+/**
+ * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
+ *
+ *   client id valid? ─▶ who is the client? ─▶ will allowed? ─▶ session free, here? ─▶ session opened ─▶ on disk ─▶ CONNACK
+ *                       authentication.ts     wills.ts         tenant limits, cluster    takeover
+ */
+export class ConnectHandshake {
+  readonly #parts: HandshakeParts
+  readonly #takeoverLoops: TakeoverLoops
+  readonly #refusalLog: LogThrottle
+
+  constructor(parts: HandshakeParts) {
+    this.#parts = parts
+    parts.sessions.quotas.verifiesUsers = () => parts.authentication.verifiesUsers
+    this.#refusalLog = new LogThrottle(parts.host.clock)
+    this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
+  }
+
+  /** Each step either refuses the client or continues with the next step, at once or when an answer has come. */
+  connect(client: Client, packet: ConnectPacket): void {
+    const { authentication, host, limits } = this.#parts
+    const refusal = clientIdRefusal(packet, limits)
+    if (refusal) return client.fail(refusal)
+    if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
+    authentication.connect(client, packet, (authenticationData) =>
+      this.#authorizeWill(client, packet.will, (will) =>
+        this.#locateSession(client, packet.clean, (epoch) =>
+          this.#openSession(client, will ? { ...packet, will } : packet, authenticationData, epoch),
+        ),
+      ),
+    )
+  }
+
+  #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
+    if (!will) return then(undefined)
+    const { topicPrefix } = client
+    const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
+    this.#parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
+  }
+
+  // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────
+
+  /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
+  #locateSession(client: Client, clean: boolean, then: (epoch: number) => void): void {
+    const { authentication, cluster } = this.#parts
+    const clientId = this.#sessionIdOf(client)
+    if (this.#refuses(client, clientId)) return
+    if (cluster.alone) return then(0)
+    const { connectNumber, username } = client
+    const claimant = authentication.verifiesUsers ? { user: username } : undefined
+    holdWhileConnected<SessionDecision>(
+      client,
+      (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),
+      (decision) => {
+        if ('epoch' in decision) then(decision.epoch)
+        else this.#refusedByCluster(client, decision)
+      },
+    )
+  }
+
+  #refusedByCluster(client: Client, refusal: Extract<SessionDecision, { refused: Reason }>): void {
+    const { refused, why, serverReference } = refusal
+    const fields = { client: client.clientId, remote: client.remote, reason: reasonName(refused) }
+    // All clients of a failed node try again and again.
+    this.#refusalLog.log(`${why} ${client.clientId}`, (more) => this.#parts.host.log.warn({ ...fields, ...more }, why))
+    client.close(refused, why, serverReference)
+  }
+
+  /** Client ids are separate for each tenant, and for each user if so configured. */
+  #sessionIdOf({ clientId, username, topicPrefix }: Client): string {
+    return sessionKey(topicPrefix?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
+  }
+
+  #refuses(client: Client, sessionId: string): boolean {
+    const refusal = this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
+    if (!refusal) return false
+    this.#parts.audit.refused(client, 'connect', '', refusal.message)
+    client.fail(refusal)
+    return true
+  }
+
+  /** The session of another user can be neither resumed nor ended, even while its client is offline. */
+  #foreignSession(client: Client, sessionId: string): MqttError | undefined {
+    const { sessions, host } = this.#parts
+    const session = sessions.get(sessionId)
+    if (!session || !this.#isForeign(client, session)) return undefined
+    // It may have expired since the last tick.
+    sessions.due(session, host.clock.now())
+    if (!this.#isForeign(client, sessions.get(sessionId))) return undefined
+    return new MqttError(
+      Reason.clientIdNotValid,
+      'MQTT-3.1.3-8',
+      'the session of this client id belongs to another user',
+    )
+  }
+
+  /** A session that began without a user name belongs to every user. */
+  #isForeign(client: Client, session: Session | undefined): boolean {
+    const { verifiesUsers } = this.#parts.authentication
+    return verifiesUsers && session?.username !== undefined && session.username !== client.username
+  }
+
+  /** A takeover needs no further connection, and a resumed session no further session. */
+  #tenantLimit(client: Client, sessionId: string): MqttError | undefined {
+    if (client.topicPrefix === undefined) return undefined
+    const { sessions, tenants } = this.#parts
+    const tenant = tenants.get(client.topicPrefix.tenant)
+    const session = sessions.get(sessionId)
+    const { limits } = tenant
+    let why: string
+    if (tenant.connections >= limits.connections && session?.connection === undefined)
+      why = `its tenant may have ${limits.connections} connections`
+    else if (tenant.sessions >= limits.sessions && session === undefined)
+      why = `its tenant may have ${limits.sessions} sessions`
+    else return undefined
+    tenant.refused++
+    return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
+  }
+
+  // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
+
+  #openSession(client: Client, packet: ConnectPacket, authenticationData: Uint8Array | undefined, epoch: number): void {
+    const { limits, sessions, store, gate, cluster } = this.#parts
+    const sessionId = this.#sessionIdOf(client)
+    // Checked again: another client may have connected with this client id while answers were awaited.
+    if (this.#refuses(client, sessionId)) return
+    const holder = sessions.get(sessionId)?.connection
+    // The client id belongs to the client that sent CONNECT last, whichever log-in ends first [MQTT-3.1.4-3].
+    if (holder && holder.connectNumber > client.connectNumber)
+      return client.close(Reason.sessionTakenOver, 'another client connected with this client id')
+    const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
+    const isNew = packet.clean || !sessions.get(sessionId)
+    if (store.full && isNew && (expirySeconds > 0 || packet.will))
+      return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', whyFull(store)))
+    const noRoom = sessions.refuseSession(sessionId, client.username, packet.will)
+    if (noRoom !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noRoom))
+    if (holder) {
+      this.#parts.events.takenOver(holder, client.remote)
+      this.#takeoverLoops.takenOver(holder, client)
+    }
+    const { session, present, ended } = sessions.open(sessionId, packet.clean, expirySeconds)
+    if (epoch === 0) session.epoch++
+    else if (!present) session.epoch = epoch
+    const recorded = this.#assign(session, client, packet, present)
+    // On a full disk a resumed session does not wait for its record, but a new one waits until the end of the old one is on disk.
+    const lsn = skipsWaiting(store) && ended === 0 ? 0 : Math.max(recorded, ended)
+    const properties =
+      client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
+    const wait = present || !session.persistent ? undefined : cluster.sessionBarrier()
+    this.#reportConnected(client, present)
+    holdUntilAnswered<void>(
+      client,
+      (answer) => gate.sendWhenConfirmed(client, lsn, wait, () => answer()),
+      () => this.#accept(client, present, properties, packet.receiveMaximum),
+    )
+  }
+
+  /** Gives the session to the client. @returns the position of its record in the store */
+  #assign(session: Session, client: Client, packet: ConnectPacket, present: boolean): Lsn {
+    const { limits, permissions, throttle, sessions, cluster } = this.#parts
+    session.will = packet.will
+    session.username = client.username
+    session.rights = permissions.of(client)
+    client.session = session
+    client.keepAliveSeconds = keepAliveOf(packet, limits)
+    throttle.begin(client)
+    sessions.attach(session, client)
+    if (!present) cluster.sessionBegan(session)
+    return sessions.record(session)
+  }
+
+  #reportConnected(client: Client, present: boolean): void {
+    const { host, events, tracing } = this.#parts
+    const { clientId: id, remote, version } = client
+    host.log.debug({ client: id, remote, version, present }, 'connected')
+    events.connected(client)
+    if (tracing.active) tracing.accepted(client, present)
+  }
+
+  #accept(client: Client, present: boolean, properties: ConnackProperties, receiveMaximum: number): void {
+    const { watchdogs, host } = this.#parts
+    client.accept(present, properties)
+    // The connection is closed if CONNACK is larger than the client accepts.
+    if (client.state !== 'connected') return
+    watchdogs.get(client)?.connectAccepted(host.clock.now())
+    client.session!.attach(client, receiveMaximum)
+    if (present) this.#parts.consuming.resume(client)
+  }
+}
+
+/** The reason code is 0x85, or 2 in 3.x [MQTT-3.1.3-8, -9]. */
+function clientIdRefusal({ clientId, version, clean }: ConnectPacket, limits: Limits): MqttError | undefined {
+  const bytes = Buffer.byteLength(clientId)
+  if (bytes > limits.clientIdBytes)
+    return new MqttError(
+      Reason.clientIdNotValid,
+      'MQTT-3.1.3-8',
+      `a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`,
+    )
+  if (bytes > 0 || version === 5 || (version === 4 && clean)) return undefined
+  return new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session')
+}
+
+/** Clients of 3.x cannot be told a shorter keep alive, so they keep their own; TCP finds dead connections. */
+function keepAliveOf({ keepAliveSeconds, version }: ConnectPacket, limits: Limits): number {
+  if (version !== 5) return keepAliveSeconds
+  return keepAliveSeconds === 0 ? limits.keepAliveSeconds : Math.min(keepAliveSeconds, limits.keepAliveSeconds)
+}
+
+type ConnackProperties = NonNullable<IConnackPacket['properties']>
+
+/** What differs from the client's CONNECT, and the limits of the broker. */
+function connackProperties(
+  { clientId, keepAliveSeconds }: Client,
+  packet: ConnectPacket,
+  expirySeconds: number,
+  limits: Limits,
+  authenticationData: Uint8Array | undefined,
+): ConnackProperties {
+  const { authenticationMethod } = packet
+  return {
+    receiveMaximum: limits.receiveMaximum,
+    maximumPacketSize: limits.packetBytes,
+    topicAliasMaximum: limits.topicAliases,
+    ...(packet.clientId === '' && { assignedClientIdentifier: clientId }),
+    ...(expirySeconds !== packet.sessionExpirySeconds && { sessionExpiryInterval: expirySeconds }),
+    ...(keepAliveSeconds !== packet.keepAliveSeconds && { serverKeepAlive: keepAliveSeconds }),
+    ...(packet.wantsResponseInformation && { responseInformation: `response/${encodeURIComponent(clientId)}` }),
+    ...(authenticationMethod !== undefined && { authenticationMethod }),
+    ...(authenticationData && { authenticationData: Buffer.from(authenticationData) }),
+  }
+}
+
+/** Takeovers of one client id, each less than `loopMs` after the one before. */
+interface TakeoverSeries {
+  count: number
+  lastMs: number
+  loggedMs: number
+}
+
+const loopMs = 60_000
+/** One or two takeovers can be a client that reconnects before its old connection is known to be dead. */
+const loopTakeovers = 3
+
+/**
+ * Finds clients that use the same client id. Each reconnects and so disconnects the other, without learning why. From the third takeover
+ * on, a line with both addresses is logged, at most once a minute.
+ */
+class TakeoverLoops {
+  readonly #clock: Clock
+  readonly #log: Log
+  /** By the client that has the client id now. */
+  readonly #series = new WeakMap<Client, TakeoverSeries>()
+
+  constructor(clock: Clock, log: Log) {
+    this.#clock = clock
+    this.#log = log
+  }
+
+  takenOver(before: Client, after: Client): void {
+    const nowMs = this.#clock.now()
+    const known = this.#series.get(before)
+    const series = known && nowMs - known.lastMs < loopMs ? known : { count: 0, lastMs: nowMs, loggedMs: -Infinity }
+    series.count++
+    series.lastMs = nowMs
+    this.#series.set(after, series)
+    if (series.count < loopTakeovers || nowMs - series.loggedMs < loopMs) return
+    series.loggedMs = nowMs
+    this.#log.warn(
+      { client: after.clientId, remote: after.remote, other: before.remote, times: series.count },
+      'two clients use the same client id and disconnect each other: give one of them another id',
+    )
+  }
+}

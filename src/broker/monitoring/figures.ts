@@ -1,0 +1,69 @@
+import type { HeldMemory } from '../../services/memory.ts'
+import type { BrokerCoreOptions } from '../options.ts'
+import type { BrokerParts } from '../parts.ts'
+import type { SysFigures } from './sys.ts'
+import { totalTraffic } from './traffic-rates.ts'
+
+// Estimated memory use.
+const bytesOfSession = 1000
+const bytesOfSubscription = 300
+
+/** Visits every connection: about 6 ms for 100,000. */
+export function heldMemory({
+  sessions,
+  retained,
+  tree,
+  watchdogs,
+}: Pick<BrokerParts, 'sessions' | 'retained' | 'tree' | 'watchdogs'>): HeldMemory {
+  let unsentBytes = 0
+  let unreadBytes = 0
+  for (const client of watchdogs.keys()) {
+    unsentBytes += client.output.waitingBytes
+    unreadBytes += client.unreadBytes
+  }
+  return {
+    queuedBytes: sessions.queued.bytes,
+    retainedBytes: retained.bytes,
+    unsentBytes,
+    unreadBytes,
+    sessionBytes: sessions.size * bytesOfSession + tree.size * bytesOfSubscription,
+  }
+}
+
+/** Counts and sizes for `$SYS` and metrics. */
+export function readFigures(
+  parts: BrokerParts,
+  options: BrokerCoreOptions,
+): Omit<SysFigures, 'uptimeSeconds' | 'logInsDenied'> {
+  const { sessions, ledger, retained, tree, memory } = parts
+  const traffic = totalTraffic(parts)
+  const { lostTotal } = ledger
+  return {
+    version: options.version,
+    clientsConnected: sessions.online,
+    clientsDisconnected: sessions.size - sessions.online,
+    clientsTotal: sessions.size,
+    clientsMaximum: sessions.mostOnline,
+    clientsExpired: sessions.expired,
+    clientsTakenOver: sessions.takenOver,
+    messagesReceived: traffic.packetsIn,
+    messagesSent: traffic.packetsOut,
+    publishReceived: traffic.messagesIn,
+    publishSent: ledger.delivered,
+    publishDropped: lostTotal + ledger.refused,
+    bytesReceived: traffic.bytesIn,
+    bytesSent: traffic.bytesOut,
+    retainedMessages: retained.size,
+    storedMessages: ledger.copies - ledger.delivered - lostTotal + retained.size,
+    storedBytes: sessions.queued.bytes + retained.bytes,
+    subscriptions: tree.size,
+    heapBytes: options.heapBytes(),
+    publishSlowed: ledger.slowed,
+    publishOverRate: ledger.overRate,
+    memoryStep: memory.step,
+    memoryRefused: memory.refused,
+    memoryDisconnected: memory.disconnected,
+    connectionsRefused: options.connectionsRefused?.() ?? 0,
+    held: heldMemory(parts),
+  }
+}

@@ -1,0 +1,174 @@
+import type { Client } from '../../../services/client.ts'
+import type { ConnectionEvents } from '../../../mqtt/connection-events.ts'
+import type { Message } from '../../../mqtt/message.ts'
+import type {
+  AuthPacket,
+  ConnectPacket,
+  DisconnectPacket,
+  SubscribePacket,
+  UnsubscribePacket,
+} from '../../../mqtt/packets.ts'
+import { PacketSender } from '../../../mqtt/sender.ts'
+import type { QoS } from '../../../mqtt/topic.ts'
+import type { Session } from '../../../sessions/session.ts'
+import type { Observer } from '../../../services/observer.ts'
+import { errorOf, type OpenSpan, type Tracer } from './tracer.ts'
+
+// Without tracing, the broker gets packets and sends them without these classes, so that tracing costs nothing then.
+//
+//   packet ─▶ TracedEvents ─▶ Broker ─▶ TracedSender ─▶ packet
+
+/** What a broker needs for tracing. */
+export class SpanTracing {
+  readonly #tracer: Tracer
+
+  constructor(tracer: Tracer) {
+    this.#tracer = tracer
+  }
+
+  around(events: ConnectionEvents<Session>): ConnectionEvents<Session> {
+    return new TracedEvents(events, this.#tracer)
+  }
+
+  readonly createSender = (client: Client, ...options: ConstructorParameters<typeof PacketSender>): PacketSender =>
+    new TracedSender(client, this.#tracer, options)
+
+  observe(observer: Observer): Observer {
+    return {
+      ...observer,
+      published: (message, clientId) => {
+        this.#tracer.routing(message)
+        observer.published?.(message, clientId)
+      },
+    }
+  }
+}
+
+/** Passes all packets of clients on to the broker. */
+class TracedEvents implements ConnectionEvents<Session> {
+  readonly #events: ConnectionEvents<Session>
+  readonly #tracer: Tracer
+
+  constructor(events: ConnectionEvents<Session>, tracer: Tracer) {
+    this.#events = events
+    this.#tracer = tracer
+  }
+
+  publish(from: Client, message: Message, packetId: number): void {
+    const isTraced = this.#tracer.published(message, from.clientId)
+    if (isTraced && packetId > 0) senderOf(from).published.set(packetId, message)
+    this.#events.publish(from, message, packetId)
+    if (!isTraced) return
+    this.#tracer.routed(message)
+    if (packetId === 0) this.#tracer.answered(message, undefined)
+  }
+
+  puback(from: Client, packetId: number, reason: number): void {
+    this.#events.puback(from, packetId, reason)
+    senderOf(from).delivered(packetId, reason)
+  }
+
+  pubrec(from: Client, packetId: number, reason: number): void {
+    this.#events.pubrec(from, packetId, reason)
+    if (reason >= 0x80) senderOf(from).delivered(packetId, reason)
+  }
+
+  pubcomp(from: Client, packetId: number): void {
+    this.#events.pubcomp(from, packetId)
+    senderOf(from).delivered(packetId, 0)
+  }
+
+  closed(from: Client, fault: Error | undefined): void {
+    this.#events.closed(from, fault)
+    senderOf(from).closed()
+  }
+
+  connect(from: Client, packet: ConnectPacket): void {
+    this.#events.connect(from, packet)
+  }
+
+  auth(from: Client, packet: AuthPacket): void {
+    this.#events.auth(from, packet)
+  }
+
+  pubrel(from: Client, packetId: number): void {
+    this.#events.pubrel(from, packetId)
+  }
+
+  subscribe(from: Client, packet: SubscribePacket): void {
+    this.#events.subscribe(from, packet)
+  }
+
+  unsubscribe(from: Client, packet: UnsubscribePacket): void {
+    this.#events.unsubscribe(from, packet)
+  }
+
+  drained(from: Client): void {
+    this.#events.drained(from)
+  }
+
+  disconnect(from: Client, packet: DisconnectPacket): void {
+    this.#events.disconnect(from, packet)
+  }
+}
+
+function senderOf({ sender }: Client): TracedSender {
+  return sender as TracedSender
+}
+
+/** Has the traced messages that wait for an acknowledgement, by packet id. */
+class TracedSender extends PacketSender {
+  /** Messages of the client. */
+  readonly published = new Map<number, Message>()
+  /** Messages to the client. */
+  readonly #sent = new Map<number, OpenSpan>()
+  readonly #client: Client
+  readonly #tracer: Tracer
+
+  constructor(client: Client, tracer: Tracer, options: ConstructorParameters<typeof PacketSender>) {
+    super(...options)
+    this.#client = client
+    this.#tracer = tracer
+  }
+
+  override send(
+    message: Message,
+    qos: QoS,
+    retain: boolean,
+    dup: boolean,
+    packetId: number,
+    subscriptionIds: readonly number[] | undefined,
+  ): boolean {
+    if (!super.send(message, qos, retain, dup, packetId, subscriptionIds)) return false
+    const span = this.#tracer.sent(message, this.#client.clientId, retain)
+    if (span === undefined) return true
+    if (qos === 0) this.#tracer.end(span)
+    else this.#sent.set(packetId, span)
+    return true
+  }
+
+  override ack(first: 0x40 | 0x50 | 0x62 | 0x70, packetId: number, reason: number, why?: string, durability?: string) {
+    super.ack(first, packetId, reason, why, durability)
+    if (first !== 0x40 && first !== 0x50) return
+    const message = this.published.get(packetId)
+    if (message === undefined) return
+    this.published.delete(packetId)
+    this.#tracer.answered(message, errorOf(reason))
+  }
+
+  /** The client has acknowledged a message. */
+  delivered(packetId: number, reason: number): void {
+    const span = this.#sent.get(packetId)
+    if (span === undefined) return
+    this.#sent.delete(packetId)
+    this.#tracer.end(span, errorOf(reason))
+  }
+
+  closed(): void {
+    const error = 'the connection was closed before the acknowledgement'
+    for (const message of this.published.values()) this.#tracer.answered(message, error)
+    for (const span of this.#sent.values()) this.#tracer.end(span, error)
+    this.published.clear()
+    this.#sent.clear()
+  }
+}

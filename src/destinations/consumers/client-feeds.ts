@@ -1,0 +1,211 @@
+import type { Message } from '../../mqtt/message.ts'
+import { Reason } from '../../mqtt/reason.ts'
+import type { QoS } from '../../mqtt/topic.ts'
+import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
+import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
+import { packetIdCount, packetIdOf } from '../../sessions/ring.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Outbox } from '../../sessions/outbox.ts'
+import type { Client } from '../../services/client.ts'
+import { RemoteAckCounter } from '../../services/cluster-port.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import { Deliveries } from './deliveries.ts'
+import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+
+/** How the messages of one subscription are sent. */
+export class ClientTarget implements FeedTarget, DeliveryOptions {
+  /** SUBACK was sent. */
+  isStarted = false
+  /** Undefined: all messages are wanted. */
+  selects: ((message: Message) => boolean) | undefined = undefined
+  #hasRefusedRun = false
+
+  /** @param competes other consumers can get a message that this one does not */
+  constructor(
+    readonly feeds: ClientFeeds,
+    readonly qos: QoS,
+    readonly subscriptionIds: readonly number[] | undefined,
+    readonly competes: boolean,
+  ) {}
+
+  get ready(): boolean {
+    return this.isStarted && this.feeds.canSend(this.qos)
+  }
+
+  get takesRuns(): boolean {
+    return this.qos === 0 && !this.competes && !this.subscriptionIds && !this.selects && !this.#hasRefusedRun
+  }
+
+  takeRun(run: PacketRun): boolean {
+    this.#hasRefusedRun = !this.feeds.sendRun(run)
+    return !this.#hasRefusedRun
+  }
+
+  take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined {
+    if (this.selects?.(message) === false) return Outcome.acknowledged
+    return this.feeds.send(message, this, ticket, link)
+  }
+}
+
+/**
+ * The subscriptions of one connection to queues and streams. Their messages use the packet ids and the window of the
+ * session, but stay in their source: when the connection ends, they are not kept for this client.
+ */
+export class ClientFeeds {
+  /** By the filter of the SUBSCRIBE packet. */
+  readonly feeds = new Map<string, Feed>()
+  /** The version of the rules with which the subscriptions were checked. Nothing is sent while there are newer ones. */
+  rulesVersion: number
+  readonly #client: Client
+  readonly #session: Session
+  readonly #outbox: Outbox
+  readonly #parts: BrokerParts
+  readonly #unsettled = new Deliveries()
+  /** A feed has found that nothing can be sent, and waits for `wake`. */
+  #isAwaited = false
+  #isClosing = false
+
+  constructor(client: Client, parts: BrokerParts) {
+    this.#client = client
+    this.#session = client.session!
+    this.#outbox = this.#session.openOutbox()
+    this.rulesVersion = parts.sessions.rulesVersion
+    this.#parts = parts
+  }
+
+  canSend(qos: QoS): boolean {
+    const { state, sender } = this.#client
+    const { hasUnsent, unacked, window, head, next } = this.#outbox
+    const hasRoom = qos === 0 || (unacked < window && !hasUnsent && next - head < packetIdCount - 1)
+    const isPermitted = this.rulesVersion === this.#parts.sessions.rulesVersion
+    if (hasRoom && isPermitted && state === 'connected' && !sender.congested && !this.#isClosing) return true
+    this.#isAwaited = true
+    return false
+  }
+
+  send(message: Message, target: ClientTarget, ticket: Ticket, link: FeedLink): Outcome | undefined {
+    const { ledger, sessions } = this.#parts
+    const { sender } = this.#client
+    const { qos, subscriptionIds } = target
+    const session = this.#session
+    if (session.rights?.receives(message.topic) === false) return this.#refuse('not-allowed', message, target)
+    if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, qos, subscriptionIds))
+      return this.#refuse('too-large', message, target)
+    ledger.copies++
+    session.copies++
+    ledger.topics.of(message.topic).copies++
+    if (qos === 0) {
+      sender.send(message, 0, false, false, 0, subscriptionIds)
+      ledger.delivered++
+      return Outcome.acknowledged
+    }
+    const outbox = this.#outbox
+    if (outbox.unacked === 0) session.lastAckSeconds = sessions.seconds
+    this.#unsettled.add(packetIdOf(outbox.next), ticket, link)
+    outbox.keepUntilAcked = false
+    outbox.sendNow(message, qos, false, target, false, sender)
+    outbox.keepUntilAcked = session.persistent
+    return undefined
+  }
+
+  /** False: the client cannot get all packets as they are. */
+  sendRun(run: PacketRun): boolean {
+    const { ledger } = this.#parts
+    const { version, sender, output } = this.#client
+    const { rights } = this.#session
+    const { packets, count } = run
+    if (version !== 5 || packets.length > sender.maximumPacketBytes) return false
+    for (let at = 0; rights !== undefined && at < count; at++) if (!rights.receives(run.topicOf(at))) return false
+    output.publishPackets(packets, count)
+    ledger.copies += count
+    ledger.delivered += count
+    this.#session.copies += count
+    // The accounts are by the first levels of topics, which the messages of a stream usually share.
+    ledger.topics.of(run.topicOf(0)).copies += count
+    return true
+  }
+
+  /** There may be room for more messages. The feeds take turns to be first. */
+  wake(): void {
+    if (!this.#isAwaited) return
+    this.#isAwaited = false
+    for (const feed of this.feeds.values()) feed.wake()
+    if (this.feeds.size < 2) return
+    const [filter, first] = this.feeds.entries().next().value!
+    this.feeds.delete(filter)
+    this.feeds.set(filter, first)
+  }
+
+  /** Handles PUBACK. False: the message belongs to the session. */
+  puback(packetId: number, reason: number): boolean {
+    this.wake()
+    const link = this.#unsettled.linkOf(packetId)
+    if (link === undefined) return false
+    // A refusal is no loss: the source keeps the message.
+    this.#session.puback(packetId, Reason.success)
+    const ticket = this.#unsettled.take(packetId)
+    link.settle(ticket, reason < 0x80 ? Outcome.acknowledged : Outcome.failed)
+    return true
+  }
+
+  /** Handles PUBREC. PUBREL waits until the removal is durable, so only one consumer gets it for a message. */
+  pubrec(packetId: number, reason: number): boolean {
+    this.wake()
+    const link = this.#unsettled.linkOf(packetId)
+    if (link === undefined) return false
+    this.#session.pubrec(packetId, Reason.success)
+    const ticket = this.#unsettled.take(packetId)
+    if (reason < 0x80) link.settle(ticket, Outcome.acknowledged, this.#holdPubrel(packetId))
+    else {
+      this.#session.pubcomp(packetId)
+      link.settle(ticket, Outcome.failed)
+    }
+    return true
+  }
+
+  /** The connection has ended. */
+  close(): void {
+    for (const feed of this.feeds.values()) feed.close()
+    for (const [packetId, , link] of this.#unsettled.all()) {
+      link.close()
+      if (!this.#outbox.puback(packetId, 0) && this.#outbox.pubrec(packetId, 0) >= 0) this.#outbox.pubcomp(packetId)
+    }
+  }
+
+  #holdPubrel(packetId: number): (isAccepted: boolean) => void {
+    const wait = new RemoteAckCounter()
+    let mayRelease = false
+    const answer = (client: Client): void => {
+      if (mayRelease) client.sender.pubrel(packetId)
+      else this.#disconnect(Reason.unspecifiedError, 'a message was acknowledged after it had returned to its queue')
+    }
+    wait.hold()
+    this.#parts.gate.sendWhenConfirmed(this.#client, 0, wait, answer)
+    return (isAccepted) => {
+      mayRelease = isAccepted
+      wait.release()
+    }
+  }
+
+  #refuse(loss: 'not-allowed' | 'too-large', message: Message, { competes }: ClientTarget): Outcome {
+    const { ledger, warnings } = this.#parts
+    warnings.notConsumed(this.#session, message, loss)
+    if (!competes) {
+      ledger.copies++
+      this.#session.copies++
+      ledger.lose(loss, this.#session, undefined)
+    }
+    // Otherwise a consumer without the permission would turn the whole queue into dead letters.
+    else if (loss === 'not-allowed') {
+      this.#disconnect(Reason.notAuthorized, `may not receive ${message.topic.shown.slice(0, 200)}`)
+      return Outcome.returned
+    }
+    return Outcome.failed
+  }
+
+  /** After the current delivery. */
+  #disconnect(reason: Reason, why: string): void {
+    this.#isClosing = true
+    this.#parts.clock.endOfTurn(() => this.#client.close(reason, why))
+  }
+}

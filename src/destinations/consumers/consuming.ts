@@ -1,0 +1,151 @@
+import { type MqttError, Reason } from '../../mqtt/reason.ts'
+import { parseFilter, type QoS } from '../../mqtt/topic.ts'
+import { parseSourceFilter } from '../address.ts'
+import type { AttachRequest, StreamStart } from '../consumer.ts'
+import { unpackGrant } from '../../routing/delivery.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Client } from '../../services/client.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import { ClientFeeds, ClientTarget } from './client-feeds.ts'
+import { Feed } from './feed.ts'
+import { type ReplayResult, SessionReplay } from './replay.ts'
+import type { Sources } from '../sources.ts'
+
+/** JSON has no Infinity. */
+const maxKeepSeconds = 0xffff_ffff
+
+/** Connects the subscriptions of clients to queues and streams. */
+export class Consuming {
+  readonly #parts: BrokerParts
+  readonly #sources: Sources
+  readonly #clients = new Map<Client, ClientFeeds>()
+  readonly #replays = new Set<SessionReplay>()
+
+  constructor(parts: BrokerParts, sources: Sources) {
+    this.#parts = parts
+    this.#sources = sources
+  }
+
+  /** Undefined: the client has not subscribed to a source. */
+  feedsOf(client: Client): ClientFeeds | undefined {
+    return this.#clients.size === 0 ? undefined : this.#clients.get(client)
+  }
+
+  /**
+   * Starts a subscription that the session has.
+   * @param opened called once, perhaps at once
+   * @returns a function that starts the delivery; call it after SUBACK
+   */
+  subscribe(
+    client: Client,
+    filter: string,
+    options: Pick<AttachRequest, 'start' | 'resets' | 'create'>,
+    opened: (refusal: MqttError | undefined) => void,
+  ): () => void {
+    const session = client.session!
+    const feeds = this.#open(client)
+    const { filter: plain, group } = parseFilter(filter)
+    const { kind, address } = parseSourceFilter(plain)!
+    const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
+    const ids = subscriptionId === 0 ? undefined : [subscriptionId]
+    const target = new ClientTarget(
+      feeds,
+      grantedQos(session, filter, qos),
+      ids,
+      kind === 'queue' || group !== undefined,
+    )
+    target.selects = session.propertyFilters?.of(filter)
+    const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
+    const before = feeds.feeds.get(filter)
+    const feed = new Feed(this.#sources, target, {
+      ...this.#requestOf(session, address),
+      ...options,
+      group,
+      keepSeconds,
+    })
+    before?.cancel()
+    feeds.feeds.set(filter, feed)
+    // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
+    feed.open(opened, options.start === undefined ? before : undefined)
+    return () => {
+      target.isStarted = true
+      feed.wake()
+    }
+  }
+
+  unsubscribe(client: Client, filter: string): void {
+    const feeds = this.feedsOf(client)?.feeds
+    feeds?.get(filter)?.cancel()
+    feeds?.delete(filter)
+  }
+
+  /** A client continues its session. A stream that has no offset for it is newer than its subscription. */
+  resume(client: Client): void {
+    const session = client.session!
+    for (const filter of session.subscriptions.keys())
+      if (filter.startsWith('$') && parseSourceFilter(parseFilter(filter).filter) && mayConsume(session, filter))
+        this.subscribe(client, filter, { start: 'earliest' }, () => {})()
+  }
+
+  closed(client: Client): void {
+    this.feedsOf(client)?.close()
+    this.#clients.delete(client)
+  }
+
+  /** Sends a session the messages of a stream again that match its subscriptions, from `start` up to now. */
+  replay(session: Session, address: string, start: StreamStart, done: (result: ReplayResult) => void): void {
+    const request = {
+      ...this.#requestOf(session, address),
+      prefetch: this.#parts.limits.inflightMessages,
+      start,
+      isFinite: true,
+    }
+    this.#replays.add(
+      new SessionReplay(session, this.#parts, (target) => new Feed(this.#sources, target, request), done),
+    )
+  }
+
+  tick(): void {
+    for (const replay of this.#replays) if (replay.tick()) this.#replays.delete(replay)
+    const { rulesVersion } = this.#parts.sessions
+    for (const [client, feeds] of this.#clients) {
+      feeds.wake()
+      for (const feed of feeds.feeds.values()) feed.refresh()
+      if (feeds.rulesVersion === rulesVersion) continue
+      if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
+        feeds.rulesVersion = rulesVersion
+      else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+    }
+  }
+
+  #requestOf(session: Session, address: string): AttachRequest {
+    return {
+      address,
+      client: session.clientId,
+      owner: session.owner,
+      node: this.#sources.self,
+      prefetch: session.window,
+    }
+  }
+
+  #open(client: Client): ClientFeeds {
+    const known = this.#clients.get(client)
+    if (known) return known
+    const feeds = new ClientFeeds(client, this.#parts)
+    this.#clients.set(client, feeds)
+    return feeds
+  }
+}
+
+/**
+ * QoS 2 is for queues and sessions that end with their connection. A persistent client remembers the packet id of a QoS 2
+ * message that may go to another consumer, and would take a later message with this id for a duplicate.
+ */
+export function grantedQos(session: Session, filter: string, wanted: QoS): QoS {
+  return wanted === 2 && (session.persistent || !filter.startsWith('$queue/')) ? 1 : wanted
+}
+
+function mayConsume({ rights }: Session, text: string): boolean {
+  const { filter, group } = parseFilter(text)
+  return rights?.mayConsume(parseSourceFilter(filter)!.address, group) !== false
+}

@@ -1,0 +1,211 @@
+import type { Message } from '../../mqtt/message.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import {
+  type Attachment,
+  type AttachRequest,
+  type Consumer,
+  Detached,
+  type Outcome,
+  type PacketRun,
+  type Ticket,
+} from '../consumer.ts'
+import { noSuchSource, type Sources } from '../sources.ts'
+
+/** Where the messages of a feed go. */
+export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'takeRun'> {
+  /** As `Consumer.take`. Without a result, it calls `link.settle` later. */
+  take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
+}
+
+/** A subscription to a source. It attaches to each node that has the source, and again when such a node returns. */
+export class Feed {
+  readonly links: FeedLink[] = []
+  readonly #sources: Sources
+  readonly #target: FeedTarget
+  readonly #request: AttachRequest
+  /** `Directory.version` when all nodes were last tried. */
+  #version = -1
+  #opened: ((refusal: MqttError | undefined) => void) | undefined = undefined
+
+  constructor(sources: Sources, target: FeedTarget, request: AttachRequest) {
+    this.#sources = sources
+    this.#target = target
+    this.#request = request
+  }
+
+  /**
+   * @param opened called once, perhaps at once: all reachable nodes have answered
+   * @param before the feed whose positions it continues
+   */
+  open(opened: (refusal: MqttError | undefined) => void, before?: Feed): void {
+    const sources = this.#sources
+    const { address, create } = this.#request
+    const nodes = sources.directory.nodesOf(address)
+    if (nodes.length === 0 && create === undefined && !sources.configured.has(address))
+      return opened(noSuchSource(address))
+    if (nodes.length === 0) this.#linkTo(sources.creatorOf(address), this.#request)
+    for (const node of nodes) {
+      const { start } = before === undefined ? this.#request : before.#resumptionAt(node)
+      this.#linkTo(node, { ...this.#request, start, create: undefined })
+    }
+    this.#opened = opened
+    this.#answered()
+  }
+
+  /** Attaches to nodes that have become reachable, or have got the source. */
+  refresh(): void {
+    const { directory } = this.#sources
+    if (this.#version === directory.version) return
+    this.#version = directory.version
+    for (const node of directory.nodesOf(this.#request.address)) {
+      const link = this.links.find((known) => known.node === node)
+      if (link?.attachment !== undefined || link?.isComplete) continue
+      this.#linkTo(node, { ...this.#resumptionAt(node), create: undefined })
+    }
+  }
+
+  wake(): void {
+    for (let i = 0; i < this.links.length; i++) this.links[i]!.attachment?.wake()
+  }
+
+  cancel(): void {
+    for (const link of this.links) link.cancel()
+    this.#report(undefined)
+  }
+
+  close(): void {
+    for (const link of this.links) link.close()
+    this.#report(undefined)
+  }
+
+  #resumptionAt(node: string): AttachRequest {
+    // All messages of a new source were published after the subscription.
+    return this.links.find((link) => link.node === node)?.resumption() ?? { ...this.#request, start: 'earliest' }
+  }
+
+  #linkTo(node: string, request: AttachRequest): void {
+    const link = new FeedLink(node, request, this.#target, (isDetached) => {
+      if (isDetached) this.#version = -1
+      this.#answered()
+    })
+    const at = this.links.findIndex((known) => known.node === node)
+    this.links[at < 0 ? this.links.length : at] = link
+    link.attach(this.#sources)
+  }
+
+  #answered(): void {
+    const { links } = this
+    if (links.some((link) => link.isAttaching)) return
+    this.#report(links.every(({ refusal }) => refusal !== undefined) ? links[0]?.refusal : undefined)
+  }
+
+  #report(refusal: MqttError | undefined): void {
+    const opened = this.#opened
+    this.#opened = undefined
+    opened?.(refusal)
+  }
+}
+
+/** One attachment of a feed. */
+export class FeedLink implements Consumer {
+  /** Undefined: it has ended, or the node was not reachable. */
+  attachment: Attachment | undefined = undefined
+  refusal: MqttError | undefined = undefined
+  isComplete = false
+  /** The offset after the last message; -1: the source has not answered yet. */
+  #next = -1
+  /** Unix time. */
+  #requestedMs = 0
+  #unsettled = 0
+  #isCancelled = false
+
+  constructor(
+    readonly node: string,
+    readonly request: AttachRequest,
+    readonly target: FeedTarget,
+    readonly changed: (isDetached: boolean) => void,
+  ) {}
+
+  get isAttaching(): boolean {
+    return this.attachment !== undefined && this.#next < 0
+  }
+
+  get ready(): boolean {
+    return this.#next >= 0 && this.target.ready
+  }
+
+  attach(sources: Sources): void {
+    this.#requestedMs = Math.floor(sources.wall())
+    try {
+      this.attachment = sources.attach(this.node, this, this.request, (result) => this.#attached(result))
+    } catch (fault) {
+      if (!(fault instanceof MqttError)) throw fault
+      this.refusal = fault
+    }
+  }
+
+  /** The request that continues where this link has ended. */
+  resumption(): AttachRequest {
+    const { request } = this
+    if (this.#next >= 0) return { ...request, start: { offset: this.#next }, resets: false }
+    return (request.start ?? 'latest') === 'latest' ? { ...request, start: { atMs: this.#requestedMs } } : request
+  }
+
+  take(message: Message, ticket: Ticket): Outcome | undefined {
+    this.#next = ticket.offset + 1
+    const outcome = this.target.take(message, ticket, this)
+    if (outcome === undefined) this.#unsettled++
+    return outcome
+  }
+
+  get takesRuns(): boolean {
+    return this.target.takesRuns === true
+  }
+
+  takeRun(run: PacketRun): boolean {
+    const isTaken = this.target.takeRun!(run)
+    if (isTaken) this.#next = run.end
+    return isTaken
+  }
+
+  settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void): void {
+    if (this.attachment === undefined) return confirmed?.(false)
+    this.attachment.settle(ticket, outcome, confirmed)
+    if (--this.#unsettled === 0 && this.#isCancelled) this.close()
+  }
+
+  detached(why: Detached): void {
+    this.isComplete = why === Detached.complete
+    if (why === Detached.deleted) this.#next = 0
+    else if (this.#next < 0 && this.request.create !== undefined)
+      this.refusal = new MqttError(
+        Reason.unspecifiedError,
+        'MQTT-3.9.3',
+        `node ${this.node} is not reachable; subscribe again`,
+      )
+    this.close()
+    this.changed(true)
+  }
+
+  cancel(): void {
+    this.#isCancelled = true
+    this.attachment?.cancel()
+    if (this.#unsettled === 0) this.close()
+  }
+
+  close(): void {
+    const { attachment } = this
+    this.attachment = undefined
+    attachment?.close()
+  }
+
+  #attached(result: number | MqttError): void {
+    if (typeof result === 'number') this.#next = result
+    else {
+      this.refusal = result
+      this.close()
+    }
+    this.attachment?.wake()
+    this.changed(false)
+  }
+}

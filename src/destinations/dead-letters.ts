@@ -1,0 +1,273 @@
+import type { Clock } from '../host.ts'
+import { Message } from '../mqtt/message.ts'
+import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
+import { MqttError } from '../mqtt/reason.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import { dateOf } from '../platform/host.ts'
+import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import type { MessageLoss } from '../sessions/losses.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import type { RecoveredSession } from '../store/port.ts'
+import { anonymous, type Quota } from '../store/quotas.ts'
+import { dropSeconds } from '../store/store-time.ts'
+import { isSourceKey } from './address.ts'
+import { OwnedNumbers } from './owned-numbers.ts'
+import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
+
+/** Which lost deliveries are kept, and for how long. */
+export interface DeadLetterPolicy {
+  /** Topic filters; the topic of the message must match one. */
+  readonly filters: readonly string[]
+  /** An owner without room for a new one loses its oldest. */
+  readonly messages: number
+  readonly seconds: number
+}
+
+/** What the user properties of a dead letter say. */
+export interface DeadLetter {
+  readonly reason: string
+  readonly client: string
+  /** `client` is the address of a queue, or a consumer group of a stream. */
+  readonly isOfSource: boolean
+  /** When it was lost (ISO 8601). */
+  readonly at: string
+  readonly tenant: string | undefined
+  /** As the client sees it. */
+  readonly topic: string
+  /** How often this delivery has failed. */
+  readonly count: number
+  /** Without the user properties that were added, except `dlq-count`. */
+  readonly message: Message
+}
+
+type OwnedLetter = readonly [letter: Message, owner: string]
+
+export interface DeadLetterContext extends StoredContext {
+  readonly queues: Sessions
+  readonly topics: TopicTable
+  readonly clock: Clock
+}
+
+/** Also applies to the dead letters of queues when no policy is configured. */
+export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
+
+const deadLetterLevel = '$dlq'
+const names = {
+  reason: 'dlq-reason',
+  topic: 'dlq-topic',
+  client: 'dlq-client',
+  time: 'dlq-time',
+  count: 'dlq-count',
+  source: 'dlq-source',
+} as const
+export const deadLetterProperties: readonly string[] = Object.values(names)
+const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
+
+/** Other losses concern QoS 0, are intended (a purge), or have no readable message. */
+const keptLosses: ReadonlySet<string> = new Set<MessageLoss>([
+  'queue-full',
+  'expired',
+  'too-large',
+  'refused-by-client',
+  'session-ended',
+  'not-allowed',
+])
+
+/**
+ * QoS 1 and 2 deliveries that were lost. Each is published, and kept until an operator replays or removes it.
+ *
+ *   lost       a/b for client lamp-7, as its queue was full
+ *   published  $dlq/queue-full/a/b   user properties dlq-reason, dlq-topic, dlq-client, dlq-time, dlq-count
+ */
+export class DeadLetters extends StoredMessages {
+  /** Publishes a dead letter. Set before the first one. */
+  publish!: (message: Message) => void
+  /** Called for each new dead letter. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
+  onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
+  /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
+  ownerOfSource = (source: string): string => source
+  #policy: DeadLetterPolicy | undefined = undefined
+  readonly #owned = new OwnedNumbers()
+  readonly #countQuota: Quota
+  readonly #bytesQuota: Quota
+  #largest = { owner: anonymous, calls: 0 }
+  readonly #context: DeadLetterContext
+  /** A loss happens in the middle of a delivery, when nothing can be published. */
+  readonly #pending: OwnedLetter[] = []
+
+  constructor(context: DeadLetterContext) {
+    super('\0dead-letters', context)
+    context.stored.onRestore('\0dead-letters', ([session]) => session && this.restore(session))
+    this.#context = context
+    const { quotas, limits } = context.queues
+    this.#countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
+    this.#bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
+  }
+
+  override restore(session: RecoveredSession): void {
+    super.restore(session)
+    for (const seq of super.numbers()) this.#charge(seq, this.copyOf(seq, true)?.note ?? anonymous)
+  }
+
+  override remove(seq: number): boolean {
+    if (!this.has(seq)) return false
+    const owner = this.#owned.delete(seq)
+    this.#countQuota.release(owner, 1)
+    this.#bytesQuota.release(owner, this.bytesOf(seq))
+    return super.remove(seq)
+  }
+
+  /** Undefined: lost deliveries are only counted. */
+  set policy(policy: DeadLetterPolicy | undefined) {
+    this.#policy = policy
+    this.context.readsLost = policy !== undefined
+  }
+
+  /** A delivery is lost. @param key the session key of the client */
+  lost(loss: string, key: string, message: Message | undefined): void {
+    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isSourceKey(key)) return
+    const owner = this.#context.queues.ownerOf(key) ?? anonymous
+    this.#pending.push([this.#letter(loss, clientIdOf(key), message, undefined), owner])
+    this.onLetter?.(loss, key, false)
+    if (this.#pending.length === 1) this.#context.clock.endOfTurn(() => this.#keep(this.#pending.splice(0), true))
+  }
+
+  /** Whether the configuration asks for a dead letter when this message is lost. */
+  wants({ qos, topic }: Message): boolean {
+    if (this.#policy === undefined || qos === 0 || isDeadLetter(topic)) return false
+    return this.#policy.filters.some((filter) => filter === '#' || topicMatches(filter, topic.shown))
+  }
+
+  /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
+  add(loss: MessageLoss, source: string, message: Message, failures: number): void {
+    this.onLetter?.(loss, source, true)
+    // A queue for `$dlq/#` would get its own dead letters without end.
+    this.#keep(
+      [[this.#letter(loss, source, message, failures), this.ownerOfSource(source)]],
+      !isDeadLetter(message.topic),
+    )
+  }
+
+  /** All dead letters that have not expired, the oldest first. */
+  override *numbers(): Iterable<number> {
+    this.#removeExpired()
+    yield* super.numbers()
+  }
+
+  /** Reads a dead letter, from the disk if necessary. Undefined: it is gone or damaged. */
+  letter(seq: number): DeadLetter | undefined {
+    const stored = this.message(seq)
+    if (stored === undefined) return undefined
+    const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
+    const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
+    // A client that gets the message again learns how often it has failed.
+    const rest = userProperties.filter(([name]) => name === names.count || !ownNames.has(name))
+    const properties = encodeMessageProperties(
+      { ...others, ...(rest.length > 0 && { userProperties: rest }) },
+      noPropertyLimits,
+    )
+    const topic = valueOf(names.topic)
+    const { tenantPrefix } = stored.topic
+    return {
+      reason: valueOf(names.reason),
+      client: valueOf(names.client),
+      isOfSource: valueOf(names.source) !== '',
+      at: valueOf(names.time),
+      tenant: tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix),
+      topic,
+      count: Number(valueOf(names.count)),
+      message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
+    }
+  }
+
+  /** @param failures undefined for the loss of a session */
+  #letter(loss: string, client: string, message: Message, failures: number | undefined): Message {
+    const { seconds } = this.#policy ?? defaultDeadLetterPolicy
+    const { userProperties = [], ...others } = decodeMessageProperties(message.properties) ?? {}
+    const { shown, tenantPrefix } = message.topic
+    const before = Number(userProperties.find(([known]) => known === names.count)?.[1] ?? 0)
+    const added = [
+      [names.reason, loss],
+      [names.topic, shown],
+      [names.client, client],
+      [names.time, dateOf(this.#context.clock.wall()).toISOString()],
+      [names.count, String(before + (failures || 1))],
+      ...(failures === undefined ? [] : [[names.source, client] as const]),
+    ] as const
+    const kept = userProperties.filter(([known]) => !ownNames.has(known))
+    const properties = encodeMessageProperties({ ...others, userProperties: [...kept, ...added] }, noPropertyLimits)
+    const topic = this.#topic(tenantPrefix, loss, shown)
+    return copyOf(message, topic, properties, this.#context.clock.now() + seconds * 1000).keep()
+  }
+
+  #topic(tenantPrefix: string, loss: string, shown: string): Topic {
+    const { topics } = this.#context
+    try {
+      return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}/${shown}`)
+    } catch (fault) {
+      // The topic is too long with these levels.
+      if (fault instanceof MqttError) return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`)
+      throw fault
+    }
+  }
+
+  #keep(letters: readonly OwnedLetter[], publishes: boolean): void {
+    const { store } = this.context
+    this.#removeExpired()
+    for (const [letter, owner] of letters) {
+      this.#makeRoom(this.#countQuota, owner, 1)
+      this.#makeRoom(this.#bytesQuota, owner, letter.bytes)
+      // The limit was lowered.
+      while (this.size >= this.#countQuota.limit) this.remove(this.head)
+      const seq = this.next
+      letter.persistent = store.hasDisk && !store.full
+      if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner))
+        store.endMessage(letter, 'fsync')
+      this.#charge(seq, owner)
+      if (publishes) this.publish(letter)
+    }
+  }
+
+  /**
+   * Removes the oldest letters of an owner that has no room, but no more than the new one needs. Only if it has none and the
+   * total is reached, those of the largest owner are removed.
+   */
+  #makeRoom(quota: Quota, owner: string, amount: number): void {
+    const target = quota.used - amount
+    while (quota.used > target && quota.refusal(owner, amount) !== undefined) {
+      if (quota.of(owner) > 0) this.remove(this.#owned.oldestOf(owner))
+      else if (this.size > 0 && quota.used + amount > quota.limit) this.remove(this.#oldestOfLargest(quota))
+      else return
+    }
+  }
+
+  /** The search visits all owners, so its result is used for as many calls as there are owners. */
+  #oldestOfLargest(quota: Quota): number {
+    if (--this.#largest.calls < 0) this.#largest = { owner: quota.largest()!.owner, calls: quota.owners }
+    const { owner } = this.#largest
+    return quota.of(owner) > quota.used / quota.owners ? this.#owned.oldestOf(owner) : this.head
+  }
+
+  #charge(seq: number, owner: string): void {
+    this.#countQuota.take(owner, 1)
+    this.#bytesQuota.take(owner, this.bytesOf(seq))
+    this.#owned.add(seq, owner)
+  }
+
+  #removeExpired(): void {
+    const { store } = this.context
+    const nowSeconds = (this.#context.clock.now() + store.offsetMs) / 1000
+    while (this.size > 0 && this.expiryOf(this.head) <= nowSeconds) this.remove(this.head)
+  }
+}
+
+function isDeadLetter({ shown }: Topic): boolean {
+  return shown.startsWith(`${deadLetterLevel}/`)
+}
+
+/** Not retained, as subscribers get it later than the retained message of its topic. */
+function copyOf(message: Message, topic: Topic, properties: Uint8Array | undefined, expiresAtMs: number): Message {
+  const { qos, source, payloadStart, payloadEnd } = message
+  return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+}

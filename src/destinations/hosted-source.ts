@@ -1,0 +1,209 @@
+import type { Message } from '../mqtt/message.ts'
+import { parseFilter } from '../mqtt/topic.ts'
+import type { Definition } from './definition.ts'
+import { type Source, sourcePrefix } from './source.ts'
+import { StoredMessages } from '../services/stored/stored-messages.ts'
+import { WorkQueue } from './queue/work-queue.ts'
+import { sourceKey } from './address.ts'
+import { Session } from '../sessions/session.ts'
+import type { RecoveredSession } from '../store/port.ts'
+import { anonymous, type Quota, type Share } from '../store/quotas.ts'
+import { MessageStream, type StreamContext } from './stream/stream.ts'
+import type { BrokerParts } from '../broker/parts.ts'
+import type { Directory } from './remote/directory.ts'
+
+/** Who has defined a source. */
+export type SourceOrigin = 'configuration' | 'api' | 'client'
+
+/** Stored as JSON. */
+export interface SourceState {
+  readonly definition: Definition
+  readonly origin: SourceOrigin
+  /** Of the client that has created it. Earlier releases did not store it. */
+  readonly owner?: string | undefined
+  /** Unix time. */
+  readonly createdSeconds: number
+  /** Another node takes the new messages. This one keeps those that it has until they are gone. */
+  readonly isRetired: boolean
+}
+
+export interface HostContext {
+  readonly parts: BrokerParts
+  readonly sources: StreamContext
+  /** The bytes of all sources. */
+  readonly space: Quota
+  /** The number of sources that clients have created. */
+  readonly clientSources: Quota
+  readonly directory: Directory
+}
+
+const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+
+/**
+ * A queue or stream on this node. To the router and the cluster it is a persistent session that has subscribed to its
+ * address and its filter. So it gets each message once, from all nodes, also those published while this node is down.
+ */
+export class HostedSource extends Session {
+  readonly source: Source
+  state: SourceState
+  readonly #context: HostContext
+  readonly #record: StoredMessages
+  /** The size of its messages in the store. */
+  readonly #stored = { bytes: 0 }
+  /** The part of it that `#share` has counted. */
+  #countedBytes = 0
+  /** Undefined: it is deleted. */
+  #share: Share | undefined = undefined
+  #isOfClient = false
+  #isFull = false
+  #usedMs: number
+
+  /** @param sessions what the store has of it */
+  constructor(address: string, state: SourceState, context: HostContext, sessions: readonly RecoveredSession[]) {
+    super(sourceKey(address), Infinity, context.parts.sessions)
+    this.#context = context
+    this.state = state
+    this.#usedMs = context.parts.now()
+    const sources = { ...context.sources, queues: { ...context.sources.queues, queued: this.#stored } }
+    this.#record = new StoredMessages(sourcePrefix + address, context.sources)
+    const own = sessions.find(({ clientId }) => clientId === this.#record.clientId)
+    if (own) this.#record.restore(own)
+    const others = sessions.filter((session) => session !== own)
+    const { definition } = state
+    this.source =
+      definition.kind === 'queue'
+        ? new WorkQueue(address, definition, sources, others)
+        : new MessageStream(address, definition, sources, others)
+    if (this.source instanceof WorkQueue) this.source.sizeChanged = () => this.checkFull()
+    this.update({})
+  }
+
+  /** It refuses messages. */
+  get isFull(): boolean {
+    return this.#isFull
+  }
+
+  /** Whose share its messages and dead letters use: that of the client that has created it, or else one of its own. */
+  get shareOwner(): string {
+    const { origin, owner = anonymous } = this.state
+    return origin === 'client' ? owner : this.source.address
+  }
+
+  /** A client has created it, and nobody has read it for `limits.unusedSeconds`. Call it regularly. */
+  isAbandoned(nowMs: number): boolean {
+    const { source, state } = this
+    if (state.origin !== 'client' || state.owner === undefined) return false
+    const { unusedSeconds } = this.#context.parts.limits
+    const isUsed =
+      source instanceof WorkQueue ? source.dispatcher.members.all.length > 0 : (source as MessageStream).isRead
+    if (isUsed) this.#usedMs = nowMs
+    return unusedSeconds !== 0 && nowMs - this.#usedMs >= unusedSeconds * 1000
+  }
+
+  /** A consumer may leave again before the next call of `isAbandoned`. */
+  markUsed(): void {
+    this.#usedMs = this.#context.parts.now()
+  }
+
+  update(changes: Partial<SourceState>): void {
+    const { source } = this
+    this.#setFull(false)
+    this.#releaseShares()
+    const { definition, isRetired } = (this.state = { ...this.state, ...changes })
+    this.#takeShares()
+    if (JSON.stringify(definition) !== JSON.stringify(source.definition)) source.configure(definition)
+    const text = JSON.stringify(this.state)
+    if (text !== this.#record.username) this.#record.save(text)
+    this.#subscribeTo(isRetired ? [] : [source.address, definition.filter ?? source.address])
+    this.#context.directory.publish(source.address, this.state)
+    this.checkFull()
+  }
+
+  /** The definition is deleted first. After a crash, a start deletes what is left. */
+  delete(): void {
+    this.#setFull(false)
+    this.#subscribeTo([])
+    this.#context.directory.publish(this.source.address, undefined)
+    this.#record.delete()
+    this.source.delete()
+    this.#countBytes()
+    this.#releaseShares()
+  }
+
+  override deliver(message: Message): boolean {
+    const { ledger, store, fullQueues } = this.#context.parts
+    ledger.copies++
+    // Other messages were accepted by the node of their publisher, or cannot be refused.
+    if (
+      this.#isFull
+        ? message.qos === 0 || fullQueues.dropsAll || this.#dropsMatch(message)
+        : message.qos === 0 && store.full
+    ) {
+      ledger.lose('queue-full', this.source, message)
+      return false
+    }
+    ledger.delivered++
+    const isRecorded = this.source.append(message)
+    this.checkFull()
+    return isRecorded
+  }
+
+  checkFull(): void {
+    const share = this.#share
+    if (share === undefined) return
+    this.#countBytes()
+    // A full disk refuses all messages, with its own reason.
+    const lacksSpace = share.isFull && !this.#context.parts.store.full
+    if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
+    this.#setFull(this.subscriptions.size > 0 && (lacksSpace || this.source.rejects))
+  }
+
+  /** A subscriber must not be able to stop the publishers of a topic, so its source refuses only its own address. */
+  #dropsMatch({ topic }: Message): boolean {
+    return this.#isOfClient && topic.name !== this.source.address
+  }
+
+  #countBytes(): void {
+    const more = this.#stored.bytes - this.#countedBytes
+    const { store, sessions } = this.#context.parts
+    this.#countedBytes += more
+    this.#share!.add(more)
+    if (!store.hasDisk) sessions.queued.bytes += more
+  }
+
+  #takeShares(): void {
+    const { space, clientSources } = this.#context
+    this.#share = space.take(this.shareOwner, this.#countedBytes)
+    this.#isOfClient = this.state.origin === 'client'
+    if (this.#isOfClient) clientSources.take(this.shareOwner, 1)
+  }
+
+  #releaseShares(): void {
+    if (this.#share === undefined) return
+    const { space, clientSources } = this.#context
+    space.release(this.#share.owner, this.#countedBytes)
+    if (this.#isOfClient) clientSources.release(this.#share.owner, 1)
+    this.#share = undefined
+  }
+
+  #setFull(isFull: boolean): void {
+    if (isFull === this.#isFull) return
+    this.#isFull = isFull
+    const { address, definition } = this.source
+    const filter = this.#isOfClient ? undefined : definition.filter
+    this.#context.directory.publishFull(address, filter ?? address, isFull)
+  }
+
+  #subscribeTo(filters: readonly string[]): void {
+    const { tree } = this.#context.parts
+    for (const filter of filters) {
+      this.subscribe(filter, grant.qos)
+      tree.subscribe(this, parseFilter(filter), grant)
+    }
+    for (const filter of [...this.subscriptions.keys()]) {
+      if (filters.includes(filter)) continue
+      this.unsubscribe(filter)
+      tree.unsubscribe(this, parseFilter(filter))
+    }
+  }
+}

@@ -1,0 +1,80 @@
+import type { KeyOf } from '../message-key.ts'
+import { stepsPerRun } from '../../services/tasks.ts'
+import { type MessageLog, sizeOf } from './message-log.ts'
+import type { SourceSegment } from './segment.ts'
+
+/** Further keys are not compacted, which limits the memory. */
+const maxKeys = 1_000_000
+const maxKeyLength = 1024
+
+/** Removes each message of a log for which there is a later one with the same key. After a start it reads the log again. */
+export class KeyCompaction {
+  /** Before this offset, each key has one message. */
+  compacted = 0
+  /** When the next message is old enough, in Unix milliseconds. */
+  dueMs = Infinity
+  readonly #log: MessageLog
+  readonly #keyOf: KeyOf
+  readonly #delayMs: number
+  readonly #latest = new Map<string, { readonly offset: number; readonly bytes: number }>()
+  #unchecked = this.#latest.entries()
+  /** Segments from which messages were removed. */
+  readonly #reduced = new Set<SourceSegment>()
+  #next = 0
+  /** The end of the current pass. */
+  #end = 0
+
+  /** @param delayMs a message replaces earlier ones when it is this old */
+  constructor(log: MessageLog, keyOf: KeyOf, delayMs: number) {
+    this.#log = log
+    this.#keyOf = keyOf
+    this.#delayMs = delayMs
+  }
+
+  /** Does a part of the work. True: there is more. */
+  step(wallMs: number): boolean {
+    const log = this.#log
+    this.dueMs = Infinity
+    if (this.compacted === this.#end) this.#end = log.durable
+    for (let steps = 0; (this.#next = log.seek(this.#next)) < this.#end; steps++) {
+      if (steps === stepsPerRun) return true
+      const message = log.read(this.#next)
+      if (message === undefined) return false
+      if (this.#delayMs > 0 && log.atMs + this.#delayMs > wallMs) {
+        this.dueMs = log.atMs + this.#delayMs
+        return this.#shrink()
+      }
+      this.#replace(this.#keyOf(message), this.#next++, sizeOf(message))
+    }
+    this.compacted = this.#end
+    return this.#shrink() || this.#end < log.durable
+  }
+
+  #replace(key: string, offset: number, bytes: number): void {
+    const log = this.#log
+    const earlier = this.#latest.get(key)
+    if (earlier === undefined) {
+      this.#forgetRemoved()
+      if (this.#latest.size >= maxKeys || key.length > maxKeyLength) return
+    } else if (log.remove(earlier.offset, earlier.bytes)) {
+      const segment = log.segmentAt(earlier.offset)
+      // Only when the number left is a power of two, so that a segment is read a few times at most.
+      if (segment && (segment.summary.messages & (segment.summary.messages - 1)) === 0) this.#reduced.add(segment)
+    }
+    this.#latest.set(key, { offset, bytes })
+  }
+
+  /** Checks two keys for each new one, so that keys whose message was consumed or trimmed do not collect. */
+  #forgetRemoved(): void {
+    for (let count = 0; count < 2; count++) {
+      const entry = this.#unchecked.next()
+      if (entry.done === true) this.#unchecked = this.#latest.entries()
+      else if (!this.#log.has(entry.value[1].offset)) this.#latest.delete(entry.value[0])
+    }
+  }
+
+  #shrink(): boolean {
+    const [segment] = this.#reduced
+    return segment !== undefined && this.#log.shrink(segment) && this.#reduced.delete(segment)
+  }
+}

@@ -1,0 +1,405 @@
+import type { Clock } from '../../host.ts'
+import { type Message, overheadBytes } from '../../mqtt/message.ts'
+import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
+import type { AddedProperties } from '../added-properties.ts'
+import type { PacketRun } from '../consumer.ts'
+import type { StoredContext } from '../../services/stored/stored-messages.ts'
+import type { Tasks } from '../../services/tasks.ts'
+import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
+import { SourceSegment, type SegmentCache } from './segment.ts'
+import { Tail } from './tail.ts'
+
+export interface LogContext extends StoredContext {
+  readonly topics: TopicTable
+  readonly clock: Clock
+  readonly tasks: Tasks
+  readonly cache: SegmentCache
+  readonly properties: Pick<AddedProperties, 'lastBytes'>
+}
+
+export interface LogOwner {
+  /** A tail with more offsets or bytes is packed into segments. */
+  readonly tailLimit: { readonly offsets: number; readonly bytes: number }
+  readonly definition: { readonly compress: boolean }
+  /** The message that was read last, as consumers get it. */
+  present(message: Message, offset: number, failures: number): Message
+  /** More messages are durable, or a read from the disk has ended. */
+  readable(): void
+  /** Messages were removed because they cannot be read. */
+  damaged(messages: number): void
+}
+
+const maxFetches = 32
+
+/** The size of a message for `maxBytes`. */
+export function sizeOf(message: Message): number {
+  return message.bytes - overheadBytes
+}
+
+/**
+ * Numbered messages in the store, of which any can be removed. An offset is never used twice.
+ *
+ *   [ segment 0…4095 ] [ segment 4096…7210 ] [ tail 7211 · 7212 · … ] ◀── append
+ *     about half a byte of memory for each message   12 bytes for each message
+ */
+export class MessageLog {
+  /** Messages before this offset are synced, so their offsets stay the same after a crash. */
+  durable = 0
+  /** Arrival time (Unix milliseconds) of the message that was read last. */
+  atMs = 0
+  readonly tail: Tail
+  /** In the order of their offsets. Those without messages stay until the next `flush`. */
+  segments: SourceSegment[] = []
+  readonly #name: string
+  readonly #context: LogContext
+  readonly #store: Store
+  readonly #owner: LogOwner
+  readonly #wake: () => void
+  readonly #packed = { messages: 0, bytes: 0 }
+  /** Segments with removals that are not recorded yet. */
+  readonly #changed = new Set<SourceSegment>()
+  /** Records that were requested from the disk; true: the read has ended. */
+  readonly #fetches = new Map<Lsn, boolean>()
+  /** The lsn of the newest message. */
+  #lastLsn: Lsn = 0
+  /** The sync of the messages before this offset is awaited. */
+  #awaited = 0
+  /** Index of the segment that was used last. */
+  #recent = 0
+  #packing: Generator<void, void> | undefined = undefined
+
+  /** @param sessions those of the store whose client ids begin with `name` and a slash */
+  constructor(name: string, context: LogContext, owner: LogOwner, sessions: readonly RecoveredSession[]) {
+    this.#name = name
+    this.#context = context
+    this.#store = context.queues.store
+    this.#owner = owner
+    this.#wake = context.tasks.create(() => this.#run())
+    this.tail = new Tail(`${name}/tail`, context)
+    for (const session of sessions) this.#restore(session)
+    this.segments.sort((a, b) => a.summary.first - b.summary.first)
+    this.#removePackedFromTail()
+    if (this.tail.number === 0) this.tail.save()
+    // What a start has read may not be synced yet.
+    if (this.end > 0) this.#lastLsn = this.#store.sync()
+    this.#wake()
+  }
+
+  /** The offset of the next message. */
+  get end(): number {
+    return this.tail.next
+  }
+
+  get messages(): number {
+    return this.#packed.messages + this.tail.size
+  }
+
+  get bytes(): number {
+    return this.#packed.bytes + this.tail.contentBytes
+  }
+
+  /** Size after compression, with removed messages whose segment still exists. Visits all segments. */
+  get storedBytes(): number {
+    return this.segments.reduce((sum, { bytes }) => sum + bytes, this.tail.contentBytes)
+  }
+
+  /** @returns true when the message was added to the store's record, which the caller must then complete */
+  append(message: Message): boolean {
+    this.#lastLsn = this.#store.next
+    this.#wake()
+    return this.tail.add(message, Math.floor(this.#context.clock.wall()))
+  }
+
+  has(offset: number): boolean {
+    return offset >= this.tail.head ? this.tail.has(offset) : this.#segmentOf(offset)?.contains(offset) === true
+  }
+
+  /** The first offset from this one on that has a message; `end` if there is none. */
+  seek(offset: number): number {
+    const { tail, segments } = this
+    if (offset < tail.head) {
+      for (let at = this.#indexOf(offset); at < segments.length; at++) {
+        const segment = segments[at]!
+        const { first, end, messages } = segment.summary
+        if (messages === 0) continue
+        for (offset = Math.max(offset, first); offset < end; offset++) if (segment.contains(offset)) return offset
+      }
+      offset = tail.head
+    }
+    while (offset < tail.next && !tail.has(offset)) offset++
+    return Math.min(offset, tail.next)
+  }
+
+  /**
+   * The message at an offset for which `has` is true. Its payload is valid until the next read.
+   * @param blocks waits for the disk
+   * @returns undefined when it is being read from the disk, or was removed as damaged. `readable` follows in both cases
+   */
+  read(offset: number, blocks = false): Message | undefined {
+    if (offset >= this.tail.head) return this.#readTail(offset, blocks)
+    const segment = this.#segmentOf(offset)!
+    const content = segment.content ?? this.#load(segment, blocks)
+    if (content === undefined) return undefined
+    const index = offset - segment.summary.first
+    this.atMs = content.atMs(index)
+    return content.message(index, this.#context.topics, this.#store.offsetMs)
+  }
+
+  /** Consecutive messages of a segment that is in memory and has no expiries. Valid until the next read. */
+  runAt(offset: number, limit: number): PacketRun | undefined {
+    const segment = this.segmentAt(offset)
+    if (segment?.summary.nextExpiry !== 0) return undefined
+    let end = offset + 1
+    while (end < limit && segment.contains(end)) end++
+    // A copy of each segment would cause major garbage collections. It is worth it only for one with several runs.
+    const content = segment.content ?? (end === segment.summary.end ? segment.peek() : undefined)
+    if (content === undefined) return undefined
+    const index = offset - segment.summary.first
+    const count = end - offset
+    const topicOf = (at: number): Topic => content.topic(index + at, this.#context.topics)
+    return { packets: content.packets(index, index + count - 1), count, end, topicOf }
+  }
+
+  /** The offset of the first message that arrived at this time or later. May wait for the disk. */
+  offsetAt(atMs: number): number {
+    const summary = this.segments.find((segment) => segment.summary.lastMs >= atMs)?.summary
+    let low = summary?.first ?? this.tail.head
+    for (let high = summary?.end ?? this.end; low < high;) {
+      const middle = Math.floor((low + high) / 2)
+      const offset = this.seek(middle)
+      if (offset < high && this.read(offset, true) === undefined) continue
+      if (offset < high && this.atMs < atMs) low = offset + 1
+      else high = middle
+    }
+    return this.seek(low)
+  }
+
+  /** @param bytes `sizeOf` the message @returns false when there is no such message */
+  remove(offset: number, bytes: number): boolean {
+    if (offset >= this.tail.head) return this.tail.remove(offset)
+    const segment = this.#segmentOf(offset)
+    if (!segment?.contains(offset)) return false
+    segment.exclude(offset, bytes)
+    this.#removed(segment, 1, bytes)
+    return true
+  }
+
+  /** Removes all messages of a segment without reading it. */
+  removeSegment(segment: SourceSegment): void {
+    const { summary } = segment
+    this.#removed(segment, summary.messages, summary.bytes)
+    segment.present.fill(0)
+    summary.messages = summary.bytes = 0
+  }
+
+  /** Removes all messages before an offset. May wait for the disk. @returns their number */
+  removeBefore(end: number): number {
+    const before = this.messages
+    for (const segment of this.segments) if (segment.summary.end <= end) this.removeSegment(segment)
+    for (let offset = this.seek(0); offset < Math.min(end, this.end); offset = this.seek(offset + 1)) {
+      const message = offset < this.tail.head ? this.read(offset, true) : undefined
+      this.remove(offset, message ? sizeOf(message) : 0)
+    }
+    return before - this.messages
+  }
+
+  /** Frees the space of removed messages, if they are half of the segment. False: call it again after `readable`. */
+  shrink(segment: SourceSegment): boolean {
+    const { first, end, messages } = segment.summary
+    if (messages === 0 || this.#store.full) return true
+    const content = segment.content ?? this.#load(segment, false)
+    if (content === undefined) return false
+    if (messages * 2 > content.count) return true
+    const encoder = new SegmentEncoder(this.#store.offsetMs)
+    for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1))
+      this.#encode(encoder, first, offset, this.read(offset)!)
+    this.#write(segment, encoder)
+    return true
+  }
+
+  /** The segment with this offset. */
+  segmentAt(offset: number): SourceSegment | undefined {
+    return offset < this.tail.head ? this.#segmentOf(offset) : undefined
+  }
+
+  /** Records the removals from segments. */
+  flush(): void {
+    let hasEmpty = false
+    for (const segment of this.#changed) {
+      if (segment.summary.messages > 0) segment.saveSummary()
+      else {
+        hasEmpty = true
+        this.#context.cache.drop(segment)
+        segment.delete()
+      }
+    }
+    this.#changed.clear()
+    if (hasEmpty) this.segments = this.segments.filter(({ summary }) => summary.messages > 0)
+  }
+
+  delete(): void {
+    this.removeBefore(Infinity)
+    this.flush()
+    this.tail.delete()
+  }
+
+  #restore(session: RecoveredSession): void {
+    if (session.clientId === this.tail.clientId) return this.tail.restore(session)
+    const segment = new SourceSegment(session.clientId, this.#context)
+    segment.restore(session)
+    // The broker stopped before the content was written. The tail still has the messages.
+    if (segment.size === 0) segment.delete()
+    else this.#add(segment)
+  }
+
+  #add(segment: SourceSegment): void {
+    this.segments.push(segment)
+    this.#packed.messages += segment.summary.messages
+    this.#packed.bytes += segment.summary.bytes
+  }
+
+  #removed(segment: SourceSegment, messages: number, bytes: number): void {
+    this.#packed.messages -= messages
+    this.#packed.bytes -= bytes
+    this.#changed.add(segment)
+    this.#wake()
+  }
+
+  #removePackedFromTail(): void {
+    const { tail } = this
+    const end = this.segments.at(-1)?.summary.end ?? 0
+    while (tail.size > 0 && tail.head < end) tail.remove(tail.head)
+    // Damage has removed the records of the tail.
+    if (tail.next < end) tail.startAt(end, 0)
+  }
+
+  #run(): void {
+    const { tail, end } = this
+    this.flush()
+    if (this.#awaited < end) this.#store.whenDurable(this.#lastLsn, () => this.#synced(end))
+    this.#awaited = end
+    const { offsets, bytes } = this.#owner.tailLimit
+    if ((end - tail.head > offsets || tail.contentBytes > bytes) && !this.#store.full) this.#packing ??= this.#pack()
+    if (this.#packing?.next().done !== true) return
+    this.#packing = undefined
+    this.#wake()
+  }
+
+  #synced(end: number): void {
+    this.durable = Math.max(this.durable, end)
+    this.#owner.readable()
+  }
+
+  /** Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk. */
+  *#pack(): Generator<void, void> {
+    const { tail } = this
+    const first = tail.head
+    const end = Math.min(this.end, first + segmentOffsets)
+    const encoder = new SegmentEncoder(this.#store.offsetMs)
+    let offset = first
+    let lastMs = 0
+    for (; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
+      const message = this.read(offset)
+      if (message === undefined) yield
+      else lastMs = this.#encode(encoder, first, offset++, message)
+    }
+    const segment = this.#describe(first, Math.min(offset, end), lastMs)
+    if (segment.summary.messages === 0) return
+    this.#write(segment, encoder)
+    this.#add(segment)
+    this.#removePackedFromTail()
+  }
+
+  /** A segment with the messages that the tail has in a range. */
+  #describe(first: number, end: number, lastMs: number): SourceSegment {
+    const { tail } = this
+    const segment = new SourceSegment(`${this.#name}/${first}`, this.#context)
+    const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs, nextExpiry: 0 })
+    segment.present = Buffer.alloc(Math.ceil((end - first) / 8))
+    for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1)) {
+      segment.include(offset, tail.sizeAt(offset))
+      summary.nextExpiry = earlierExpiry(summary.nextExpiry, tail.expiryOf(offset))
+    }
+    return segment
+  }
+
+  /** Adds the message that was read last. @returns its arrival time */
+  #encode(encoder: SegmentEncoder, first: number, offset: number, message: Message): number {
+    const presented = this.#owner.present(message, offset, 0)
+    encoder.add(offset - first, presented, this.atMs, this.#context.properties.lastBytes)
+    return this.atMs
+  }
+
+  #write(segment: SourceSegment, encoder: SegmentEncoder): void {
+    this.#context.cache.drop(segment)
+    segment.write(encoder.finish(this.#owner.definition.compress), this.#context.topics.named('$segment'))
+  }
+
+  #readTail(offset: number, blocks: boolean): Message | undefined {
+    const { tail } = this
+    let message = tail.at(offset, false)
+    if (message === undefined && (blocks || this.#isFetched(tail.lsnOf(offset)))) {
+      message = tail.at(offset, true)
+      if (message === undefined && tail.remove(offset)) this.#damaged(1)
+    }
+    this.atMs = tail.atMs
+    return message
+  }
+
+  #load(segment: SourceSegment, blocks: boolean): SegmentContent | undefined {
+    let content = segment.load(false)
+    if (content === undefined && !blocks && !this.#isFetched(segment.lsnOf(segment.head))) return undefined
+    content ??= segment.load(true)
+    if (content !== undefined) this.#context.cache.add(segment, content)
+    else {
+      this.#damaged(segment.summary.messages)
+      this.removeSegment(segment)
+    }
+    return content
+  }
+
+  #damaged(messages: number): void {
+    this.#owner.damaged(messages)
+    this.#owner.readable()
+    this.#wake()
+  }
+
+  /** Starts to read a record. True: it was read, but is damaged or has left the store's cache again. */
+  #isFetched(lsn: Lsn): boolean {
+    const hasEnded = this.#fetches.get(lsn)
+    if (hasEnded !== undefined) return hasEnded && this.#fetches.delete(lsn)
+    // Old entries are dropped: otherwise a much later read of the same record would block instead of fetching it.
+    if (this.#fetches.size >= maxFetches) this.#fetches.delete(this.#fetches.keys().next().value!)
+    this.#fetches.set(lsn, false)
+    this.#store.fetch(lsn, () => {
+      this.#fetches.set(lsn, true)
+      this.#wake()
+      this.#owner.readable()
+    })
+    return false
+  }
+
+  #segmentOf(offset: number): SourceSegment | undefined {
+    return this.segments[this.#indexOf(offset)]
+  }
+
+  /** Index of the first segment that ends after the offset. */
+  #indexOf(offset: number): number {
+    const { segments } = this
+    const recent = segments[this.#recent]?.summary
+    if (recent !== undefined && offset >= recent.first && offset < recent.end) return this.#recent
+    let low = 0
+    for (let high = segments.length; low < high;) {
+      const middle = (low + high) >> 1
+      if (segments[middle]!.summary.end <= offset) low = middle + 1
+      else high = middle
+    }
+    return (this.#recent = low)
+  }
+}
+
+/** Of two results of `dropSeconds`, where 0 means never. */
+export function earlierExpiry(a: number, b: number): number {
+  return a === 0 || (b !== 0 && b < a) ? b : a
+}

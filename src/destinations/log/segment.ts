@@ -1,0 +1,114 @@
+import { Message } from '../../mqtt/message.ts'
+import type { Topic } from '../../mqtt/topic.ts'
+import type { RecoveredSession } from '../../store/port.ts'
+import { StoredMessages } from '../../services/stored/stored-messages.ts'
+import { SegmentContent } from './segment-content.ts'
+
+/** What is known of a segment without reading it. Stored as JSON. */
+interface SegmentSummary {
+  /** The offsets [first, end). */
+  readonly first: number
+  readonly end: number
+  /** Of the messages that are not removed. */
+  messages: number
+  bytes: number
+  /** Arrival time of the last message. */
+  readonly lastMs: number
+  /** No message expires before this second of the store's time; 0: none expires. */
+  nextExpiry: number
+}
+
+/**
+ * Up to 4,096 consecutive messages of a log, packed into the only message of an internal session. A message is removed
+ * by clearing its bit.
+ */
+export class SourceSegment extends StoredMessages {
+  summary!: SegmentSummary
+  /** One bit for each offset. */
+  present!: Buffer
+  /** Set while it is in the `SegmentCache`. */
+  content: SegmentContent | undefined = undefined
+
+  override restore(session: RecoveredSession): void {
+    super.restore(session)
+    const { present, ...summary } = JSON.parse(session.username!) as SegmentSummary & { present: string }
+    this.summary = summary
+    this.present = Buffer.from(present, 'base64')
+    this.#keepNewest()
+  }
+
+  /** Records which messages are left. */
+  saveSummary(): void {
+    this.save(JSON.stringify({ ...this.summary, present: this.present.toString('base64') }))
+  }
+
+  /** Stores the content, or replaces it. */
+  write(content: Uint8Array, topic: Topic): void {
+    this.saveSummary()
+    const message = new Message(topic, 1, false, content)
+    message.persistent = this.number !== 0
+    if (this.addMessage(message, 0)) this.context.store.endMessage(message, 'fsync')
+    this.#keepNewest()
+  }
+
+  /** @param blocks reads from the disk if necessary */
+  load(blocks: boolean): SegmentContent | undefined {
+    const message = blocks ? this.message(this.head) : this.read(this.head)
+    return message && new SegmentContent(message.keep().payload(), this.summary.end - this.summary.first)
+  }
+
+  /** The content without a copy, if the store has it in memory. It is valid until the next read. */
+  peek(): SegmentContent | undefined {
+    const payload = this.number === 0 ? this.read(this.head)?.payload() : this.context.store.peek(this.lsnOf(this.head))
+    return payload && new SegmentContent(payload, this.summary.end - this.summary.first)
+  }
+
+  contains(offset: number): boolean {
+    const index = offset - this.summary.first
+    return index >= 0 && offset < this.summary.end && (this.present[index >> 3]! & (1 << (index & 7))) !== 0
+  }
+
+  include(offset: number, bytes: number): void {
+    this.#toggle(offset, 1, bytes)
+  }
+
+  exclude(offset: number, bytes: number): void {
+    this.#toggle(offset, -1, -bytes)
+  }
+
+  #toggle(offset: number, messages: number, bytes: number): void {
+    const { summary } = this
+    const index = offset - summary.first
+    this.present[index >> 3]! ^= 1 << (index & 7)
+    summary.messages += messages
+    summary.bytes += bytes
+  }
+
+  #keepNewest(): void {
+    while (this.size > 1) this.remove(this.head)
+  }
+}
+
+const cacheBytes = 32 * 1024 * 1024
+
+/** Limits the memory for the contents of all segments. The one that was read first is dropped first. */
+export class SegmentCache {
+  readonly #segments = new Set<SourceSegment>()
+  #bytes = 0
+
+  add(segment: SourceSegment, content: SegmentContent): void {
+    this.#bytes += content.bytes
+    for (const oldest of this.#segments) {
+      if (this.#bytes <= cacheBytes) break
+      this.drop(oldest)
+    }
+    segment.content = content
+    this.#segments.add(segment)
+  }
+
+  drop(segment: SourceSegment): void {
+    this.#bytes -= segment.content?.bytes ?? 0
+    segment.content = undefined
+    this.#segments.delete(segment)
+  }
+}

@@ -1,0 +1,56 @@
+import { type Message, overheadBytes } from '../../mqtt/message.ts'
+import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
+import { Entry } from '../../store/port.ts'
+import { dropSeconds } from '../../store/store-time.ts'
+import { StoredMessages } from '../../services/stored/stored-messages.ts'
+
+/**
+ * The newest messages of a log. Each is a recipient in the store's record of its PUBLISH, so it is stored together with
+ * the copies for sessions. The recipient has the arrival time in the place of a subscription id.
+ */
+export class Tail extends StoredMessages {
+  /** Arrival time of the message that `at` returned last. */
+  atMs = 0
+  /** Shared by the messages of one millisecond. */
+  #arrival = { subscriptionIds: [0] } satisfies DeliveryOptions
+
+  get contentBytes(): number {
+    return this.bytes - this.size * overheadBytes
+  }
+
+  sizeAt(seq: number): number {
+    return (this.entryOf(seq) >>> Entry.bytesShift) - overheadBytes
+  }
+
+  /** @returns true when the message was added to the store's record, which the caller must then complete */
+  add(message: Message, atMs: number): boolean {
+    const { store } = this.context
+    if (atMs > this.#arrival.subscriptionIds[0]!) this.#arrival = { subscriptionIds: [atMs] }
+    const seq = this.next
+    const slot = this.append(Entry.waiting)
+    this.size++
+    if (message.expiresAtMs !== Infinity) this.page.setExpiry(slot, dropSeconds(message.expiresAtMs + store.offsetMs))
+    if (this.number === 0) {
+      this.setInMemory(slot, message, this.#arrival)
+      return false
+    }
+    this.setStored(slot, message)
+    // Consumers get only synced messages. The store syncs a record with this flag whatever its durability class is.
+    store.recipient(message, this.number, seq, Entry.qos2, this.#arrival.subscriptionIds, undefined)
+    return true
+  }
+
+  /** @param blocks reads from the disk if necessary */
+  at(seq: number, blocks: boolean): Message | undefined {
+    const { store } = this.context
+    const lsn = this.lsnOf(seq)
+    if (lsn === 0) {
+      const { message, options } = this.messageAt(seq)!
+      this.atMs = options.subscriptionIds![0]!
+      return message
+    }
+    const copy = blocks ? store.readNow(lsn, this.number, seq) : store.read(lsn, this.number, seq)
+    if (copy !== undefined) this.atMs = copy.subscriptionIds![0]!
+    return copy?.message
+  }
+}

@@ -1,0 +1,76 @@
+import type { Channel } from '../../services/channel.ts'
+import type { FullQueues } from '../full-queues.ts'
+import type { SourceState } from '../hosted-source.ts'
+
+// What a node announces to the others:
+//
+//   ADDRESS           it has this source. The value is its rank
+//   ADDRESS FILTER    1: the source is full and rejects messages
+//
+// If several nodes have a source, the one with the lowest rank takes the new messages.
+const Rank = { named: 1, firstCreated: 2, retired: 0xffff_ffff } as const
+
+/** Which nodes have which queues and streams. */
+export class Directory {
+  /** Grows with each change. */
+  version = 0
+  readonly #channel: Channel
+  readonly #full: FullQueues
+  /** Ranks by address and node, including this node. */
+  readonly #ranks = new Map<string, Map<string, number>>()
+
+  constructor(channel: Channel, full: FullQueues) {
+    this.#channel = channel
+    this.#full = full
+  }
+
+  /** The number of sources in the cluster. */
+  get size(): number {
+    return this.#ranks.size
+  }
+
+  /** The nodes that have a source, reachable or not. The first one takes new messages. */
+  nodesOf(address: string): string[] {
+    const ranks = [...(this.#ranks.get(address) ?? [])]
+    return ranks.sort(([a, aRank], [b, bRank]) => aRank - bRank || (a < b ? -1 : 1)).map(([node]) => node)
+  }
+
+  /** Whether another node has the source and comes before this one. */
+  isOutranked(address: string, state: SourceState): boolean {
+    const { self } = this.#channel
+    const own = this.#rankOf(state.definition.node === self ? { ...state, isRetired: false } : state)
+    for (const [node, rank] of this.#ranks.get(address) ?? [])
+      if (node !== self && (rank < own || (rank === own && node < self))) return true
+    return false
+  }
+
+  /** @param state undefined: this node no longer has the source */
+  publish(address: string, state: SourceState | undefined): void {
+    this.#announce(address, state ? this.#rankOf(state) : 0)
+  }
+
+  publishFull(address: string, filter: string, isFull: boolean): void {
+    this.#announce(`${address} ${filter}`, isFull ? 1 : 0)
+  }
+
+  announced(node: string, key: string, value: number): void {
+    const space = key.indexOf(' ')
+    if (space >= 0) return this.#full.set(node, key.slice(0, space), key.slice(space + 1), value !== 0)
+    const ranks = this.#ranks.get(key) ?? new Map<string, number>()
+    if (value === 0) ranks.delete(node)
+    else ranks.set(node, value)
+    if (ranks.size === 0) this.#ranks.delete(key)
+    else this.#ranks.set(key, ranks)
+    this.version++
+  }
+
+  #announce(key: string, value: number): void {
+    this.#channel.announce(key, value)
+    this.announced(this.#channel.self, key, value)
+  }
+
+  #rankOf({ definition, createdSeconds, isRetired }: SourceState): number {
+    if (isRetired) return Rank.retired
+    return definition.node === this.#channel.self ? Rank.named : Rank.firstCreated + createdSeconds
+  }
+}

@@ -1,0 +1,47 @@
+import type { MqttError } from '../../mqtt/reason.ts'
+import type { Channel } from '../../services/channel.ts'
+import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
+import type { RecordWriter } from '../../store/records/codec.ts'
+
+/**
+ * Frames between the node of a consumer and the node of its source: type u8 · number of the attachment varint · fields.
+ * When their link ends, all attachments end.
+ */
+export const Frame = {
+  // To the source.
+  /** `AttachRequest` as JSON */
+  attach: 1,
+  /** tag varint · outcome u8 · a confirmation is wanted u8 */
+  settle: 2,
+  cancel: 3,
+  /** tag of the last message that the consumer has taken varint */
+  close: 4,
+  // To the consumer.
+  /** first offset varint */
+  attached: 16,
+  /** reason code u8 · text */
+  refused: 17,
+  /** tag varint · offset varint · body as in the store, with the expiry as the time left */
+  deliver: 18,
+  /** tag varint · accepted u8 */
+  confirmed: 19,
+  /** `Detached` u8 */
+  detached: 20,
+} as const
+
+export type SendFrame = (type: number, fields?: (writer: RecordWriter) => void) => boolean
+
+export function frameSender(channel: Channel, node: string, id: number): SendFrame {
+  return (type, fields) =>
+    channel.send(node, (writer) => {
+      writer.u8(type)
+      writer.varint(id)
+      fields?.(writer)
+    })
+}
+
+/** Gets the offset from which a stream is read, or the refusal. Never called before the attach function returns. */
+export type Attached = (result: number | MqttError) => void
+
+/** @throws MqttError */
+export type Attach = (consumer: Consumer, request: AttachRequest, attached: Attached) => Attachment

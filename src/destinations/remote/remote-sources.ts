@@ -1,0 +1,141 @@
+import type { Message } from '../../mqtt/message.ts'
+import { MqttError, type Reason } from '../../mqtt/reason.ts'
+import type { Channel } from '../../services/channel.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached, Outcome, type Ticket } from '../consumer.ts'
+import type { SourceContext } from '../source.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import { MessageReader } from '../../store/records/message.ts'
+import { type Attached, Frame, frameSender, type SendFrame } from './frames.ts'
+
+interface RemoteTicket extends Ticket {
+  readonly tag: number
+}
+
+/** Attaches the consumers of this node to sources on other nodes. */
+export class RemoteSources {
+  readonly #attachments = new Map<number, RemoteAttachment>()
+  readonly #channel: Channel
+  readonly #context: SourceContext
+  readonly #reader = new MessageReader()
+  #id = 0
+
+  constructor(channel: Channel, context: SourceContext) {
+    this.#channel = channel
+    this.#context = context
+  }
+
+  /** Undefined: there is no link to the node. */
+  attach(node: string, consumer: Consumer, request: AttachRequest, attached: Attached): Attachment | undefined {
+    const id = ++this.#id
+    const send = frameSender(this.#channel, node, id)
+    if (!send(Frame.attach, (writer) => writer.text(JSON.stringify(request)))) return undefined
+    const forget = (): boolean => this.#attachments.delete(id)
+    const attachment = new RemoteAttachment({ node, consumer, send, attached, forget }, this.#context)
+    this.#attachments.set(id, attachment)
+    return attachment
+  }
+
+  frame(type: number, id: number, reader: RecordReader): void {
+    const attachment = this.#attachments.get(id)
+    if (attachment === undefined) return
+    const { attached, consumer } = attachment.options
+    if (type === Frame.deliver)
+      attachment.deliver({ tag: reader.varint(), offset: reader.varint() }, this.#read(reader))
+    else if (type === Frame.confirmed) attachment.confirmed(reader.varint(), reader.u8() === 1)
+    else if (type === Frame.attached) attached(reader.varint())
+    else if (type === Frame.refused) attached(new MqttError(reader.u8() as Reason, 'MQTT-3.9.3', reader.text()))
+    else if (type === Frame.detached) consumer.detached(reader.u8() as Detached)
+  }
+
+  unlinked(node: string): void {
+    for (const attachment of this.#attachments.values()) if (attachment.options.node === node) attachment.unlinked()
+  }
+
+  #read({ buffer, at, end }: RecordReader): Message {
+    const { topics, clock } = this.#context
+    const body = this.#reader.overBody(buffer, at, end)
+    return body.message(topics, body.expiryStoreMs === Infinity ? 0 : -clock.now())
+  }
+}
+
+interface RemoteAttachmentOptions {
+  readonly node: string
+  readonly consumer: Consumer
+  readonly send: SendFrame
+  readonly attached: Attached
+  readonly forget: () => void
+}
+
+class RemoteAttachment implements Attachment {
+  readonly wake: () => void
+  /** Messages that came while the consumer was not ready. The other node limits them. */
+  readonly #waiting: (readonly [RemoteTicket, Message])[] = []
+  readonly #confirmations = new Map<number, (isAccepted: boolean) => void>()
+  #takenTag = 0
+  #isCancelled = false
+  #isClosed = false
+
+  constructor(
+    readonly options: RemoteAttachmentOptions,
+    { tasks }: SourceContext,
+  ) {
+    this.wake = tasks.create(() => {
+      while (this.#waiting.length > 0 && this.#isReady()) this.#passToConsumer(...this.#waiting.shift()!)
+    })
+  }
+
+  settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void): void {
+    if (this.#isClosed) return confirmed?.(false)
+    const { tag } = ticket as RemoteTicket
+    if (confirmed !== undefined) this.#confirmations.set(tag, confirmed)
+    this.options.send(Frame.settle, (writer) => {
+      writer.varint(tag)
+      writer.u8(outcome)
+      writer.u8(confirmed === undefined ? 0 : 1)
+    })
+  }
+
+  cancel(): void {
+    this.#isCancelled = true
+    this.options.send(Frame.cancel)
+    this.wake()
+  }
+
+  close(): void {
+    if (!this.#isClosed) this.options.send(Frame.close, (writer) => writer.varint(this.#takenTag))
+    this.#isClosed = true
+    this.#waiting.length = 0
+    if (this.#confirmations.size === 0) this.options.forget()
+  }
+
+  deliver(ticket: RemoteTicket, message: Message): void {
+    if (this.#isClosed) return
+    if (this.#waiting.length === 0 && this.#isReady()) this.#passToConsumer(ticket, message)
+    else this.#waiting.push([ticket, message.keep()])
+  }
+
+  confirmed(tag: number, isAccepted: boolean): void {
+    const confirmed = this.#confirmations.get(tag)
+    this.#confirmations.delete(tag)
+    confirmed?.(isAccepted)
+    if (this.#isClosed) this.close()
+  }
+
+  unlinked(): void {
+    const wasOpen = !this.#isClosed
+    this.#isClosed = true
+    this.close()
+    if (wasOpen) this.options.consumer.detached(Detached.interrupted)
+    for (const tag of this.#confirmations.keys()) this.confirmed(tag, false)
+  }
+
+  #isReady(): boolean {
+    return this.#isCancelled || this.options.consumer.ready
+  }
+
+  #passToConsumer(ticket: RemoteTicket, message: Message): void {
+    this.#takenTag = ticket.tag
+    const outcome = this.#isCancelled ? Outcome.returned : this.options.consumer.take(message, ticket)
+    if (outcome !== undefined) this.settle(ticket, outcome)
+  }
+}

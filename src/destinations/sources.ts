@@ -1,0 +1,305 @@
+import type { Message } from '../mqtt/message.ts'
+import { MqttError, Reason } from '../mqtt/reason.ts'
+import { AddedProperties } from './added-properties.ts'
+import { type Channel, ChannelKind } from '../services/channel.ts'
+import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
+import { type Definition, type Definitions, queueDefaults, streamDefaults } from './definition.ts'
+import { rankedNodes } from './hash.ts'
+import { SegmentCache } from './log/segment.ts'
+import { sourcePrefix } from './source.ts'
+import { StoredMessages } from '../services/stored/stored-messages.ts'
+import { Tasks } from '../services/tasks.ts'
+import { type RecoveredSession, whyFull } from '../store/port.ts'
+import { anonymous, type Quota } from '../store/quotas.ts'
+import { MessageStream, type StreamContext } from './stream/stream.ts'
+import type { BrokerParts } from '../broker/parts.ts'
+import { Directory } from './remote/directory.ts'
+import { type Attach, type Attached, Frame } from './remote/frames.ts'
+import { type HostContext, HostedSource, type SourceOrigin, type SourceState } from './hosted-source.ts'
+import { RemoteConsumers } from './remote/remote-consumers.ts'
+import { RemoteSources } from './remote/remote-sources.ts'
+
+/** Time in which all nodes learn of a new source. */
+const announceMs = 2000
+/** More sources take turns, so that the cost of a tick does not grow with their number. */
+const sourcesPerTick = 1000
+
+/** The queues and streams of this node, and access to those of other nodes. Each is stored on one node. */
+export class Sources {
+  /** By address. */
+  readonly hosted = new Map<string, HostedSource>()
+  readonly directory: Directory
+  /** The name of this node; empty without a cluster. */
+  readonly self: string
+  configured: Definitions
+  readonly #parts: BrokerParts
+  readonly #context: HostContext
+  readonly #channel: Channel
+  readonly #remote: RemoteSources
+  /** Since when a configured source is missing, or a hosted one is outranked. */
+  readonly #conditionSinceMs = new Map<string, number>()
+  #rotation = this.hosted.values()
+
+  constructor(parts: BrokerParts, configured: Definitions = new Map()) {
+    this.#parts = parts
+    this.configured = configured
+    const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
+      frame: (from, reader) => {
+        const type = reader.u8()
+        if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader)
+        else this.#remote.frame(type, reader.varint(), reader)
+      },
+      linked: () => void this.directory.version++,
+      unlinked: (node) => {
+        consumers.unlinked(node)
+        this.#remote.unlinked(node)
+      },
+      announced: (node, key, value) => this.directory.announced(node, key, value),
+    }))
+    const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now)
+    this.self = channel.self
+    this.directory = new Directory(channel, parts.fullQueues)
+    this.#context = {
+      parts,
+      sources: sourceContext(parts),
+      directory: this.directory,
+      space: spaceQuota(parts),
+      clientSources: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
+    }
+    parts.deadLetters.ownerOfSource = (source) => this.#ownerOf(source)
+    this.#remote = new RemoteSources(channel, this.#context.sources)
+    parts.stored.onRestore(sourcePrefix, (sessions) => this.#restore(sessions))
+  }
+
+  /** Creates and changes the sources of a configuration. One that is no longer in it stays, with its messages. */
+  configure(configured: Definitions = new Map()): void {
+    this.configured = configured
+    for (const [address, hosted] of this.hosted) {
+      const definition = configured.get(address)
+      if (definition !== undefined) hosted.update({ definition, origin: 'configuration' })
+      else if (hosted.state.origin === 'configuration') {
+        hosted.update({ origin: 'api' })
+        this.#parts.host.log.warn(
+          { address },
+          'a queue or stream is no longer in the configuration, and stays until it is deleted',
+        )
+      }
+    }
+    this.#createConfigured()
+  }
+
+  /** Creates a source on this node, or changes it. */
+  declare(address: string, definition: Definition, origin: SourceOrigin, owner?: string): HostedSource {
+    const known = this.hosted.get(address)
+    known?.update({ definition, origin })
+    const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
+    return known ?? this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false }, [])
+  }
+
+  /** Deletes a source of this node with its messages. False: there is none. */
+  delete(address: string): boolean {
+    this.hosted.get(address)?.delete()
+    this.#conditionSinceMs.delete(address)
+    return this.hosted.delete(address)
+  }
+
+  /** Adds a message to a source of this node, without publishing it. */
+  add(hosted: HostedSource, message: Message): void {
+    if (hosted.source.append(message)) this.#parts.store.endMessage(message, 'fsync')
+  }
+
+  /** Calls `then` when the changes of a source are durable, and the other nodes send it their messages. */
+  whenEffective({ source }: HostedSource, then: () => void): void {
+    source.whenRecorded(() => {
+      const wait = this.#parts.cluster.subscribeBarrier()
+      if (wait === undefined || wait.over) then()
+      else wait.waiter = { over: then }
+    })
+  }
+
+  /** The node that creates a source. All nodes select the same one, so that it is not created twice. */
+  creatorOf(address: string): string {
+    const named = this.#parts.cluster.alone ? undefined : this.configured.get(address)?.node
+    return named ?? this.#candidates(address)[0]!
+  }
+
+  /** Undefined: the node is not reachable. @throws MqttError */
+  attach(node: string, consumer: Consumer, request: AttachRequest, attached: Attached): Attachment | undefined {
+    if (node === this.self) return this.#attachHere(consumer, request, attached)
+    return this.#remote.attach(node, consumer, request, attached)
+  }
+
+  /** Unix time in milliseconds. */
+  wall(): number {
+    return this.#parts.clock.wall()
+  }
+
+  tick(nowMs: number): void {
+    this.#createConfigured()
+    for (const hosted of this.#nextToTick()) {
+      hosted.source.tick(nowMs)
+      hosted.checkFull()
+      if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
+      else if (this.#parts.cluster.ready) this.#resolveRank(hosted)
+    }
+  }
+
+  #nextToTick(): Iterable<HostedSource> {
+    if (this.hosted.size <= sourcesPerTick) return this.hosted.values()
+    const next: HostedSource[] = []
+    while (next.length < sourcesPerTick) {
+      const { value } = this.#rotation.next()
+      if (value === undefined) this.#rotation = this.hosted.values()
+      else next.push(value)
+    }
+    return next
+  }
+
+  stop(): void {
+    for (const { source } of this.hosted.values()) source.flush()
+    this.#context.sources.tasks.stop()
+  }
+
+  readonly #attachHere: Attach = (consumer, request, attached) => {
+    const hosted = this.hosted.get(request.address) ?? this.#createFor(request)
+    const [attachment, offset] = hosted.source.attach(consumer, request)
+    hosted.markUsed()
+    // Consumers must be able to empty a full disk.
+    if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset))
+    else this.whenEffective(hosted, () => attached(offset))
+    return attachment
+  }
+
+  #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedSource {
+    const { limits, store } = this.#parts
+    const configured = this.configured.get(address)
+    if (configured !== undefined && this.directory.nodesOf(address).length === 0)
+      return this.declare(address, configured, 'configuration')
+    if (filter === undefined) throw noSuchSource(address)
+    if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(store))
+    const { clientSources } = this.#context
+    const share = clientSources.refuse(owner)
+    const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
+    if (share !== undefined)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', clientSources.used < limits.clientQueues ? share : total)
+    // With `reject`, a subscriber could stop all publishers of a topic.
+    const defaults: Definition = address.startsWith('$queue/')
+      ? { ...queueDefaults, overflow: 'drop-oldest' }
+      : streamDefaults
+    return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner)
+  }
+
+  #deleteAbandoned({ source }: HostedSource): void {
+    const { address, messages } = source
+    const why = 'a queue or stream that a client has created is deleted: nobody has read it for limits.unusedSeconds'
+    this.#parts.host.log.warn({ address, messages }, why)
+    if (!(source instanceof MessageStream))
+      for (let count = 0; count < messages; count++) source.lose('expired', undefined)
+    this.delete(address)
+  }
+
+  /** @param name an address, or `$share/GROUP/ADDRESS` */
+  #ownerOf(name: string): string {
+    const [, group, ...address] = name.split('/')
+    const hosted = this.hosted.get(name) ?? this.hosted.get(address.join('/'))
+    const reader = hosted?.source instanceof MessageStream ? hosted.source.group(group!) : undefined
+    return reader?.owner ?? hosted?.shareOwner ?? name
+  }
+
+  #createConfigured(): void {
+    const { alone, ready } = this.#parts.cluster
+    for (const [address, definition] of this.configured) {
+      if (this.hosted.has(address)) continue
+      const isMissing = ready && definition.node === undefined && this.directory.nodesOf(address).length === 0
+      // The nodes before this one may not have the source in their configuration.
+      const waitMs = isMissing ? this.#candidates(address).indexOf(this.self) * announceMs : 0
+      if (this.#hasHeldFor(address, isMissing, waitMs) || alone || definition.node === this.self)
+        this.declare(address, definition, 'configuration')
+    }
+  }
+
+  /** Two nodes have a source after it was moved, or after it was created on both sides of a partition. */
+  #resolveRank(hosted: HostedSource): void {
+    const { source, state } = hosted
+    const isOutranked = this.directory.isOutranked(source.address, state)
+    const mayRetire = isOutranked && !state.isRetired && this.#channel.reachesAll()
+    if (this.#hasHeldFor(source.address, mayRetire, announceMs)) this.#retire(hosted)
+    else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
+    else if (state.isRetired && source.messages === 0) this.delete(source.address)
+  }
+
+  /** Waits first for the messages that other nodes accepted before they knew the new source: those are sent only here. */
+  #retire(hosted: HostedSource): void {
+    const { address } = hosted.source
+    this.#channel.whenForwarded(() => {
+      if (this.hosted.get(address) === hosted && this.directory.isOutranked(address, hosted.state))
+        hosted.update({ isRetired: true })
+    })
+  }
+
+  /** Whether a condition has been true for some time. */
+  #hasHeldFor(address: string, condition: boolean, ms: number): boolean {
+    const nowMs = this.#parts.now()
+    const sinceMs = this.#conditionSinceMs.get(address) ?? nowMs
+    const isOver = condition && nowMs - sinceMs >= ms
+    if (condition && !isOver) this.#conditionSinceMs.set(address, sinceMs)
+    else this.#conditionSinceMs.delete(address)
+    return isOver
+  }
+
+  #candidates(address: string): string[] {
+    return rankedNodes([this.self, ...this.#channel.nodes()], address)
+  }
+
+  #host(address: string, state: SourceState, sessions: readonly RecoveredSession[]): HostedSource {
+    const hosted = new HostedSource(address, state, this.#context, sessions)
+    this.hosted.set(address, hosted)
+    return hosted
+  }
+
+  #restore(sessions: readonly RecoveredSession[]): void {
+    const byAddress = new Map<string, RecoveredSession[]>()
+    for (const session of sessions) {
+      const address = session.clientId.slice(sourcePrefix.length).split('/', 2).join('/')
+      if (!byAddress.get(address)?.push(session)) byAddress.set(address, [session])
+    }
+    for (const [address, own] of byAddress) {
+      const state = own.find(({ clientId }) => clientId === sourcePrefix + address)?.username
+      if (state !== undefined) this.#host(address, JSON.parse(state) as SourceState, own)
+      else for (const session of own) this.#deleteStored(session)
+    }
+    this.configure(this.configured)
+  }
+
+  #deleteStored(session: RecoveredSession): void {
+    const stored = new StoredMessages(session.clientId, this.#context.sources)
+    stored.restore(session)
+    stored.delete()
+  }
+}
+
+export function noSuchSource(address: string): MqttError {
+  return new MqttError(
+    Reason.topicFilterInvalid,
+    'MQTT-3.9.3',
+    `${address} does not exist; ${address}/FILTER creates it`,
+  )
+}
+
+/** The limit follows the free space, so sources are refused before the disk is full, whatever else is on it. */
+function spaceQuota({ sessions: { quotas }, store, limits }: BrokerParts): Quota {
+  if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
+  const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
+    Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
+  )
+  return quota
+}
+
+function sourceContext({ sessions, stored, topics, clock, deadLetters, limits }: BrokerParts): StreamContext {
+  const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
+  return {
+    queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
+    ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
+    ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
+  }
+}

@@ -1,0 +1,152 @@
+import type { Message } from '../../mqtt/message.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
+import type { Redelivery, Strategy } from '../definition.ts'
+import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import { Lane, type OpenMessage } from '../dispatch/lane.ts'
+import type { MessageLog } from '../log/message-log.ts'
+import { sourcePrefix } from '../source.ts'
+import type { StoredMessages } from '../../services/stored/stored-messages.ts'
+import type { MessageStream } from './stream.ts'
+
+/** What is stored of a position, as JSON. */
+export interface StoredOffset {
+  readonly offset: number
+  /** For a client: how long the offset is kept after it has left. */
+  readonly keepSeconds?: number | undefined
+  readonly owner?: string | undefined
+}
+
+/** A position in a stream: that of a consumer group, or of a single client. */
+export class StreamReader implements DispatchPolicy {
+  readonly dispatcher: Dispatcher
+  readonly keyPrefetch = Infinity
+  readonly strategy: Strategy
+  /** Where the offset is stored. Undefined: it ends with its consumer. */
+  record: StoredMessages | undefined = undefined
+  keepSeconds: number | undefined = undefined
+  /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
+  owner: string | undefined = undefined
+  /** When it last had a consumer, in monotonic milliseconds. */
+  usedMs: number
+  /** Reading ends before this offset. */
+  end = Infinity
+  /** Messages that retention has removed before they were delivered. In a compacted stream there can be fewer. */
+  missed = 0
+  readonly #stream: MessageStream
+  readonly #lane: Lane
+  /** Consumers from which a later one of the same client has taken the position. */
+  readonly #displaced = new Set<Consumer>()
+  #saved: StoredOffset | undefined = undefined
+  /** Removals before this offset were counted. */
+  #removedTo = 0
+
+  /** @param group undefined for a single client */
+  constructor(
+    stream: MessageStream,
+    readonly group: string | undefined,
+    offset: number,
+  ) {
+    this.#stream = stream
+    this.#lane = new Lane(stream.log, offset)
+    this.strategy = group === undefined ? 'round-robin' : 'key'
+    this.dispatcher = new Dispatcher([this.#lane], this, stream.context)
+    this.usedMs = stream.context.clock.now()
+  }
+
+  /** All messages before it are acknowledged. */
+  get offset(): number {
+    return this.#lane.committed
+  }
+
+  /** The session key of a single client. */
+  get client(): string {
+    const stored = this.record?.clientId.slice(`${sourcePrefix}${this.#stream.address}/`.length)
+    return stored?.slice(stored.indexOf('/') + 1) ?? this.dispatcher.members.all[0]?.request.client ?? ''
+  }
+
+  /** Makes a consumer the only one. The node of an earlier connection may not have reported its end yet. */
+  attachAlone(consumer: Consumer, request: AttachRequest): Attachment {
+    const { members } = this.dispatcher
+    for (const member of [...members.all]) if (members.remove(member)) this.#displaced.add(member.consumer)
+    const attachment = this.dispatcher.attach(consumer, request)
+    return {
+      ...attachment,
+      cancel: () => {
+        attachment.cancel()
+        if (!this.#displaced.delete(consumer) && this.#displaced.size === 0) this.keepSeconds = 0
+      },
+      close: () => {
+        attachment.close()
+        this.#displaced.delete(consumer)
+        // After a partition, the outdated connection of a client can be the one that attached last.
+        if (members.all.length === 0) this.detachDisplaced(Detached.interrupted)
+      },
+    }
+  }
+
+  detachDisplaced(why: Detached): void {
+    const consumers = [...this.#displaced]
+    this.#displaced.clear()
+    for (const consumer of consumers) consumer.detached(why)
+  }
+
+  /** Continues at another offset. Messages in flight no longer count. */
+  seek(offset: number): void {
+    this.dispatcher.closeAll()
+    this.#lane.cursor = offset
+    this.dispatcher.wake()
+  }
+
+  /** Retention has removed the messages before an offset. Those in flight have reached their consumer. */
+  removedBefore(end: number): void {
+    const lane = this.#lane
+    for (let open = lane.first; open !== undefined && open.offset < end; open = open.next)
+      if (open.member === undefined && open.offset >= this.#removedTo) this.missed++
+    this.missed += Math.max(0, Math.min(end, this.end) - Math.max(lane.cursor, this.#removedTo))
+    this.#removedTo = end
+  }
+
+  /** Records the offset if it has changed. */
+  save(): void {
+    const { offset, keepSeconds } = this
+    if (offset === this.#saved?.offset && keepSeconds === this.#saved.keepSeconds) return
+    this.#saved = { offset, keepSeconds, owner: this.owner }
+    this.record?.save(JSON.stringify(this.#saved))
+  }
+
+  // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────
+
+  get redelivery(): Redelivery | undefined {
+    return this.group === undefined ? undefined : this.#stream.definition
+  }
+
+  keyOf(message: Message): string {
+    return this.#stream.keyOf(message)
+  }
+
+  endOf(log: MessageLog): number {
+    return Math.min(log.durable, this.end)
+  }
+
+  present(message: Message, offset: number, failures: number): Message {
+    return this.#stream.present(message, offset, failures)
+  }
+
+  /** The message stays in the stream. */
+  acknowledged(): void {}
+
+  discarded({ failures }: OpenMessage, message: Message, why: 'expired' | 'too-many-attempts'): void {
+    if (why === 'expired') return
+    const stream = this.#stream
+    stream.lose(why, message)
+    stream.context.deadLetters.add(why, `$share/${this.group}/${stream.address}`, message, failures)
+  }
+
+  whenRecorded(then: () => void): void {
+    this.#stream.whenRecorded(then)
+  }
+
+  dispatched(): void {
+    if (this.offset >= this.end) this.dispatcher.stop(Detached.complete)
+  }
+}

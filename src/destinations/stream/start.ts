@@ -1,0 +1,22 @@
+import type { StreamStart } from '../consumer.ts'
+
+export const startRule =
+  'earliest, latest, an offset, a Unix time in milliseconds or microseconds, or a time like 2030-01-31T14:00:00Z'
+
+/** Numbers from here on are times, which are after the year 2001. */
+const firstMilliseconds = 1e12
+const firstMicroseconds = 1e15
+const isoTime = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/
+
+/** The value of the user property `stream-offset`. Undefined: it does not follow `startRule`. */
+export function parseStart(given: string): StreamStart | undefined {
+  const text = given.trim().toLowerCase()
+  if (text === 'earliest' || text === 'latest') return text
+  if (/^\d{1,16}$/.test(text)) {
+    const number = Number(text)
+    if (number < firstMilliseconds) return { offset: number }
+    return { atMs: number < firstMicroseconds ? number : Math.ceil(number / 1000) }
+  }
+  const atMs = isoTime.test(text.toUpperCase()) ? Date.parse(text.toUpperCase()) : NaN
+  return Number.isNaN(atMs) ? undefined : { atMs }
+}

@@ -1,0 +1,259 @@
+import type { Message } from '../../mqtt/message.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { propertyName } from '../added-properties.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../consumer.ts'
+import type { StreamDefinition } from '../definition.ts'
+import { KeyCompaction } from '../log/key-compaction.ts'
+import { type MessageLog, sizeOf } from '../log/message-log.ts'
+import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
+import { keyFunction, type KeyOf } from '../message-key.ts'
+import { Source, type SourceContext, sourcePrefix } from '../source.ts'
+import { StoredMessages } from '../../services/stored/stored-messages.ts'
+import { stepsPerRun } from '../../services/tasks.ts'
+import { offsetSize } from '../../sessions/session-size.ts'
+import type { RecoveredSession } from '../../store/port.ts'
+import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
+import { type StoredOffset, StreamReader } from './reader.ts'
+
+const offsetName = propertyName('stream-offset')
+/** In microseconds, as in EMQX. */
+const timeName = propertyName('ts')
+
+const groupPrefix = 'group/'
+const clientPrefix = 'client/'
+/** Consumer groups and readers with a persistent session, in one stream. */
+const maxStoredOffsets = 10_000
+
+export interface StreamContext extends SourceContext {
+  readonly limits: { readonly unusedSeconds: number }
+  readonly quotas: Quotas
+  /** Counts the memory of stored offsets. */
+  readonly sessionQuota: Quota
+}
+
+/** `$stream/NAME`: messages stay until they are too old or too many, and each reader has its own position. */
+export class MessageStream extends Source<StreamDefinition> {
+  readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
+  readonly rejects = false
+  readonly log: MessageLog
+  readonly readers = new Set<StreamReader>()
+  keyOf!: KeyOf
+  /** Readers whose offset is stored, by `group/NAME` or `client/KEY`. */
+  readonly #stored = new Map<string, StreamReader>()
+  readonly #context: StreamContext
+  readonly #offsets: Quota
+  readonly #maintain: () => void
+  #compaction: KeyCompaction | undefined = undefined
+  /** When the oldest message is too old, in Unix milliseconds. */
+  #trimDueMs = 0
+
+  constructor(
+    address: string,
+    definition: StreamDefinition,
+    context: StreamContext,
+    sessions: readonly RecoveredSession[],
+  ) {
+    super(address, definition, context)
+    this.#context = context
+    this.#offsets = context.quotas.unlisted(`the ${maxStoredOffsets} offsets of a stream`, () => maxStoredOffsets)
+    this.log = this.addLog(sessions)
+    this.#maintain = context.tasks.create(() => {
+      const isCompacting = this.#compaction?.step(context.clock.wall()) === true
+      if (this.#applyRetention() || isCompacting) this.#maintain()
+    })
+    for (const session of sessions) this.#restoreReader(session)
+    this.configure(definition)
+  }
+
+  /** A consumer is attached, or may come back to its stored offset. */
+  get isRead(): boolean {
+    for (const { group, dispatcher } of this.readers)
+      if (group === undefined || dispatcher.members.all.length > 0) return true
+    return false
+  }
+
+  configure(definition: StreamDefinition): void {
+    const { key, compact, compactAfterSeconds } = (this.definition = definition)
+    this.keyOf = keyFunction(key)
+    this.#compaction = compact ? new KeyCompaction(this.log, this.keyOf, compactAfterSeconds * 1000) : undefined
+    this.#trimDueMs = 0
+    this.#maintain()
+  }
+
+  append(message: Message): boolean {
+    return this.log.append(message)
+  }
+
+  attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
+    const { group, start = 'latest', owner = anonymous } = request
+    const reader =
+      group === undefined ? this.#readerOf(request) : (this.group(group) ?? this.seekGroup(group, start, owner))
+    reader.usedMs = this.context.clock.now()
+    if (group === undefined) return [reader.attachAlone(consumer, request), reader.offset]
+    return [reader.dispatcher.attach(consumer, request), reader.offset]
+  }
+
+  /** The offset of a place in the stream. May wait for the disk. */
+  offsetOf(start: StreamStart): number {
+    const { log } = this
+    if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
+    return 'offset' in start ? log.seek(start.offset) : log.offsetAt(start.atMs)
+  }
+
+  group(name: string): StreamReader | undefined {
+    return this.#stored.get(groupPrefix + name)
+  }
+
+  /**
+   * Moves a consumer group, or creates it.
+   * @param owner of the client that creates it
+   * @throws MqttError when there are too many
+   */
+  seekGroup(name: string, start: StreamStart, owner?: string): StreamReader {
+    const reader = this.group(name) ?? this.#newReader(groupPrefix + name, 0, owner)
+    reader.seek(this.offsetOf(start))
+    return reader
+  }
+
+  /** Deletes a position. Consumers that it still has attach again. */
+  removeReader(reader: StreamReader, why: Detached = Detached.interrupted): void {
+    if (!this.readers.delete(reader)) return
+    reader.detachDisplaced(why)
+    reader.dispatcher.stop(why)
+    if (reader.record === undefined) return
+    this.#stored.delete(this.#nameOf(reader.record))
+    reader.record.delete()
+    this.#offsets.release(reader.owner ?? this.address, 1)
+    this.#context.sessionQuota.release(reader.owner ?? this.address, offsetSize + reader.record.clientId.length)
+  }
+
+  present(message: Message, offset: number, failures: number): Message {
+    return this.context.properties
+      .add(offsetName, offset)
+      .add(timeName, this.log.atMs * 1000)
+      .to(message, failures)
+  }
+
+  readable(): void {
+    this.#maintain()
+    for (const { dispatcher } of this.readers) if (dispatcher.members.all.length > 0) dispatcher.wake()
+  }
+
+  tick(nowMs: number): void {
+    for (const reader of this.readers) {
+      reader.dispatcher.tick(nowMs)
+      reader.save()
+      if (reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
+      else if (nowMs >= reader.usedMs + this.#keepSeconds(reader) * 1000) this.removeReader(reader)
+    }
+    const dueMs = Math.min(this.#trimDueMs, this.#compaction?.dueMs ?? Infinity)
+    if (this.log.messages > 0 && this.context.clock.wall() >= dueMs) this.#maintain()
+  }
+
+  override flush(): void {
+    super.flush()
+    for (const reader of this.#stored.values()) reader.save()
+  }
+
+  override delete(): void {
+    for (const reader of this.readers) this.removeReader(reader, Detached.deleted)
+    super.delete()
+  }
+
+  /** How long a position without a consumer is kept. */
+  #keepSeconds({ group, owner, keepSeconds = 0 }: StreamReader): number {
+    if (group === undefined) return keepSeconds
+    return owner === undefined ? Infinity : this.#context.limits.unusedSeconds || Infinity
+  }
+
+  #readerOf({
+    client,
+    owner = anonymous,
+    start = 'latest',
+    resets,
+    keepSeconds,
+    isFinite,
+  }: AttachRequest): StreamReader {
+    const name = keepSeconds === undefined ? undefined : clientPrefix + client
+    const known = name === undefined ? undefined : this.#stored.get(name)
+    const offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
+    const reader = known ?? this.#newReader(name, offset, owner)
+    reader.seek(offset)
+    reader.keepSeconds = keepSeconds
+    if (isFinite === true) reader.end = this.log.end
+    return reader
+  }
+
+  /** @param name undefined: the offset is not stored */
+  #newReader(name: string | undefined, offset: number, owner: string | undefined): StreamReader {
+    const why = name === undefined ? undefined : this.#offsetRefusal(name, owner)
+    if (why !== undefined) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why)
+    return this.#addReader(name, offset, owner)
+  }
+
+  #offsetRefusal(name: string, owner: string | undefined): string | undefined {
+    if (this.#stored.size >= maxStoredOffsets) return `a stream stores ${maxStoredOffsets} offsets at most`
+    if (owner === undefined) return undefined
+    return this.#offsets.refusal(owner) ?? this.#context.sessionQuota.refuse(owner, offsetSize + name.length)
+  }
+
+  #addReader(name: string | undefined, offset: number, owner: string | undefined): StreamReader {
+    const reader = new StreamReader(
+      this,
+      name?.startsWith(groupPrefix) ? name.slice(groupPrefix.length) : undefined,
+      offset,
+    )
+    this.readers.add(reader)
+    if (name === undefined) return reader
+    reader.record = new StoredMessages(`${sourcePrefix}${this.address}/${name}`, this.context)
+    reader.owner = owner
+    this.#stored.set(name, reader)
+    this.#offsets.take(owner ?? this.address, 1)
+    this.#context.sessionQuota.take(owner ?? this.address, offsetSize + reader.record.clientId.length)
+    return reader
+  }
+
+  #restoreReader(session: RecoveredSession): void {
+    const name = this.#nameOf(session)
+    if (!name.startsWith(groupPrefix) && !name.startsWith(clientPrefix)) return
+    const { offset, keepSeconds, owner } = JSON.parse(session.username!) as StoredOffset
+    const reader = this.#addReader(name, Math.min(offset, this.log.end), owner)
+    reader.keepSeconds = keepSeconds
+    reader.record!.restore(session)
+  }
+
+  #nameOf({ clientId }: { readonly clientId: string }): string {
+    return clientId.slice(sourcePrefix.length + this.address.length + 1)
+  }
+
+  /** Removes the oldest messages while a limit is exceeded. True: there is more to do. */
+  #applyRetention(): boolean {
+    const { log } = this
+    const { maxMessages = Infinity, maxBytes = Infinity, maxAgeSeconds = Infinity } = this.definition
+    const wallMs = this.context.clock.wall()
+    const oldMs = wallMs - maxAgeSeconds * 1000
+    const isTooLarge = (): boolean => log.messages > maxMessages || log.bytes > maxBytes
+    const isDue = (): boolean => log.messages > 0 && (isTooLarge() || wallMs >= this.#trimDueMs)
+    let removedTo = 0
+    let steps = 0
+    for (let offset = 0; steps < stepsPerRun && isDue(); steps++) {
+      const segment = log.segmentAt((offset = log.seek(offset)))
+      if (segment !== undefined) {
+        const { lastMs, messages, bytes } = segment.summary
+        if (lastMs <= oldMs || log.messages - messages >= maxMessages || log.bytes - bytes >= maxBytes) {
+          log.removeSegment(segment)
+          removedTo = segment.summary.end
+          continue
+        }
+      }
+      const message = log.read(offset)
+      if (message === undefined) break
+      if (isTooLarge() || log.atMs <= oldMs) {
+        log.remove(offset, sizeOf(message))
+        removedTo = offset + 1
+      } else this.#trimDueMs = log.atMs + maxAgeSeconds * 1000
+    }
+    if (removedTo > 0) for (const reader of this.readers) reader.removedBefore(removedTo)
+    return steps === stepsPerRun
+  }
+}

@@ -1,0 +1,181 @@
+import { Unanswered } from '../../access/hooks.ts'
+import { Message } from '../../mqtt/message.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import type { Topic } from '../../mqtt/topic.ts'
+import { withoutUserProperties } from '../../mqtt/user-properties.ts'
+import { deadLetterProperties } from '../../destinations/dead-letters.ts'
+import { withTopic } from '../delayed/delayed.ts'
+import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
+import { type Durability, whyFull } from '../../store/port.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import type { PublishRefusals } from '../publish-refusals.ts'
+import { type Address, invalidTopic, isForSource, storedAddress } from './address.ts'
+import { addressFor, type Origin, origins } from './origins.ts'
+import { publishActions, publishDenial } from './permission-checks.ts'
+import { type MessagePublisher, Publishers } from './publishers.ts'
+
+/** The last two steps, which `Publishing` implements. */
+export interface Router {
+  durabilityOf(topic: Topic): Durability
+  /** Why a message cannot be stored for all its recipients. */
+  refusal(message: Message, publisher: undefined, durability: Durability): string | undefined
+  inject(message: Message, durability: Durability): void
+}
+
+/** The origins that are published for a client that was allowed to send them earlier. */
+type StoredOrigin = Extract<Origin, 'delayed' | 'commit' | 'tx-check'>
+
+/** User properties with which the broker marks its own messages. Those of queues and streams are in `AddedProperties`. */
+const brokerProperties = [...deadLetterProperties, 'tx-check'].map((name) => Buffer.from(name))
+
+/**
+ * The steps by which every message enters the broker, whatever its origin.
+ *
+ *   `address` ─▶ `authorize` ─▶ room for it? ─▶ route, or keep it for later
+ *                               └──────────── `submit` ─────────────┘
+ *
+ * A PUBLISH packet must be acknowledged, so `Publishing` takes the last two steps for it. A message that is kept for later
+ * takes all steps again when its time has come.
+ */
+export class Admission {
+  readonly publishers: Publishers
+  /** Whether the cluster has a queue or stream with this address, or will have it. */
+  hasSource: (address: string) => boolean = () => false
+  readonly #parts: BrokerParts
+  readonly #router: Router
+  readonly #refusals: PublishRefusals
+
+  constructor(parts: BrokerParts, router: Router, refusals: PublishRefusals) {
+    this.#parts = parts
+    this.#router = router
+    this.#refusals = refusals
+    this.publishers = new Publishers(parts)
+  }
+
+  /** @returns 0x90 if the topic is not valid for this origin */
+  address(origin: Origin, sent: Topic): Address | MqttError {
+    return addressFor(origin, sent, this.#parts.topics)
+  }
+
+  /** A message for a queue or stream that does not exist would be acknowledged and dropped. */
+  missingSource({ topic }: Address): MqttError | undefined {
+    if (!isForSource(topic)) return undefined
+    const { tree, cluster } = this.#parts
+    const { deliveries, groups } = tree.match(topic)
+    if (deliveries.length > 0 || groups.length > 0 || !cluster.ready || this.hasSource(topic.name)) return undefined
+    return invalidTopic('there is no queue or stream with this address')
+  }
+
+  /** Checks the permissions, and asks the host program. `then` gets the reason of a refusal. */
+  authorize(
+    origin: Origin,
+    publisher: MessagePublisher,
+    address: Address,
+    message: Message,
+    then: (denied: MqttError | undefined) => void,
+  ): void {
+    const { hooks } = this.#parts
+    const { qos, retain } = message
+    const will = origin === 'will'
+    const denial = (): MqttError | undefined => publishDenial(publisher, address, publishActions(retain, will))
+    const denied = denial()
+    // After the permissions, so that a client learns nothing about queues that it may not use.
+    const missing = denied ?? this.missingSource(address)
+    const isDecision = address.kind === 'commit' || address.kind === 'abort'
+    if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
+    const stored = origin === 'publish' || will ? undefined : ({ stored: true } as const)
+    const request = { topic: address.topic.name, payload: message.payload(), qos, retain, will, ...stored }
+    publisher.ask(
+      () => hooks.authorizePublish!(publisher.info(), request),
+      // A reload may have changed the permissions meanwhile.
+      (result) => then('denied' in result ? result.denied : denial()),
+    )
+  }
+
+  /** `authorize` for a message whose client may be gone. A refusal is counted and logged. */
+  authorizeStored(
+    origin: StoredOrigin,
+    stored: StoredPublisher,
+    message: Message,
+    then: (verdict: PublishVerdict) => void,
+  ): void {
+    const address = storedAddress(origin === 'delayed' ? '$delayed' : '$tx', message.topic)
+    // The payload is in a buffer of the store, and a hook may answer later.
+    if (this.#parts.hooks.authorizePublish) message.keep()
+    this.authorize(origin, this.publishers.stored(stored), address, message, (denied) => {
+      if (denied instanceof Unanswered) return then('unknown')
+      if (denied) this.#refusals.refuseLater(origin, stored, message, denied)
+      then(denied ? 'refused' : 'allowed')
+    })
+  }
+
+  /**
+   * Publishes a message that no connection waits for. That of a client must be authorized.
+   * @param publisher for a message that is delayed; undefined: it is not checked again
+   * @returns why it is refused
+   */
+  submit(origin: Origin, sent: Message, publisher?: StoredPublisher): MqttError | undefined {
+    const address = this.address(origin, sent.topic)
+    if (address instanceof MqttError) return address
+    const missing = this.missingSource(address)
+    if (missing !== undefined) return missing
+    const message = origin === 'dead-letter' || origin === 'tx-check' ? sent : withoutBrokerProperties(sent)
+    const durability = this.#router.durabilityOf(address.topic)
+    if (address.kind === 'delayed') return this.#delay(message, publisher, durability)
+    if (origins[origin].whenFull === 'skip') return void this.#routePastFull(message, durability)
+    const why = this.#router.refusal(message, undefined, durability)
+    if (why !== undefined) return noRoom(why)
+    this.#router.inject(message, durability)
+    return undefined
+  }
+
+  /** The form in which a delayed message is kept, or why it is refused. */
+  delayable(message: Message, publisher: StoredPublisher | undefined, durability: Durability): Message | MqttError {
+    const { delayed, store } = this.#parts
+    let stored: Message
+    try {
+      stored = delayed.stored(message)
+    } catch (error) {
+      if (error instanceof MqttError) return error
+      throw error
+    }
+    stored.persistent = store.hasDisk && durability !== 'memory'
+    const why = stored.persistent && store.full ? whyFull(store) : delayed.refusal(stored, publisher)
+    return why === undefined ? stored : noRoom(why)
+  }
+
+  #delay(message: Message, publisher: StoredPublisher | undefined, durability: Durability): MqttError | undefined {
+    const { delayed, store } = this.#parts
+    const stored = this.delayable(message, publisher, durability)
+    if (stored instanceof MqttError) return stored
+    if (delayed.add(stored, publisher)) store.endMessage(stored, durability)
+    return undefined
+  }
+
+  #routePastFull(message: Message, durability: Durability): void {
+    const { fullQueues } = this.#parts
+    fullQueues.dropsAll = true
+    try {
+      this.#router.inject(message, durability)
+    } finally {
+      fullQueues.dropsAll = false
+    }
+  }
+}
+
+/** The message as subscribers will get it. */
+export function addressed(message: Message, { topic }: Address): Message {
+  return topic === message.topic ? message : withTopic(message, topic, message.expiresAtMs)
+}
+
+/** Left out instead of refused, because programs publish a dead letter again with its properties. */
+export function withoutBrokerProperties(message: Message): Message {
+  const own = message.properties && withoutUserProperties(message.properties, brokerProperties)
+  if (own === message.properties) return message
+  const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
+  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, own, expiresAtMs, publisher)
+}
+
+function noRoom(why: string): MqttError {
+  return new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why)
+}

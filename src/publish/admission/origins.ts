@@ -1,0 +1,43 @@
+import { MqttError } from '../../mqtt/reason.ts'
+import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import { type Address, invalidTopic, parseAddress } from './address.ts'
+
+/** How the steps of `Admission` apply to the messages of one origin. */
+interface OriginRules {
+  /** The addresses that it can have. */
+  readonly kinds: readonly Address['kind'][]
+  /**
+   * If a recipient has no room. `refuse`: nobody gets the message, and its origin is told or tries again. `skip`: nobody could be
+   * told, so the other recipients get it.
+   */
+  readonly whenFull: 'refuse' | 'skip'
+}
+
+/** Everything that a message can come from. test/publish/admission/origins.test.ts needs a row for each. */
+export const origins = {
+  publish: { kinds: ['plain', 'delayed', 'half', 'commit', 'abort'], whenFull: 'refuse' },
+  will: { kinds: ['plain', 'delayed'], whenFull: 'skip' },
+  /** A delayed message is due. */
+  delayed: { kinds: ['plain'], whenFull: 'refuse' },
+  commit: { kinds: ['plain'], whenFull: 'refuse' },
+  'tx-check': { kinds: ['plain'], whenFull: 'skip' },
+  // These come from the broker or its operator, so only the permissions of their recipients are checked.
+  'dead-letter': { kinds: ['plain'], whenFull: 'skip' },
+  admin: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
+  library: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
+  /** A dead letter, an imported message or a part of a stream, for one session or queue. */
+  replay: { kinds: ['plain'], whenFull: 'refuse' },
+} as const satisfies Record<string, OriginRules>
+
+export type Origin = keyof typeof origins
+
+const noTransaction = invalidTopic('only a PUBLISH packet can be part of a transaction')
+const notSpecial = invalidTopic('this topic cannot begin with $tx or $delayed')
+
+/** @returns 0x90 if the topic is not valid for this origin */
+export function addressFor(origin: Origin, sent: Topic, topics: Pick<TopicTable, 'named'>): Address | MqttError {
+  const address = parseAddress(sent, topics)
+  const kinds: readonly Address['kind'][] = origins[origin].kinds
+  if (address instanceof MqttError || kinds.includes(address.kind)) return address
+  return kinds.includes('delayed') ? noTransaction : notSpecial
+}

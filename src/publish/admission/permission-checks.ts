@@ -1,0 +1,76 @@
+import { Act } from '../../access/rules.ts'
+import { isAboutDeadLetters } from '../../mqtt/dead-letter-topic.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { isTenantTopic } from '../../mqtt/tenant-name.ts'
+import { type ParsedFilter, parseFilter } from '../../mqtt/topic.ts'
+import { parseSourceFilter } from '../../destinations/address.ts'
+import { isPropertyEntry } from '../../sessions/property-filters.ts'
+import type { Rights } from '../../sessions/rights.ts'
+import { notAllowed } from '../../services/access/authorization.ts'
+import { type Address, isReserved, reservedTopic } from './address.ts'
+
+// Decides what a client may publish and subscribe to. The broker, `godwit acl test` and `godwit why` all call these functions.
+
+/** The permissions that are checked. */
+export interface Permitted {
+  /** Undefined: everything. */
+  readonly rights: Rights | undefined
+  readonly hasTenant: boolean
+}
+
+export const forbiddenFeature = new MqttError(
+  Reason.notAuthorized,
+  'MQTT-3.3.5-2',
+  'a rule denies delayed messages or transactions',
+)
+export const reservedFilter = new MqttError(
+  Reason.notAuthorized,
+  'MQTT-4.7.2',
+  'topics that begin with this belong to the broker',
+)
+
+/** The bits of `Act` that a message needs. */
+export function publishActions(retain: boolean, isWill: boolean): number {
+  return Act.publish | (retain ? Act.retain : 0) | (isWill ? Act.will : 0)
+}
+
+/** Why a client may not publish to an address. @param actions from `publishActions` */
+export function publishDenial(
+  { rights, hasTenant }: Permitted,
+  { kind, topic, feature }: Address,
+  actions: number,
+): MqttError | undefined {
+  const isDecision = kind === 'commit' || kind === 'abort'
+  const retain = (actions & Act.retain) !== 0
+  if (!(isDecision && hasTenant) && isReserved(topic, retain, hasTenant)) return reservedTopic
+  if (rights === undefined) return undefined
+  // The features need no rule that allows them: they add nothing to what the client may publish.
+  if (feature !== undefined && rights.denies(actions, feature)) return forbiddenFeature
+  if (isDecision || rights.may(actions, topic)) return undefined
+  return actions & Act.will ? notAllowed.will : retain ? notAllowed.retain : notAllowed.publish
+}
+
+/** The filters that a subscription needs permissions for: its own, or the address of its source and the filter that creates it. */
+export function neededFilters(parsed: ParsedFilter): readonly ParsedFilter[] {
+  const source = parseSourceFilter(parsed.filter)
+  if (source?.filter === undefined) return [parsed]
+  return [{ ...parsed, filter: parseFilter(source.address).filter }, parseFilter(source.filter)]
+}
+
+/** Why a client may not subscribe. @param parsed as the client sends it, without the prefix of its tenant */
+export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: ParsedFilter): MqttError | undefined {
+  const isSource = parseSourceFilter(parsed.filter) !== undefined
+  for (const { filter, group } of neededFilters(parsed)) {
+    if (isReservedFilter(filter, hasTenant)) return reservedFilter
+    if (rights === undefined) continue
+    const isAllowed = isSource ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
+    if (!isAllowed) return notAllowed.subscribe
+  }
+  return undefined
+}
+
+/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters. */
+function isReservedFilter(filter: string, hasTenant: boolean): boolean {
+  if (hasTenant) return filter.startsWith('$') && !isAboutDeadLetters(filter)
+  return isTenantTopic(filter) || isPropertyEntry(filter)
+}

@@ -1,0 +1,116 @@
+import type { ClientInfo, HookResult } from '../../access/hooks.ts'
+import { ClientPermissions, type Holder } from '../../access/permissions.ts'
+import type { Topic } from '../../mqtt/topic.ts'
+import type { StoredPublisher } from '../../services/stored/stored-publisher.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import type { Rights } from '../../sessions/rights.ts'
+import type { Session } from '../../sessions/session.ts'
+import { type Client, clientInfo } from '../../services/client.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import type { Permitted } from './permission-checks.ts'
+
+/** The client that a message is published for. Its `rights` are always the current ones. */
+export interface MessagePublisher extends Permitted {
+  /** What hooks learn about it. */
+  info(): ClientInfo
+  /** Calls a hook. `then` is not called if a client that waits for the answer disconnects. */
+  ask<T>(hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void
+}
+
+type PublisherParts = Pick<BrokerParts, 'sessions' | 'permissions' | 'identities' | 'hookRunner'>
+
+/** Finds the permissions of a publisher, whether it is connected, offline, or known only from a stored message. */
+export class Publishers {
+  readonly #parts: PublisherParts
+
+  constructor(parts: PublisherParts) {
+    this.#parts = parts
+  }
+
+  /** A client that is connected, or has logged in and waits for CONNACK. */
+  connected(client: Client): MessagePublisher {
+    const { permissions, hookRunner } = this.#parts
+    return new CurrentPublisher(
+      client.topicPrefix !== undefined,
+      () => (client.session ? client.session.rights : permissions.of(client)),
+      () => clientInfo(client),
+      (hook, then) => hookRunner.run(client, hook, then),
+    )
+  }
+
+  /** The session of a will. */
+  offline(session: Session): MessagePublisher {
+    const { clientId: client, username } = session
+    return this.#detached({ client, username, remote: '', version: 5 }, () => session.rights)
+  }
+
+  stored(publisher: StoredPublisher): MessagePublisher {
+    return this.#detached(publisher, () => this.#rightsOf(publisher))
+  }
+
+  /** What to store with a message for `topic`, so that it can be checked when its client is gone. */
+  remember(client: Client, topic: Topic): StoredPublisher {
+    const { remote, version, username } = client
+    const session = client.session!
+    const holder = this.#parts.identities.holderOf(client)
+    return { client: session.clientId, username, remote, version, ...this.#identityOf(session, holder, topic) }
+  }
+
+  /** As `remember`, for the will of a session. */
+  rememberOffline(session: Session, topic: Topic): StoredPublisher {
+    const { clientId: client, username, rights } = session
+    const isVerified = username !== undefined && this.#parts.sessions.quotas.verifiesUsers()
+    const groups = rights instanceof ClientPermissions ? rights.basis.subject.groups : []
+    const holder = isVerified ? { user: username, groups } : undefined
+    return { client, username, remote: '', version: 5, ...this.#identityOf(session, holder, topic) }
+  }
+
+  #identityOf({ rights, tenant }: Session, holder: Holder | undefined, topic: Topic): Partial<StoredPublisher> {
+    if (holder === undefined) return {}
+    const { user, groups = [], source } = holder
+    const own = rights instanceof ClientPermissions ? rights : undefined
+    const isExternal = source === 'jwt' || source === 'http' || own?.hasExternalRules === true
+    if (!isExternal && this.#parts.permissions.lists(user, tenant?.name)) return { username: user, verifiedBy: 'file' }
+    return {
+      username: user,
+      verifiedBy: 'other',
+      ...(groups.length > 0 && { groups }),
+      granted: own?.ownActions(topic),
+    }
+  }
+
+  /** A client that is connected may have a newer token than the one with which it has sent the message. */
+  #rightsOf(publisher: StoredPublisher): Rights | undefined {
+    const { sessions, permissions, identities } = this.#parts
+    const session = sessions.get(publisher.client)
+    const user = publisher.verifiedBy && publisher.username
+    const isConnected = session?.connection !== undefined && identities.holderOf(session.connection)?.user === user
+    return isConnected ? session.rights : permissions.ofStored(publisher)
+  }
+
+  #detached(
+    { client, username, remote, version }: StoredPublisher,
+    rights: () => Rights | undefined,
+  ): MessagePublisher {
+    const tenant = tenantOf(client)
+    return new CurrentPublisher(
+      tenant !== undefined,
+      rights,
+      () => ({ id: clientIdOf(client), username, tenant, remote, version }),
+      (hook, then) => this.#parts.hookRunner.runDetached(hook, then),
+    )
+  }
+}
+
+class CurrentPublisher implements MessagePublisher {
+  constructor(
+    readonly hasTenant: boolean,
+    readonly currentRights: () => Rights | undefined,
+    readonly info: MessagePublisher['info'],
+    readonly ask: MessagePublisher['ask'],
+  ) {}
+
+  get rights(): Rights | undefined {
+    return this.currentRights()
+  }
+}

@@ -1,0 +1,145 @@
+import {
+  explain,
+  explainConsuming,
+  explainReceiving,
+  explainUnusable,
+  type Receiving,
+  type RuleExplanation,
+} from '../../access/explain.ts'
+import { Permissions } from '../../access/permissions.ts'
+import type { Subject } from '../../access/placeholders.ts'
+import { type Action, actionsOf, type Policy, type RulePlace, type Statement } from '../../access/rules.ts'
+import { isAboutDeadLetters, originalOf } from '../../mqtt/dead-letter-topic.ts'
+import { MqttError } from '../../mqtt/reason.ts'
+import { tenantLevel } from '../../mqtt/tenant-name.ts'
+import { parseFilter, parseTopicName, Topic } from '../../mqtt/topic.ts'
+import { parseSourceFilter } from '../../destinations/address.ts'
+import { type Address, reservedTopic } from './address.ts'
+import { addressFor } from './origins.ts'
+import {
+  forbiddenFeature,
+  neededFilters,
+  type Permitted,
+  publishActions,
+  publishDenial,
+  reservedFilter,
+  subscribeDenial,
+} from './permission-checks.ts'
+
+// The functions of the broker decide. This file only finds the rules that explain their answers.
+
+export interface Question {
+  /** The client belongs to a tenant. */
+  readonly hasTenant?: boolean | undefined
+  readonly user: string
+  readonly action: 'pub' | 'sub'
+  readonly topic: string
+  readonly retain?: boolean | undefined
+  readonly will?: boolean | undefined
+}
+
+interface Decided {
+  readonly allowed: boolean
+  /** One for each action that must be allowed. */
+  readonly decisions: readonly RuleExplanation[]
+  /** For sub: the messages that the client receives. */
+  readonly receiving?: Receiving | undefined
+}
+
+export interface RuleAnswer extends Decided {
+  readonly unusable: string[]
+}
+
+/** Whether a client may do something, and which rules decide. @throws MqttError for an invalid topic */
+export function answerOf(policies: readonly Policy[], subject: Subject, question: Question): RuleAnswer {
+  const { user = '', groups, clientId } = subject
+  const rights = new Permissions(policies).limiting({ user, groups }, clientId)
+  const basis = { policies, subject, rights, hasTenant: question.hasTenant === true }
+  const decide = question.action === 'pub' ? mayPublish : maySubscribe
+  return { ...decide(basis, question), unusable: explainUnusable(policies, subject) }
+}
+
+/** The permissions of a client, and the rules that they come from. */
+export interface Basis extends Permitted {
+  readonly policies: readonly Policy[]
+  readonly subject: Subject
+}
+
+const topics = { named: (name: string): Topic => new Topic(parseTopicName(name), Buffer.from(name)) }
+
+function mayPublish(basis: Basis, { topic, retain = false, will = false }: Question): Decided {
+  // Rules apply to topics without the prefix, so the name of the tenant does not matter.
+  const prefix = basis.hasTenant ? `${tenantLevel}/any/` : ''
+  const address = addressFor(will ? 'will' : 'publish', topics.named(prefix + parseTopicName(topic)), topics)
+  if (address instanceof MqttError) return refusedFor('publish', address.message)
+  return explainPublishing(basis, address, publishActions(retain, will))
+}
+
+/** Whether a client may publish to an address, and why. @param actions from `publishActions` */
+export function explainPublishing(basis: Basis, address: Address, actions: number): Decided {
+  const denial = publishDenial(basis, address, actions)
+  if (denial === reservedTopic) return refusedFor('publish', reservedText(address.topic))
+  const explainAll = (topic: string): RuleExplanation[] =>
+    actionsOf(actions).map((action) => explain(basis.policies, basis.subject, action, topic))
+  if (denial === forbiddenFeature)
+    return { allowed: false, decisions: explainAll(address.feature!).filter(({ rule }) => rule?.allows === false) }
+  if (address.kind === 'commit' || address.kind === 'abort')
+    return {
+      allowed: true,
+      decisions: [{ action: 'publish', allowed: true, rule: undefined, why: 'no rule denies transactions' }],
+    }
+  return { allowed: denial === undefined, decisions: explainAll(address.topic.shown) }
+}
+
+function maySubscribe(basis: Basis, { topic }: Question): Decided {
+  const { policies, subject } = basis
+  const parsed = parseFilter(topic)
+  const denial = subscribeDenial(basis, parsed)
+  if (denial === reservedFilter) return refusedFor('subscribe', denial.message)
+  const source = parseSourceFilter(parsed.filter)
+  const asked: Action[] = parsed.group === undefined ? ['subscribe'] : ['subscribe', 'shared']
+  const decisions = source
+    ? neededFilters(parsed).flatMap(({ filter, group }) => explainConsuming(policies, subject, filter, group))
+    : asked.map((action) => explain(policies, subject, action, parsed.filter))
+  // The messages of a queue or stream have the topics that its filter matches.
+  const received = source ? source.filter : parsed.filter
+  if (denial !== undefined || received === undefined) return { allowed: denial === undefined, decisions }
+  return { allowed: true, decisions, receiving: receivingOf(basis, received) }
+}
+
+/** A dead letter also needs the permission for the lost message. */
+function receivingOf(basis: Basis, filter: string): Receiving {
+  const own = explainReceiving(basis.policies, basis.subject, filter)
+  if (own.delivered === 'none' || !isAboutDeadLetters(filter)) return own
+  const original = receivingOf(basis, originalOf(filter))
+  return original.delivered === 'all' ? own : { ...original, why: `by their original topics: ${original.why}` }
+}
+
+function reservedText({ shown }: Topic): string {
+  return /^\$(SYS|share)(\/|$)/.test(shown)
+    ? 'topics under $SYS and $share belong to the broker'
+    : reservedTopic.message
+}
+
+function refusedFor(action: Action, why: string): Decided {
+  return { allowed: false, decisions: [{ action, allowed: false, rule: undefined, why }] }
+}
+
+/** The answer as `godwit acl test --json` and the admin API show it. */
+export function answerRecord({ user, action, topic }: Question, { clientId, groups }: Subject, answer: RuleAnswer) {
+  const { allowed, decisions, receiving, unusable } = answer
+  return {
+    ...{ user, action, topic, clientId, groups: [...(groups ?? [])], allowed },
+    decisions: decisions.map(({ rule, ...rest }) => ({ ...rest, ...(rule && { rule: ruleRecord(rule) }) })),
+    ...(receiving && { receiving: { ...receiving, rules: receiving.rules.map(ruleRecord) } }),
+    unusable,
+  }
+}
+
+function ruleRecord({
+  allows,
+  text,
+  place,
+}: Statement): { effect: 'allow' | 'deny'; text: string } & Partial<RulePlace> {
+  return { effect: allows ? 'allow' : 'deny', text, ...place }
+}

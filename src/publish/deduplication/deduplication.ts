@@ -1,0 +1,166 @@
+import type { Message } from '../../mqtt/message.ts'
+import { userPropertyOf } from '../../mqtt/user-properties.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { ChannelKind } from '../../services/channel.ts'
+import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
+import { type AddReceipt, Receipts } from '../receipts.ts'
+import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
+
+interface DeduplicationContext extends RecentKeysContext, NodeCallsContext {
+  readonly limits: { readonly deduplicationSeconds: number; readonly deduplicationIds: number }
+}
+
+interface PendingId {
+  readonly lsn: Lsn
+  readonly expirySeconds: number
+  readonly scope: string
+  readonly shared: (() => void) | undefined
+}
+
+const producerId = Buffer.from('producer-id')
+const messageId = Buffer.from('message-id')
+/** Longest time for which an acknowledgement waits until the other nodes know its id. */
+const confirmMs = 1000
+const idsPerCall = 1000
+
+/**
+ * The ids of recent messages. An id is never stored, or sent to another node, before its message is durable: the
+ * producer's next attempt would be dropped although the message is lost.
+ *
+ *   receipt in the record of the message ─ synced ─▶ `RecentKeys` ─ block stored ─▶ receipt removed, payload freed
+ *                                                └─▶ other nodes: ( key (text) · seconds left (f64) )…
+ *
+ * With -Infinity seconds, the text is the scope (tenant and user) of the following keys.
+ */
+export class Deduplication {
+  readonly #context: DeduplicationContext
+  readonly #receipts: Receipts
+  readonly #known: RecentKeys
+  readonly #calls: NodeCalls
+  /** Ids whose message is not durable yet, in the order of the log. */
+  readonly #pending = new Map<string, PendingId>()
+  /** The ids of receipts before this number were added to `#known`. */
+  #copiedTo = 0
+
+  constructor(context: DeduplicationContext) {
+    this.#context = context
+    const receipts = (this.#receipts = new Receipts('\0dedup/new', context))
+    const removeCopied = (): void => {
+      while (receipts.size > 0 && receipts.head < this.#copiedTo) receipts.remove(receipts.head)
+    }
+    this.#known = new RecentKeys('\0dedup/known', context, () => context.limits.deduplicationIds, removeCopied)
+    this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
+      called: (reader, answer) => {
+        this.#receive(reader)
+        answer(0)
+      },
+      linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.keyCount),
+    })
+    context.stored.onRestore('\0dedup/', (sessions) => this.#restore(sessions))
+    context.queues.store.onProgress(() => {
+      if (this.#pending.size > 0) this.#shareDurable()
+    })
+  }
+
+  /**
+   * Undefined: the message is not deduplicated.
+   * @param scopeOf gives the tenant and user of the producer
+   */
+  keyOf<T>({ properties, qos }: Message, producer: T, scopeOf: (producer: T) => string): string | undefined {
+    if (this.#context.limits.deduplicationSeconds === 0 || qos === 0) return undefined
+    const id = userPropertyOf(properties, messageId)
+    const name = id && userPropertyOf(properties, producerId)
+    // MQTT forbids U+0000 in texts.
+    return name ? fingerprint(`${scopeOf(producer)}\0${name}\0${id}`) : undefined
+  }
+
+  /** The lsn that must be durable before a duplicate is acknowledged. Undefined: the id is new. */
+  original(key: string): Lsn | undefined {
+    return this.#pending.get(key)?.lsn ?? (this.#known.includes(key) ? 0 : undefined)
+  }
+
+  /**
+   * Remembers a new id.
+   * @param publish records the message with the receipt, to be synced, and returns the lsn. Without a disk it uses no receipt
+   * @param shared called when the message is durable and the reachable nodes know the id
+   */
+  remember(key: string, scope: string, publish: (addReceipt: AddReceipt) => Lsn, shared?: () => void): Lsn {
+    if (this.#receipts.number === 0) this.#receipts.save()
+    const expirySeconds = Math.ceil(this.#known.nowSeconds) + this.#context.limits.deduplicationSeconds
+    const lsn = publish((message) => this.#receipts.addReceipt(message, `${key} ${expirySeconds} ${scope}`))
+    this.#pending.set(key, { lsn, expirySeconds, scope, shared })
+    if (lsn < this.#context.queues.store.durable) this.#shareDurable()
+    return lsn
+  }
+
+  #shareDurable(): void {
+    const { durable } = this.#context.queues.store
+    const ids: RecentKey[] = []
+    const waiting: (() => void)[] = []
+    for (const [key, { lsn, expirySeconds, scope, shared }] of this.#pending) {
+      if (lsn >= durable) break
+      this.#pending.delete(key)
+      this.#copiedTo++
+      this.#known.add(key, expirySeconds, scope)
+      ids.push([key, expirySeconds, scope])
+      if (shared) waiting.push(shared)
+    }
+    if (ids.length === 0) return
+    const write = (writer: RecordWriter): void => this.#write(writer, ids)
+    const reachable = this.#calls.channel.nodes()
+    // A node has a link some time before it counts as reachable.
+    for (const node of this.#calls.linked()) if (!reachable.includes(node)) this.#calls.call(node, 0, write, () => {})
+    this.#calls.callAll(reachable, confirmMs, write, () => waiting.forEach((shared) => shared()))
+  }
+
+  /** Sends the ids that a node may have missed, each part after its answer to the one before. */
+  #sendAll(node: string, all: Iterator<RecentKey, unknown>, left: number): void {
+    const ids: RecentKey[] = []
+    while (ids.length < Math.min(left, idsPerCall)) {
+      const next = all.next()
+      if (next.done) break
+      ids.push(next.value)
+    }
+    if (ids.length === 0) return
+    const write = (writer: RecordWriter): void => this.#write(writer, ids)
+    this.#calls.call(node, Infinity, write, (code) => {
+      if (code !== undefined) this.#sendAll(node, all, left - ids.length)
+    })
+  }
+
+  /** Times are relative, because the clocks of nodes differ. */
+  #write(writer: RecordWriter, ids: readonly RecentKey[]): void {
+    const { nowSeconds } = this.#known
+    for (const [at, [key, expirySeconds, scope]] of ids.entries()) {
+      if (scope !== ids[at - 1]?.[2]) {
+        writer.text(scope)
+        writer.f64(-Infinity)
+      }
+      writer.text(key)
+      writer.f64(expirySeconds - nowSeconds)
+    }
+  }
+
+  #receive(reader: RecordReader): void {
+    const { nowSeconds } = this.#known
+    for (let scope = ''; reader.left > 0;) {
+      const key = reader.text()
+      const seconds = Math.min(reader.f64(), this.#context.limits.deduplicationSeconds)
+      if (seconds === -Infinity) scope = key
+      else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
+    }
+  }
+
+  #restore(sessions: readonly RecoveredSession[]): void {
+    const receipts = this.#receipts
+    for (const session of sessions) (session.clientId === receipts.clientId ? receipts : this.#known).restore(session)
+    for (const seq of receipts.numbers()) {
+      const [key, expirySeconds, ...scope] = receipts.textOf(seq)?.split(' ') ?? []
+      this.#copiedTo = seq + 1
+      if (key !== undefined) this.#known.add(key, Number(expirySeconds), scope.join(' '))
+    }
+    this.#copiedTo = receipts.next
+  }
+}

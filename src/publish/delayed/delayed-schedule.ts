@@ -1,0 +1,158 @@
+import type { Clock } from '../../host.ts'
+import type { Message } from '../../mqtt/message.ts'
+import type { Timed, TimingWheel } from '../../sessions/wheel.ts'
+import { DueHeap } from './due-heap.ts'
+import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
+
+/** Messages that are published in one turn of the event loop. */
+const messagesPerTurn = 100
+const maxRetrySeconds = 30
+
+/** A delayed message as subscribers get it. */
+export interface DueMessage {
+  readonly message: Message
+  readonly publisher: StoredPublisher | undefined
+}
+
+/** Takes the messages that are due. */
+export interface DueTarget {
+  authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void
+  /** False: a recipient has no room for it now. */
+  publish(due: DueMessage): boolean
+}
+
+export interface ScheduleContext {
+  readonly wheel: TimingWheel
+  readonly clock: Clock
+  /** `offsetMs` turns the clock's time into that of the store. */
+  readonly store: { readonly offsetMs: number }
+  readonly target: () => DueTarget
+  readonly messages: {
+    readonly size: number
+    has(seq: number): boolean
+    remove(seq: number): boolean
+    /** Undefined: it is not in memory. `fetched` is called when it is, or when it was removed as damaged. */
+    due(seq: number, fetched: () => void): DueMessage | undefined
+  }
+}
+
+/** Messages of one client for one topic, behind one that waits for a hook or for room. Other messages do not wait for them. */
+interface WaitingLine {
+  readonly key: string
+  readonly behind: number[]
+  next: number
+  retrySeconds: number
+}
+
+/** Publishes delayed messages when they are due. One timer serves all of them. */
+export class DelayedSchedule implements Timed {
+  dueMs = Infinity
+  tick = -1
+  readonly #context: ScheduleContext
+  readonly #heap = new DueHeap()
+  readonly #lines = new Map<string, WaitingLine>()
+  /** By the first message of each. */
+  readonly #linesByFirst = new Map<number, WaitingLine>()
+  /** It continues after a read from the disk, or in the next turn. */
+  #isRunning = false
+
+  constructor(context: ScheduleContext) {
+    this.#context = context
+  }
+
+  /** @param second of the store's time */
+  add(second: number, seq: number): void {
+    const { messages } = this.#context
+    // Cancelled messages stay in the heap until they are due, which may take years.
+    if (this.#heap.size > 2 * messages.size + 1024)
+      this.#heap.keep((kept) => messages.has(kept) || this.#linesByFirst.has(kept))
+    this.#heap.add(second, seq)
+    this.#setTimer()
+  }
+
+  due(): void {
+    if (!this.#isRunning) this.#run()
+  }
+
+  get #nowSeconds(): number {
+    return (this.#context.clock.now() + this.#context.store.offsetMs) / 1000
+  }
+
+  #setTimer(): void {
+    this.#context.wheel.schedule(this, this.#heap.firstSecond * 1000 - this.#context.store.offsetMs)
+  }
+
+  readonly #run = (): void => {
+    const { messages, clock } = this.#context
+    this.#isRunning = true
+    for (let count = 0; this.#heap.firstSecond <= this.#nowSeconds; count++) {
+      if (count === messagesPerTurn) return clock.endOfTurn(this.#run)
+      const second = this.#heap.firstSecond
+      const seq = this.#heap.take()
+      if (!messages.has(seq)) {
+        this.#finish(seq)
+        continue
+      }
+      const due = messages.due(seq, () => {
+        this.#heap.add(second, seq)
+        this.#run()
+      })
+      if (due === undefined) return
+      this.#offer(seq, due)
+    }
+    this.#isRunning = false
+    this.#setTimer()
+  }
+
+  #offer(seq: number, due: DueMessage): void {
+    const { message, publisher } = due
+    const line = this.#lines.size === 0 ? undefined : this.#lines.get(keyOf(due))
+    if (line !== undefined && !this.#linesByFirst.has(seq)) return void line.behind.push(seq)
+    if (publisher === undefined) return this.#decided(seq, due, 'allowed')
+    let isAnswered = false
+    this.#context.target().authorize(publisher, message, (verdict) => {
+      isAnswered = true
+      this.#decided(seq, due, verdict)
+      this.due()
+    })
+    if (!isAnswered) this.#lineOf(seq, due)
+  }
+
+  #decided(seq: number, due: DueMessage, verdict: PublishVerdict): void {
+    const { messages, target } = this.#context
+    // It may have been cancelled while a hook was asked.
+    if (!messages.has(seq) || verdict === 'refused' || (verdict === 'allowed' && target().publish(due)))
+      return this.#finish(seq)
+    const line = this.#lineOf(seq, due)
+    line.retrySeconds = Math.min(maxRetrySeconds, 2 * line.retrySeconds || 1)
+    this.#heap.add(Math.floor(this.#nowSeconds) + line.retrySeconds, seq)
+  }
+
+  #lineOf(seq: number, due: DueMessage): WaitingLine {
+    const line = this.#linesByFirst.get(seq) ?? { key: keyOf(due), behind: [], next: 0, retrySeconds: 0 }
+    this.#lines.set(line.key, line)
+    this.#linesByFirst.set(seq, line)
+    return line
+  }
+
+  /** Removes a message, and lets the next one of its line go on. */
+  #finish(seq: number): void {
+    this.#context.messages.remove(seq)
+    const line = this.#linesByFirst.get(seq)
+    if (line === undefined) return
+    this.#linesByFirst.delete(seq)
+    const next = line.behind[line.next++]
+    if (next === undefined) return void this.#lines.delete(line.key)
+    if (line.next * 2 > line.behind.length) {
+      line.behind.splice(0, line.next)
+      line.next = 0
+    }
+    line.retrySeconds = 0
+    this.#linesByFirst.set(next, line)
+    this.#heap.add(0, next)
+  }
+}
+
+function keyOf({ message, publisher }: DueMessage): string {
+  return `${publisher?.client ?? ''}\0${message.topic.name}`
+}

@@ -1,0 +1,234 @@
+import type { Clock } from '../../host.ts'
+import { Message } from '../../mqtt/message.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import { sessionKey } from '../../sessions/client-key.ts'
+import type { Tenant } from '../../sessions/tenant.ts'
+import type { TimingWheel } from '../../sessions/wheel.ts'
+import { Entry } from '../../store/port.ts'
+import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
+import { dropSeconds } from '../../store/store-time.ts'
+import { DelayedSchedule, type DueMessage, type DueTarget } from './delayed-schedule.ts'
+import { dueTime, parseDelayed, storedTopic } from './delayed-topic.ts'
+import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../services/stored/stored-publisher.ts'
+
+/** Messages whose owners are read in one turn of the event loop. */
+const ownersPerTurn = 1000
+/** `#moveOldest` does nothing in a shorter queue. */
+const minimumSlots = 4096
+
+export interface DelayedContext extends StoredContext {
+  readonly topics: TopicTable
+  readonly wheel: TimingWheel
+  readonly clock: Clock
+  readonly tenants: { get(name: string): Tenant }
+  readonly quotas: Quotas
+  readonly limits: { readonly delayedMessages: number; readonly delayedBytes: number }
+}
+
+/** A delayed message as the admin API lists it. */
+export interface DelayedMessage {
+  /** Its number on this node. */
+  readonly id: number
+  readonly topic: string
+  /** Unix time. */
+  readonly dueSeconds: number
+  readonly qos: number
+  readonly retain: boolean
+  readonly payloadBytes: number
+}
+
+/**
+ * Messages for later. The store keeps them as the queue of an internal session.
+ *
+ *   client    PUBLISH $delayed/60/a/b                       message expiry 30 s
+ *   stored    topic $delayed/30/a/b, expiry = the time when it is due, note = its publisher
+ *   due       PUBLISH a/b                                   message expiry 30 s
+ *
+ * The store has the expiry of each queue entry in memory after a start, so no message must be read to know when it is
+ * due. A message is published twice if the broker crashes before its removal is recorded.
+ */
+export class DelayedMessages extends StoredMessages {
+  /** Set before the first message. */
+  target!: DueTarget
+  readonly #context: DelayedContext
+  readonly #schedule: DelayedSchedule
+  readonly #countQuota: Quota
+  readonly #bytesQuota: Quota
+  /** Of the messages that do not belong to `anonymous`. */
+  readonly #owners = new Map<number, string>()
+
+  constructor(context: DelayedContext) {
+    super('\0delayed', context)
+    const { wheel, clock, quotas, limits } = (this.#context = context)
+    this.#countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
+    this.#bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
+    const { store } = this.context
+    this.#schedule = new DelayedSchedule({ wheel, clock, store, messages: this, target: () => this.target })
+    context.stored.onRestore('\0delayed', ([session]) => {
+      if (session === undefined) return
+      this.restore(session)
+      if (quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))
+    })
+  }
+
+  /** Why there is no room for a message. The refusal is counted. */
+  refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
+    const owner = ownerOfPublisher(publisher)
+    return this.#countQuota.refuse(owner) ?? this.#bytesQuota.refuse(owner, message.bytes)
+  }
+
+  /** As `refusal`, but only to explain. */
+  refusalFor(message: Message, owner: string): string | undefined {
+    return this.#countQuota.refusal(owner) ?? this.#bytesQuota.refusal(owner, message.bytes)
+  }
+
+  /** The message in the form in which it is stored. @throws MqttError 0x90 when its topic is too long for that */
+  stored(message: Message): Message {
+    const { topics, clock } = this.#context
+    const { offsetMs } = this.context.store
+    const target = parseDelayed(message.topic)
+    const nowMs = clock.now()
+    const expirySeconds = Math.max(0, message.expirySecondsLeft(nowMs))
+    const topic = topics.named(storedTopic(message.topic, target, expirySeconds))
+    return withTopic(message, topic, dueTime(target.seconds, nowMs + offsetMs) - offsetMs)
+  }
+
+  /**
+   * Keeps a message whose expiry is the time when it is due.
+   * @returns true when it was added to the store's record, which the caller must then complete with `store.message`
+   */
+  add(message: Message, publisher: StoredPublisher | undefined): boolean {
+    this.#moveOldest()
+    return this.#append(message, publisher)
+  }
+
+  #append(message: Message, publisher: StoredPublisher | undefined): boolean {
+    const seq = this.next
+    const dueSeconds = dropSeconds(message.expiresAtMs + this.context.store.offsetMs)
+    const isRecorded = this.addMessage(message, dueSeconds, publisher && JSON.stringify(publisher))
+    this.#assign(seq, ownerOfPublisher(publisher))
+    return isRecorded
+  }
+
+  override remove(seq: number): boolean {
+    if (this.has(seq)) this.#release(seq)
+    return super.remove(seq)
+  }
+
+  /** All delayed messages, with the seconds in which they are due (Unix time). */
+  *scheduled(): Iterable<{ readonly id: number; readonly dueSeconds: number }> {
+    for (const id of this.numbers()) yield { id, dueSeconds: this.expiryOf(id) }
+  }
+
+  /** Reads a message, from the disk if necessary. Undefined: it is gone or damaged. */
+  describe(id: number): DelayedMessage | undefined {
+    const message = this.message(id)
+    if (message === undefined) return undefined
+    const { qos, retain, payloadLength: payloadBytes, topic } = message
+    return { id, topic: parseDelayed(topic).name, dueSeconds: this.expiryOf(id), qos, retain, payloadBytes }
+  }
+
+  /**
+   * A message with a long delay at the head would keep the slots of all later ones. It is added again at the end once
+   * most slots behind it are empty.
+   */
+  #moveOldest(): void {
+    if (this.length < minimumSlots || this.length < 4 * this.size) return
+    const { store } = this.context
+    const seq = this.head
+    const lsn = this.lsnOf(seq)
+    const copy = this.copyOf(seq, false)
+    if (copy === undefined) return store.fetch(lsn, () => {})
+    const { message, note } = copy
+    message.persistent = lsn !== 0
+    if (this.#append(message, parsePublisher(note))) store.endMessage(message, 'fsync')
+    this.remove(seq)
+  }
+
+  protected override added(seq: number): void {
+    this.#take(seq, anonymous)
+    this.#schedule.add(this.expiryOf(seq), seq)
+  }
+
+  // ── shares ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  #take(seq: number, owner: string): void {
+    this.#bytesQuota.take(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    const share = this.#countQuota.take(owner, 1)
+    if (owner !== anonymous) this.#owners.set(seq, share.owner)
+  }
+
+  #release(seq: number): void {
+    const owner = this.#owners.get(seq) ?? anonymous
+    this.#owners.delete(seq)
+    this.#bytesQuota.release(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    this.#countQuota.release(owner, 1)
+  }
+
+  #assign(seq: number, owner: string): void {
+    if (owner === anonymous) return
+    this.#release(seq)
+    this.#take(seq, owner)
+  }
+
+  /** The owners are stored with the messages. They are read after the start, which then need not wait for them. */
+  #readOwners(from: number, end: number, isFetched = false): void {
+    const stop = Math.min(end, from + ownersPerTurn)
+    for (let seq = from; seq < stop; seq++) {
+      if (!this.has(seq)) continue
+      const copy = this.copyOf(seq, false)
+      if (copy !== undefined) this.#assign(seq, ownerOfPublisher(parsePublisher(copy.note)))
+      else if (!(isFetched && seq === from))
+        return this.context.store.fetch(this.lsnOf(seq), () => this.#readOwners(seq, end, true))
+    }
+    if (stop < end) this.#context.clock.endOfTurn(() => this.#readOwners(stop, end))
+  }
+
+  // ── messages that are due ──────────────────────────────────────────────────────────────────────────────────────
+
+  /** See `ScheduleContext`. */
+  due(seq: number, fetched: () => void): DueMessage | undefined {
+    const copy = this.copyOf(seq, false)
+    if (copy !== undefined) {
+      const publisher = parsePublisher(copy.note)
+      return { message: this.#published(copy.message, publisher), publisher }
+    }
+    const lsn = this.lsnOf(seq)
+    this.context.store.fetch(lsn, (found) => {
+      // The message may have been cancelled, or copied to another lsn, meanwhile.
+      if (!found && this.has(seq) && this.lsnOf(seq) === lsn) {
+        this.context.ledger.copies++
+        this.context.ledger.lose('damaged', this, undefined)
+        this.remove(seq)
+      }
+      fetched()
+    })
+    return undefined
+  }
+
+  /** The message that subscribers get. */
+  #published(stored: Message, publisher: StoredPublisher | undefined): Message {
+    const { topics, clock } = this.#context
+    const { seconds, name } = parseDelayed(stored.topic)
+    const expiresAtMs = seconds === 0 ? Infinity : clock.now() + seconds * 1000
+    return withTopic(stored, topics.named(name), expiresAtMs, this.#sessionOf(stored, publisher))
+  }
+
+  /** Stands for the session of the publisher, which may be gone: its shares and the limits of its tenant still hold. */
+  #sessionOf({ topic, publisher: session }: Message, publisher: StoredPublisher | undefined): Message['publisher'] {
+    if (session !== undefined || (publisher === undefined && topic.hiddenBytes === 0)) return session
+    const tenant = topic.hiddenBytes === 0 ? undefined : TenantTopicPrefix.tenantOf(topic.tenantPrefix)
+    return {
+      clientId: publisher?.client ?? sessionKey(tenant, undefined, ''),
+      tenant: tenant && this.#context.tenants.get(tenant),
+      owner: publisher && ownerOfPublisher(publisher),
+    }
+  }
+}
+
+export function withTopic(message: Message, topic: Topic, expiresAtMs: number, publisher = message.publisher): Message {
+  const { qos, retain, source, payloadStart, payloadEnd, properties } = message
+  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+}

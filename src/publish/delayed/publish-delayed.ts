@@ -1,0 +1,66 @@
+import type { Message } from '../../mqtt/message.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import type { DueMessage } from './delayed-schedule.ts'
+import type { AddReceipt } from '../receipts.ts'
+import type { Lsn } from '../../store/port.ts'
+import type { Address } from '../admission/address.ts'
+import { addressed } from '../admission/admission.ts'
+import type { Client } from '../../services/client.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import type { PublishOnce } from '../deduplication/publish-once.ts'
+import type { PublishSteps } from '../publish-steps.ts'
+
+/** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC`, and publishes their messages when they are due. */
+export class PublishDelayed {
+  readonly #parts: BrokerParts
+  readonly #steps: PublishSteps
+  readonly #once: PublishOnce
+
+  constructor(parts: BrokerParts, steps: PublishSteps, once: PublishOnce) {
+    this.#parts = parts
+    this.#steps = steps
+    this.#once = once
+    parts.delayed.target = {
+      authorize: (publisher, message, then) => steps.admission.authorizeStored('delayed', publisher, message, then),
+      publish: (due) => this.#publishDue(due),
+    }
+  }
+
+  publish(from: Client, message: Message, packetId: number, address: Address): void {
+    const { admission, refusals } = this.#steps
+    const target = addressed(message, address)
+    admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
+      if (denied) refusals.deny(from, target, packetId, denied)
+      else this.#accept(from, message, target, packetId)
+    })
+  }
+
+  #accept(from: Client, message: Message, target: Message, packetId: number): void {
+    const { delayed, durabilityPolicy } = this.#parts
+    const steps = this.#steps
+    const key = this.#once.keyOf(from, target)
+    if (key !== undefined && this.#once.answerDuplicate(from, target, packetId, key)) return
+    const durability = key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : 'fsync'
+    const publisher = steps.admission.publishers.remember(from, target.topic)
+    const stored = steps.admission.delayable(message, publisher, durability)
+    if (stored instanceof MqttError) return steps.refusals.reject(from, target, packetId, stored.message, stored.reason)
+    const keep = (addReceipt?: AddReceipt): Lsn => {
+      if (!delayed.add(stored, publisher)) return 0
+      addReceipt?.(stored)
+      return steps.record(from, stored, packetId, durability, true)
+    }
+    if (key === undefined) steps.acknowledge(from, target, packetId, durability, keep())
+    else this.#once.accept(from, target, packetId, key, keep)
+  }
+
+  /** False: it was acknowledged, so it waits until its recipients have room. */
+  #publishDue({
+    message,
+    publisher = { client: '', username: undefined, remote: '', version: 5 },
+  }: DueMessage): boolean {
+    const refusal = this.#steps.admission.submit('delayed', message)
+    if (refusal?.reason === Reason.quotaExceeded) return false
+    if (refusal) this.#steps.refusals.refuseLater('delayed', publisher, message, refusal)
+    return true
+  }
+}

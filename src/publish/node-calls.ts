@@ -1,0 +1,113 @@
+import type { Clock } from '../host.ts'
+import type { TimingWheel } from '../sessions/wheel.ts'
+import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
+import type { Channel, ChannelKind, ChannelListener, OpenChannel } from '../services/channel.ts'
+
+export interface NodeCallsContext {
+  readonly channel: OpenChannel
+  readonly wheel: TimingWheel
+  readonly clock: Clock
+}
+
+interface CallListener extends Omit<ChannelListener, 'frame'> {
+  /** The reader is valid during the call; the answer may be given later. */
+  called(reader: RecordReader, answer: (code: number) => void): void
+}
+
+/** Undefined: the node has not answered. It may have handled the call. */
+type Answered = (code: number | undefined) => void
+
+const Frame = { call: 0, answer: 1 } as const
+
+/**
+ * Calls of other nodes that are answered with a number.
+ *
+ *   call     0 (u8) · number of the call (varint) · content
+ *   answer   1 (u8) · number of the call (varint) · code (u8)
+ */
+export class NodeCalls {
+  readonly channel: Channel
+  readonly #context: NodeCallsContext
+  /** The open calls of each link, by their number. */
+  readonly #links = new Map<string, Map<number, Answered>>()
+  #number = 0
+
+  constructor(kind: ChannelKind, context: NodeCallsContext, listener: CallListener) {
+    this.#context = context
+    this.channel = context.channel(kind, {
+      ...listener,
+      frame: (from, reader) => this.#frame(from, reader, listener),
+      linked: (node) => {
+        this.#unlinked(node)
+        this.#links.set(node, new Map())
+        listener.linked?.(node)
+      },
+      unlinked: (node) => this.#unlinked(node),
+    })
+  }
+
+  /** Nodes with a link, including those that do not have the feature. */
+  linked(): Iterable<string> {
+    return this.#links.keys()
+  }
+
+  /** `then` is called exactly once, perhaps at once. */
+  call(node: string, timeoutMs: number, write: (writer: RecordWriter) => void, then: Answered): void {
+    const { wheel, clock } = this.#context
+    const open = this.#links.get(node)
+    if (open === undefined) return then(undefined)
+    const number = ++this.#number
+    const timer = wheel.at(clock.now() + timeoutMs, () => open.get(number)?.(undefined))
+    open.set(number, (code) => {
+      open.delete(number)
+      timer.discard()
+      then(code)
+    })
+    if (!this.#send(node, Frame.call, number, write)) open.get(number)?.(undefined)
+  }
+
+  /** Calls several nodes. The answers have their order. */
+  callAll(
+    nodes: readonly string[],
+    timeoutMs: number,
+    write: (writer: RecordWriter) => void,
+    then: (codes: readonly (number | undefined)[]) => void,
+  ): void {
+    const codes: (number | undefined)[] = []
+    let left = nodes.length
+    if (left === 0) return then(codes)
+    for (const [at, node] of nodes.entries())
+      this.call(node, timeoutMs, write, (code) => {
+        codes[at] = code
+        if (--left === 0) then(codes)
+      })
+  }
+
+  #send(node: string, type: number, number: number, write: (writer: RecordWriter) => void): boolean {
+    return this.channel.send(node, (writer) => {
+      writer.u8(type)
+      writer.varint(number)
+      write(writer)
+    })
+  }
+
+  #frame(from: string, reader: RecordReader, listener: CallListener): void {
+    const link = this.#links.get(from)
+    const type = reader.u8()
+    const number = reader.varint()
+    if (type === Frame.answer) link?.get(number)?.(reader.u8())
+    else if (type === Frame.call)
+      listener.called(reader, (code) => {
+        // A node that has restarted uses the numbers again.
+        if (this.#links.get(from) === link) this.#send(from, Frame.answer, number, (writer) => writer.u8(code))
+      })
+  }
+
+  #unlinked(node: string): void {
+    const open = this.#links.get(node)
+    if (open === undefined) return
+    this.#links.delete(node)
+    // A link may fail while a message is being routed, when the callers must not write to the store.
+    if (open.size > 0) this.#context.clock.endOfTurn(() => open.forEach((answered) => answered(undefined)))
+  }
+}

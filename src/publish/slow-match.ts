@@ -1,0 +1,32 @@
+import { asError } from '../mqtt/reason.ts'
+import type { Topic } from '../mqtt/topic.ts'
+import type { Client } from '../services/client.ts'
+import type { BrokerParts } from '../broker/parts.ts'
+
+/**
+ * Finds the recipients of a topic in steps, between which other clients are served. The publisher waits.
+ * @param then called when the match is cached, perhaps at once; not if the connection was closed meanwhile
+ */
+export function whenMatched({ tree, pace, clock }: BrokerParts, from: Client, topic: Topic, then: () => void): void {
+  const step = tree.matchInSteps(topic)
+  const isComplete = (): boolean => {
+    const sinceMs = clock.now()
+    while (!step()) if (pace.mustWait(from, sinceMs, search)) return false
+    // The connection must read the clock before its next packet.
+    pace.steps = 0
+    return true
+  }
+  const search = {
+    release(): void {
+      if (from.state === 'closed' || !isComplete()) return
+      try {
+        then()
+      } catch (fault) {
+        from.fail(asError(fault))
+      }
+      from.release()
+    },
+  }
+  if (isComplete()) then()
+  else from.hold()
+}

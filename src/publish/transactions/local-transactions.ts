@@ -1,0 +1,337 @@
+import { Message } from '../../mqtt/message.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import type { Quota, Quotas } from '../../store/quotas.ts'
+import type { Deduplication } from '../deduplication/deduplication.ts'
+import { OwnerCounts } from '../owner-counts.ts'
+import type { AddReceipt } from '../receipts.ts'
+import { RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
+import { parsePublisher, type StoredPublisher, type PublishVerdict } from '../../services/stored/stored-publisher.ts'
+import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
+import { sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
+
+interface TransactionContext extends RecentKeysContext {
+  readonly limits: {
+    readonly transactions: number
+    readonly transactionsPerUser: number
+    readonly transactionMessages: number
+    readonly transactionBytes: number
+    readonly transactionBytesTotal: number
+    readonly transactionSeconds: number
+    readonly transactionChecks: number
+  }
+  readonly quotas: Quotas
+  readonly deduplication: Deduplication
+  /** `ready`: the subscriptions of the other nodes are known. */
+  readonly cluster: { readonly ready: boolean }
+  /** Calls `then` when a change of a session is on disk, in the order of the calls. */
+  readonly gate: { whenDurable(lsn: Lsn, then: () => void): void }
+  /** Checks the permissions of a producer again. */
+  authorize(
+    origin: 'commit' | 'tx-check',
+    publisher: StoredPublisher,
+    message: Message,
+    then: (verdict: PublishVerdict) => void,
+  ): void
+  hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
+  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, addReceipt: AddReceipt): Lsn
+  sendCheck(message: Message): void
+}
+
+const outcomeSeconds = 24 * 3600
+const maxOutcomes = 100_000
+
+/**
+ * The transactions that began on this node.
+ *
+ *   open ─┬─ commit ─▶ publishing ─ on disk, then all messages in one turn ─▶ committed ─┬─▶ only the outcome is kept
+ *         └─ abort, refused message, last check ────────────────────────────▶ aborted ───┘
+ */
+export class LocalTransactions {
+  readonly #context: TransactionContext
+  readonly #byKey = new Map<string, Transaction>()
+  readonly #byScope = new OwnerCounts()
+  readonly #countQuota: Quota
+  readonly #bytesQuota: Quota
+  /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
+  readonly #outcomes: RecentKeys
+  /** Ended transactions whose session is still the only record of their outcome. */
+  readonly #ended: Transaction[] = []
+  /** The lsn of the last change that an answer may depend on. */
+  #lsn: Lsn = 0
+
+  constructor(context: TransactionContext) {
+    this.#context = context
+    const { quotas, limits } = context
+    this.#countQuota = quotas.create('limits.transactions', () => limits.transactions)
+    this.#bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
+    const deleteEnded = (): void => this.#ended.splice(0).forEach((transaction) => transaction.delete())
+    this.#outcomes = new RecentKeys(`${sessionPrefix}outcomes`, context, () => maxOutcomes, deleteEnded)
+    context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
+  }
+
+  /** It may not be on disk yet. */
+  status(request: TransactionRequest): TransactionOutcome {
+    return this.#status(keyOf(request))
+  }
+
+  /** Handles a request. `then` is called when the outcome is on disk. */
+  handle(request: TransactionRequest, then: (outcome: TransactionOutcome) => void): void {
+    const transaction = request.action === Action.commit ? this.#byKey.get(keyOf(request)) : undefined
+    if (transaction === undefined) return this.#answer(request, this.#handle(request), then)
+    this.#authorizeFrom(transaction, 0, (verdict) => {
+      // It may have ended while a hook was asked.
+      if (verdict === 'allowed' || !this.#isOpen(transaction)) this.#answer(request, this.#handle(request), then)
+      else if (verdict === 'unknown') then(TransactionOutcome.unavailable)
+      else this.#answer(request, this.#abort(transaction, TransactionOutcome.forbidden), then)
+    })
+  }
+
+  #isOpen(transaction: Transaction): boolean {
+    return transaction.current.phase === 'open'
+  }
+
+  /** Checks the half messages from `first` on, also those that are added meanwhile. Hooks that answer at once run in a loop. */
+  #authorizeFrom(transaction: Transaction, first: number, then: (verdict: PublishVerdict) => void): void {
+    for (let seq = first; seq < transaction.next && this.#isOpen(transaction); seq++) {
+      const copy = transaction.copyOf(seq, true)
+      const publisher = parsePublisher(copy?.note)
+      if (copy === undefined || publisher === undefined) continue
+      let answer: PublishVerdict | 'asking' | 'later' = 'asking'
+      this.#context.authorize('commit', publisher, copy.message, (verdict) => {
+        if (answer === 'asking') answer = verdict
+        else if (verdict === 'allowed') this.#authorizeFrom(transaction, seq + 1, then)
+        else then(verdict)
+      })
+      if (answer === 'asking') return void (answer = 'later')
+      if (answer !== 'allowed') return then(answer)
+    }
+    then('allowed')
+  }
+
+  #answer(request: TransactionRequest, outcome: TransactionOutcome, then: (outcome: TransactionOutcome) => void): void {
+    if (
+      request.action === Action.status &&
+      (outcome === TransactionOutcome.unknown || outcome === TransactionOutcome.open)
+    )
+      then(outcome)
+    else this.whenRecorded(() => then(outcome))
+  }
+
+  /** Calls `then` when all changes so far are durable. */
+  whenRecorded(then: () => void): void {
+    this.#context.gate.whenDurable(this.#lsn, then)
+  }
+
+  /**
+   * Adds a half message; the first one begins the transaction. `TransactionOutcome.open`: it was added.
+   * @param record completes the store's record of the message; not called without a disk
+   */
+  add(request: TransactionRequest, isRelayed: boolean, record: (message: Message) => Lsn): TransactionOutcome {
+    const key = keyOf(request)
+    const status = this.#status(key)
+    if (status !== TransactionOutcome.open && status !== TransactionOutcome.unknown) return status
+    const message = request.message!
+    const transaction = this.#byKey.get(key) ?? this.#begin(key, request)
+    const exceeded = this.#exceeded(transaction, message)
+    if (exceeded !== undefined) return this.#abort(transaction, exceeded)
+    const { current } = transaction
+    const { checkTopic, checkPublisher } = request.checkTopic === '' ? current : request
+    const isChanged = checkTopic !== current.checkTopic || checkPublisher !== current.checkPublisher
+    if (status === TransactionOutcome.unknown || isChanged || current.checks > 0)
+      transaction.change({ checkTopic, checkPublisher, checks: 0 })
+    // The packet id of a relayed message is recorded later and on another node, so a repetition may not be recognised.
+    if (current.isRelayed && message.qos === 2 && transaction.endsWith(message))
+      transaction.change({ needsCount: true })
+    if (isRelayed && !current.isRelayed) transaction.change({ isRelayed })
+    if (transaction.add(message, request.publisher)) this.#lsn = record(message)
+    this.#count(transaction)
+    this.#wait(transaction)
+    return TransactionOutcome.open
+  }
+
+  #status(key: string): TransactionOutcome {
+    const transaction = this.#byKey.get(key)
+    if (transaction)
+      return transaction.current.phase === 'open' ? TransactionOutcome.open : TransactionOutcome.committed
+    if (this.#outcomes.includes(`+${key}`)) return TransactionOutcome.committed
+    return this.#outcomes.includes(`-${key}`) ? TransactionOutcome.aborted : TransactionOutcome.unknown
+  }
+
+  #handle(request: TransactionRequest): TransactionOutcome {
+    const { store } = this.#context.queues
+    const { action } = request
+    if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message, 'fsync'))
+    const key = keyOf(request)
+    const status = this.#status(key)
+    if (status === TransactionOutcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))
+    if (status !== TransactionOutcome.open) return status
+    const transaction = this.#byKey.get(key)!
+    if (action === Action.commit) return this.#commit(transaction, request.count)
+    return action === Action.abort || action === Action.fail ? this.#abort(transaction) : status
+  }
+
+  #begin(key: string, { scope, id, client }: TransactionRequest): Transaction {
+    const empty = { checkTopic: '', checks: 0, messages: 0, isRelayed: false, needsCount: false }
+    return this.#create(key, { scope, id, client, phase: 'open', ...empty })
+  }
+
+  #create(key: string, state: TransactionState): Transaction {
+    const transaction = new Transaction(key, state, this.#context, this.#timedOut)
+    this.#byKey.set(key, transaction)
+    this.#byScope.add(state.scope)
+    this.#countQuota.take(state.scope, 1)
+    this.#bytesQuota.take(state.scope, 0)
+    return transaction
+  }
+
+  #count(transaction: Transaction): void {
+    const { current, bytes, countedBytes } = transaction
+    this.#bytesQuota.take(current.scope, bytes)
+    this.#bytesQuota.release(current.scope, countedBytes)
+    transaction.countedBytes = bytes
+  }
+
+  #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
+    const { limits, queues } = this.#context
+    if (size === 0 && this.#countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
+    if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
+    if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
+      return TransactionOutcome.tooLarge
+    return queues.store.full || this.#bytesQuota.refuse(current.scope, message.bytes) !== undefined
+      ? TransactionOutcome.storeFull
+      : undefined
+  }
+
+  #commit(transaction: Transaction, count: number): TransactionOutcome {
+    const context = this.#context
+    if (count === 0 && transaction.current.needsCount) return TransactionOutcome.needsCount
+    const distinct = new Set<string | number>()
+    for (let seq = 0; seq < transaction.next; seq++) {
+      const message = transaction.message(seq)
+      if (!message || message.expiresAtMs <= context.clock.now())
+        return this.#abort(transaction, TransactionOutcome.incomplete)
+      if (!context.hasRoomFor(message, transaction.current)) return TransactionOutcome.noRoom
+      distinct.add(context.deduplication.keyOf(message, transaction, scopeOf) ?? seq)
+    }
+    if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
+      return this.#abort(transaction, TransactionOutcome.incomplete)
+    context.wheel.cancel(transaction)
+    this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
+    // Subscribers get messages before their records are on disk, so the decision must be there first.
+    this.whenRecorded(() => this.#publishAll(transaction))
+    return TransactionOutcome.committed
+  }
+
+  #publishAll(transaction: Transaction): void {
+    if (!this.#context.cluster.ready) return this.#wait(transaction, 0)
+    const { messages } = transaction.current
+    for (let seq = Math.max(0, transaction.next - messages); seq < messages; seq++) {
+      const message = transaction.message(seq)
+      if (message !== undefined) this.#publish(transaction, message)
+      else {
+        const { ledger } = this.#context.queues
+        ledger.copies++
+        ledger.lose('damaged', transaction, undefined)
+        this.#skip(transaction)
+      }
+    }
+    transaction.change({ phase: 'committed' })
+    this.#end(transaction)
+  }
+
+  #publish(transaction: Transaction, message: Message): void {
+    const { deduplication } = this.#context
+    const publish = (addId?: AddReceipt): Lsn =>
+      this.#context.publish(message, transaction.current, (published) => {
+        transaction.addReceipt(published)
+        addId?.(published)
+      })
+    const key = deduplication.keyOf(message, transaction, scopeOf)
+    if (key === undefined) publish()
+    else if (deduplication.original(key) === undefined) deduplication.remember(key, scopeOf(transaction), publish)
+    else this.#skip(transaction)
+  }
+
+  /** Records the receipt of a message that is not published. */
+  #skip(transaction: Transaction): void {
+    const { topics, queues } = this.#context
+    const empty = new Message(topics.named('$tx'), 1, false, Buffer.alloc(0))
+    transaction.addReceipt(empty)
+    queues.store.endMessage(empty, 'fsync')
+  }
+
+  #abort(transaction: Transaction, why: TransactionOutcome = TransactionOutcome.aborted): TransactionOutcome {
+    this.#lsn = transaction.change({ phase: 'aborted' })
+    this.#end(transaction)
+    return why
+  }
+
+  #end(transaction: Transaction): void {
+    const { key, current } = transaction
+    this.#context.wheel.cancel(transaction)
+    while (transaction.size > 0) transaction.remove(transaction.head)
+    this.#byKey.delete(key)
+    this.#byScope.remove(current.scope)
+    this.#countQuota.release(current.scope, 1)
+    this.#bytesQuota.release(current.scope, transaction.countedBytes)
+    this.#ended.push(transaction)
+    this.#outcomes.add(
+      (current.phase === 'committed' ? '+' : '-') + key,
+      this.#outcomes.nowSeconds + outcomeSeconds,
+      current.scope,
+    )
+  }
+
+  #wait(transaction: Transaction, seconds = this.#context.limits.transactionSeconds): void {
+    this.#context.wheel.schedule(transaction, this.#context.clock.now() + seconds * 1000)
+  }
+
+  readonly #timedOut = (transaction: Transaction): void => {
+    const { phase, checkTopic, checks } = transaction.current
+    if (phase === 'publishing') return this.#publishAll(transaction)
+    if (checkTopic === '' || checks >= this.#context.limits.transactionChecks) return void this.#abort(transaction)
+    transaction.change({ checks: checks + 1 })
+    this.#wait(transaction)
+    const check = this.#check(transaction.current)
+    const publisher = parsePublisher(transaction.current.checkPublisher)
+    if (publisher === undefined) return this.#context.sendCheck(check)
+    this.#context.authorize('tx-check', publisher, check, (verdict) => {
+      if (verdict === 'allowed' && this.#isOpen(transaction)) this.#context.sendCheck(check)
+    })
+  }
+
+  /** The message that asks the producer for a decision. */
+  #check({ id, checkTopic, checks }: TransactionState): Message {
+    const { topics, clock, limits } = this.#context
+    const topic = topics.named(checkTopic)
+    const payload = Buffer.from(id)
+    const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noPropertyLimits)
+    const expiresAtMs = clock.now() + limits.transactionSeconds * 1000
+    return new Message(topic, 1, false, payload, 0, payload.length, properties, expiresAtMs)
+  }
+
+  #restore(sessions: readonly RecoveredSession[]): void {
+    const outcomes = sessions.find(({ clientId }) => clientId === this.#outcomes.clientId)
+    if (outcomes) this.#outcomes.restore(outcomes)
+    for (const session of sessions) {
+      if (session === outcomes) continue
+      const state = JSON.parse(session.username!) as TransactionState
+      const transaction = this.#create(keyOf(state), state)
+      transaction.restore(session)
+      this.#count(transaction)
+      if (state.phase === 'open') this.#wait(transaction)
+      else if (state.phase === 'publishing') this.#wait(transaction, 0)
+      else this.#end(transaction)
+    }
+  }
+}
+
+function keyOf({ scope, id }: { readonly scope: string; readonly id: string }): string {
+  return fingerprint(`${scope}\0${id}`)
+}
+
+function scopeOf({ current }: Transaction): string {
+  return current.scope
+}

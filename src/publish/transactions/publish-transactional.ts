@@ -1,0 +1,244 @@
+import { Message } from '../../mqtt/message.ts'
+import { decodeMessageProperties } from '../../mqtt/message-properties.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { withTopic } from '../delayed/delayed.ts'
+import type { AddReceipt } from '../receipts.ts'
+import { ClusterTransactions } from './cluster-transactions.ts'
+import { LocalTransactions } from './local-transactions.ts'
+import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
+import { parseTransactional } from './topic.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import type { Lsn } from '../../store/port.ts'
+import { type Address, isTransactionId } from '../admission/address.ts'
+import { addressed } from '../admission/admission.ts'
+import { type Client, holdWhileConnected } from '../../services/client.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import type { PublishOnce } from '../deduplication/publish-once.ts'
+import type { PublishSteps } from '../publish-steps.ts'
+
+/** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
+interface Received {
+  readonly from: Client
+  readonly message: Message
+  readonly packetId: number
+  readonly request: TransactionRequest
+}
+
+type Producer = Pick<TransactionRequest, 'client' | 'scope'>
+
+const error = (reason: Reason, text: string): MqttError => new MqttError(reason, 'godwit', text)
+const wrongCount = error(Reason.payloadFormatInvalid, 'the payload of $commit must be empty or the number of messages')
+const unavailable = error(
+  Reason.unspecifiedError,
+  'a hook, or a node that may have the transaction, does not answer: try again',
+)
+const failures = new Map<TransactionOutcome, MqttError>([
+  [TransactionOutcome.unknown, error(Reason.implementationError, 'the transaction is not known')],
+  [TransactionOutcome.committed, error(Reason.implementationError, 'the transaction is already committed')],
+  [TransactionOutcome.aborted, error(Reason.implementationError, 'the transaction was aborted')],
+  [
+    TransactionOutcome.incomplete,
+    error(Reason.implementationError, 'aborted: messages are missing, repeated or expired'),
+  ],
+  [
+    TransactionOutcome.needsCount,
+    error(Reason.payloadFormatInvalid, 'a message may be repeated: commit with the number of messages'),
+  ],
+  [
+    TransactionOutcome.noRoom,
+    error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
+  ],
+  [TransactionOutcome.forbidden, error(Reason.notAuthorized, 'aborted: a message may no longer be published')],
+  [
+    TransactionOutcome.tooMany,
+    error(Reason.quotaExceeded, 'aborted: limits.transactions or limits.transactionsPerUser is reached'),
+  ],
+  [
+    TransactionOutcome.tooLarge,
+    error(Reason.quotaExceeded, 'aborted: over limits.transactionMessages or limits.transactionBytes'),
+  ],
+  [
+    TransactionOutcome.storeFull,
+    error(
+      Reason.quotaExceeded,
+      'aborted: the disk is full, the replica is not reachable, or the share of limits.transactionBytesTotal is used up',
+    ),
+  ],
+])
+const decisions = new Map<string, number>([
+  ['$commit', Action.commit],
+  ['$abort', Action.abort],
+])
+
+/** Handles PUBLISH packets for `$tx/ID/…`. A client is not read while it waits for a decision or for another node. */
+export class PublishTransactional {
+  readonly #parts: BrokerParts
+  readonly #steps: PublishSteps
+  readonly #once: PublishOnce
+  readonly #local: LocalTransactions
+  readonly #cluster: ClusterTransactions
+
+  constructor(parts: BrokerParts, steps: PublishSteps, once: PublishOnce) {
+    const { cluster, store } = parts
+    this.#parts = parts
+    this.#steps = steps
+    this.#once = once
+    this.#local = new LocalTransactions({
+      ...parts,
+      queues: parts.sessions,
+      quotas: parts.sessions.quotas,
+      deduplication: once.deduplication,
+      authorize: (origin, publisher, message, then) =>
+        steps.admission.authorizeStored(origin, publisher, message, then),
+      hasRoomFor: (half, producer) =>
+        !store.full && steps.refusal(this.#sentBy(half, producer), undefined) === undefined,
+      publish: (half, producer, addReceipt) => this.#deliver(half, producer, addReceipt),
+      sendCheck: (message) => void steps.admission.submit('tx-check', message),
+    })
+    this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })
+  }
+
+  /** @param address an error: the packet is refused already, which may abort its transaction */
+  publish(from: Client, message: Message, packetId: number, address: Address | MqttError): void {
+    const { admission } = this.#steps
+    const { id, rest } = parseTransactional(message.topic)
+    const action = decisions.get(rest) ?? Action.add
+    const producer = { scope: this.#once.scopeOf(from), client: from.session!.clientId }
+    const request = { action, id, ...producer, count: 0, checkTopic: '', message: undefined }
+    const received = { from, message, packetId, request }
+    const isHalf = action === Action.add && isTransactionId(id)
+    if (address instanceof MqttError) return isHalf ? this.#fail(received, address) : this.#refuse(received, address)
+    const half = addressed(message, address)
+    admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
+      if (!isHalf) return denied ? this.#refuse(received, denied) : this.#decide(received)
+      if (denied) return this.#fail({ ...received, message: half }, denied)
+      const publisher = JSON.stringify(admission.publishers.remember(from, half.topic))
+      this.#authorizeChecks({ ...received, request: { ...request, message: half, publisher } })
+    })
+  }
+
+  /** The checks go to the response topic, so the client needs the permission to publish there. */
+  #authorizeChecks(received: Received): void {
+    const { admission } = this.#steps
+    const { from, message, request } = received
+    const responseTopic = decodeMessageProperties(message.properties)?.responseTopic
+    if (responseTopic === undefined) return this.#add(received)
+    const fail = ({ reason, message }: MqttError): void =>
+      this.#fail(received, error(reason, `response topic: ${message}`))
+    const address = this.#checkAddress(message.topic.tenantPrefix + responseTopic)
+    if (address instanceof MqttError) return fail(address)
+    const { topic } = address
+    const check = new Message(topic, 1, false, Buffer.from(request.id))
+    admission.authorize('publish', admission.publishers.connected(from), address, check, (denied) => {
+      if (denied) return fail(denied)
+      const checkPublisher = JSON.stringify(admission.publishers.remember(from, topic))
+      this.#add({ ...received, request: { ...request, checkTopic: topic.name, checkPublisher } })
+    })
+  }
+
+  #checkAddress(name: string): Address | MqttError {
+    try {
+      return this.#steps.admission.address('tx-check', this.#parts.topics.named(name))
+    } catch (fault) {
+      if (fault instanceof MqttError) return fault
+      throw fault
+    }
+  }
+
+  #add(received: Received): void {
+    holdWhileConnected<string | undefined>(
+      received.from,
+      (answer) => this.#cluster.locate(received.request, answer),
+      (node) => (node === undefined ? this.#addHere(received) : this.#addThere(received, node)),
+    )
+  }
+
+  #addHere(received: Received): void {
+    const { from, message, packetId, request } = received
+    let lsn = 0
+    const record = (half: Message): Lsn => (lsn = this.#steps.record(from, half, packetId, 'fsync', true))
+    const outcome = this.#local.add(request, false, record)
+    if (outcome === TransactionOutcome.open) return this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
+    holdWhileConnected<TransactionOutcome>(
+      from,
+      (answer) => this.#local.whenRecorded(() => answer(outcome)),
+      () => this.#answer(received, outcome, false),
+    )
+  }
+
+  #addThere(received: Received, node: string): void {
+    holdWhileConnected<TransactionOutcome>(
+      received.from,
+      (answer) => this.#cluster.send(node, received.request, answer),
+      (outcome) => {
+        // The node may have stored the message or not, so no acknowledgement would be true.
+        if (outcome === TransactionOutcome.unavailable) received.from.fail(unavailable)
+        else this.#answer(received, outcome, outcome === TransactionOutcome.open)
+      },
+    )
+  }
+
+  #decide(received: Received): void {
+    const { from, message, request } = received
+    const commits = request.action === Action.commit
+    const count = commits ? countIn(message) : 0
+    if (count === undefined) return this.#refuse(received, wrongCount)
+    const wanted: readonly TransactionOutcome[] = commits
+      ? [TransactionOutcome.committed]
+      : [TransactionOutcome.aborted, TransactionOutcome.unknown]
+    holdWhileConnected<TransactionOutcome>(
+      from,
+      (answer) => this.#cluster.decide({ ...request, count }, answer),
+      (outcome) => this.#answer(received, outcome, wanted.includes(outcome)),
+    )
+  }
+
+  #answer(received: Received, outcome: TransactionOutcome, isSuccess: boolean): void {
+    const { from, message, packetId } = received
+    if (!isSuccess) return this.#refuse(received, failures.get(outcome) ?? unavailable, outcome)
+    const lsn = this.#steps.record(from, message, packetId, 'fsync', false)
+    this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
+  }
+
+  /** Refuses a half message, after its transaction is aborted on disk. */
+  #fail(received: Received, fault: MqttError): void {
+    holdWhileConnected<TransactionOutcome>(
+      received.from,
+      (answer) => this.#cluster.fail(received.request, answer),
+      (outcome) => this.#refuse(received, fault, outcome),
+    )
+  }
+
+  /** A 3.x client gets an acknowledgement only if its commit will fail, and its address is valid. Otherwise its connection is closed. */
+  #refuse({ from, message, packetId, request }: Received, fault: MqttError, outcome?: TransactionOutcome): void {
+    const { refusals } = this.#steps
+    if (
+      request.action === Action.add &&
+      outcome !== TransactionOutcome.committed &&
+      fault.reason !== Reason.messageRateTooHigh
+    )
+      refusals.deny(from, message, packetId, fault)
+    else refusals.reject(from, message, packetId, fault.message, fault.reason)
+  }
+
+  #deliver(half: Message, producer: Producer, addReceipt: AddReceipt): Lsn {
+    const message = this.#sentBy(half, producer).keep()
+    this.#parts.observer.published?.(message, clientIdOf(producer.client))
+    return this.#steps.route(message, undefined, 0, addReceipt)
+  }
+
+  /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
+  #sentBy(half: Message, { client, scope }: Producer): Message {
+    const { sessions, tenants } = this.#parts
+    const tenant = tenantOf(client)
+    const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant), owner: scope }
+    return withTopic(half, half.topic, half.expiresAtMs, publisher)
+  }
+}
+
+/** The number in the payload of a commit. 0: it is empty. Undefined: it is something else. */
+function countIn(commit: Message): number | undefined {
+  if (commit.payloadLength > 12) return undefined
+  const text = Buffer.from(commit.payload()).toString().trim()
+  return /^([1-9][0-9]*)?$/.test(text) ? Number(text) : undefined
+}

@@ -1,0 +1,150 @@
+import type { Message } from '../mqtt/message.ts'
+import type { Reason } from '../mqtt/reason.ts'
+import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
+import type { OpenChannel } from './channel.ts'
+import type { RetainedStore } from '../retain/retained.ts'
+import type { Match } from '../routing/delivery.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'
+
+export interface RemoteAckListener {
+  /** All nodes have confirmed. */
+  over(wait: RemoteAckCounter): void
+}
+
+/** Counts the confirmations of other nodes that an acknowledgement to a client still waits for. */
+export class RemoteAckCounter {
+  #pending = 0
+  /** Of messages that this node stores because another node could not: the acknowledgement waits for them, too. */
+  lsn: Lsn = 0
+  /** Called once, when nothing is pending any more. */
+  waiter: RemoteAckListener | undefined = undefined
+
+  get over(): boolean {
+    return this.#pending === 0
+  }
+
+  /** One more confirmation is needed. */
+  hold(): void {
+    this.#pending++
+  }
+
+  /** A node has confirmed. */
+  release(): void {
+    if (--this.#pending === 0) this.waiter?.over(this)
+  }
+}
+
+/** How a message was forwarded to other nodes. The object is reused: read it at once. */
+export interface Forwarded {
+  /** Nodes with a matching subscription. */
+  nodes: number
+  /** The message was added to a stored queue to another node: the store's record has begun and must be completed. */
+  recorded: boolean
+  /** What the acknowledgement waits for besides the store of this node. */
+  wait: RemoteAckCounter | undefined
+}
+
+/** A message that another node has forwarded. */
+export interface ForwardedMessage {
+  readonly message: Message
+  readonly durability: Durability
+  /** It is for subscriptions that are not shared. */
+  readonly plain: boolean
+  /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node. */
+  readonly groups: readonly string[]
+  /** Number of the stored session that remembers `packetId`, to detect duplicates; 0: not needed. */
+  readonly sender: number
+  readonly packetId: number
+}
+
+/** What the cluster needs from the broker. */
+export interface BrokerSide {
+  readonly sessions: Sessions
+  readonly tree: SubscriptionTree<Session>
+  readonly retained: RetainedStore
+  /** Users are verified, so a session belongs to its user. */
+  readonly requiresLogIn: boolean
+  /** The durability of messages that come through no listener. */
+  durabilityOf(topic: Topic): Durability
+  /**
+   * Delivers to sessions of this node.
+   * @param unserved called for each shared subscription that has no member here
+   * @returns the lsn of its record; 0: nothing had to be stored
+   */
+  deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn
+  /** Delivers to a member of a shared subscription on this node. @returns as `deliverForwarded`; undefined: there is no member */
+  deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined
+}
+
+/** An authenticated client that needs its session. */
+export interface SessionRequest {
+  readonly clientId: string
+  readonly clean: boolean
+  /** Increases with each CONNECT. */
+  readonly connectNumber: number
+  /** Undefined: every client with this id may have the session. Otherwise only this user. */
+  readonly claimant?: { readonly user: string | undefined } | undefined
+}
+
+/** The session is here, or a new one can begin with this epoch; or why the client is refused. */
+export type SessionDecision =
+  | { readonly epoch: number }
+  | { readonly refused: Reason; readonly why: string; readonly serverReference?: string | undefined }
+
+/** What the broker needs from the cluster. `cluster/alone.ts` implements it for a node without a cluster. */
+export interface Cluster {
+  /** The node has no cluster, so the other members need not be called. */
+  readonly alone: boolean
+  /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
+  readonly ready: boolean
+  setBroker(broker: BrokerSide): void
+  /** Call it before `restore`. */
+  readonly channel: OpenChannel
+  /** Restores the cluster's internal sessions, whose client ids no client can have. */
+  restore(sessions: readonly RecoveredSession[]): void
+  /** For the store: an internal session of the cluster. */
+  state(number: number): SessionState | undefined
+  moved(number: number, seq: number, lsn: Lsn): void
+
+  /** A subscription was added or removed. */
+  subscriptionChanged(session: Session, filter: ParsedFilter, present: boolean): void
+  /**
+   * Brings the session of a client here if another node has it. `then` is always called, at once or later.
+   */
+  locateSession(request: SessionRequest, then: (decision: SessionDecision) => void): void
+  /** A session has begun on this node, or was restored. */
+  sessionBegan(session: Session): void
+  sessionEnded(session: Session): void
+
+  /** `session.persistent` has changed. */
+  persistenceChanged(session: Session): void
+  /** CONNACK for a new persistent session waits until the other nodes know its owner; undefined: it need not wait. */
+  sessionBarrier(): RemoteAckCounter | undefined
+  /** SUBACK waits until the other nodes know the subscription; undefined: it need not wait. */
+  subscribeBarrier(): RemoteAckCounter | undefined
+
+  /**
+   * Called before a retained message is set or, by an empty payload, cleared. Sets `message.stamp` if the message was published here.
+   * False: do not change the topic, because a newer change is known. If there is no room for the message, its stamp is removed.
+   */
+  acceptsRetained(message: Message): boolean
+
+  /** Gives a message that is published here an id that is unique in the cluster. */
+  assignSerial(message: Message): void
+  /** Why a message cannot be queued for another node; undefined: it can. Called before the message is delivered to any session. */
+  refusal(message: Message, durability: Durability, local: Match<Session>): string | undefined
+  /**
+   * Forwards a message that was published here to the nodes with matching subscriptions.
+   * @param local the matching subscriptions of this node
+   * @param isAwaited the publisher waits for an acknowledgement and repeats the message otherwise. If not, this node stores the message
+   *   until the other nodes have it
+   */
+  forward(message: Message, durability: Durability, local: Match<Session>, isAwaited: boolean): Forwarded
+  /** Whether another node has members of this shared subscription (`$share/group/filter`). */
+  sharesWith(group: string): boolean
+  /** Moves a message of a shared subscription to another node. False: no other node has a member. */
+  redeliver(message: Message, durability: Durability, group: string): boolean
+}

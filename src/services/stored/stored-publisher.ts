@@ -1,0 +1,30 @@
+import { tenantOf } from '../../sessions/client-key.ts'
+import { anonymous, ownerOf } from '../../store/quotas.ts'
+
+/** Who has sent a delayed or half message. Stored with it as JSON, so that its permissions can be checked when it is published. */
+export interface StoredPublisher {
+  /** The session key. */
+  readonly client: string
+  readonly username: string | undefined
+  readonly remote: string
+  readonly version: 3 | 4 | 5
+  /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
+  readonly verifiedBy?: 'file' | 'other' | undefined
+  /** Those of a user who is in no file. */
+  readonly groups?: readonly string[] | undefined
+  /** The actions that the rules of its token allowed on the topic; undefined: it had no rules of its own. */
+  readonly granted?: number | undefined
+}
+
+/** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
+export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
+
+/** Undefined: an operator or an earlier release has stored the message. */
+export function parsePublisher(text: string | undefined): StoredPublisher | undefined {
+  return text ? (JSON.parse(text) as StoredPublisher) : undefined
+}
+
+/** Whose share of a quota the message uses. */
+export function ownerOfPublisher(publisher: StoredPublisher | undefined): string {
+  return publisher ? ownerOf(tenantOf(publisher.client), publisher.verifiedBy && publisher.username) : anonymous
+}

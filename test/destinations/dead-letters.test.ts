@@ -1,0 +1,84 @@
+import type { IPublishPacket } from 'mqtt-packet'
+import { describe, expect, test } from 'vitest'
+import type { DeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
+import { InProcessBroker } from '../support/in-process-broker.ts'
+
+const policy: DeadLetterPolicy = { filters: ['#'], messages: 100, seconds: 3600 }
+const persistent = { clean: false, properties: { sessionExpiryInterval: 60 } }
+
+/** A broker with a client `lamp` that has subscribed to everything. */
+function brokerWith(deadLetters: DeadLetterPolicy | undefined, limits = {}) {
+  const hand = new InProcessBroker({ deadLetters, limits })
+  const lamp = hand.client('lamp', persistent).subscribe('#', 1)
+  lamp.takePackets()
+  const letters = () => {
+    const { deadLetters } = hand.broker.parts
+    return [...deadLetters.numbers()].map((id) => deadLetters.letter(id)!)
+  }
+  return { hand, lamp, publisher: hand.client('publisher'), letters }
+}
+
+describe('a QoS 1 message becomes a dead letter', () => {
+  test('when the queue is full', () => {
+    const { hand, lamp, publisher, letters } = brokerWith(policy, { queueMessages: 1 })
+    const monitor = hand.client('monitor').subscribe('$dlq/#')
+    monitor.takePackets()
+    lamp.close()
+    const properties = { contentType: 'text/plain', userProperties: { shop: 'north' } }
+    for (const text of ['first', 'second']) publisher.publish('order/1', text, { qos: 1, messageId: 1, properties })
+    const [letter] = letters()
+    expect(letters()).toHaveLength(1)
+    expect(letter).toMatchObject({
+      reason: 'queue-full',
+      client: 'lamp',
+      topic: 'order/1',
+      count: 1,
+      tenant: undefined,
+    })
+    expect(Buffer.from(letter!.message.payload()).toString()).toBe('second')
+    const [published] = monitor.takePackets() as IPublishPacket[]
+    expect(published).toMatchObject({
+      topic: '$dlq/queue-full/order/1',
+      properties: {
+        contentType: 'text/plain',
+        userProperties: { shop: 'north', 'dlq-reason': 'queue-full', 'dlq-client': 'lamp', 'dlq-count': '1' },
+      },
+    })
+  })
+
+  test('when it expires, when its session ends, and when the client refuses it', () => {
+    const { hand, lamp, publisher, letters } = brokerWith(policy)
+    publisher.publish('refused', 'x', { qos: 1, messageId: 1 })
+    const [{ messageId }] = lamp.takePackets() as [IPublishPacket]
+    lamp.send({ cmd: 'puback', messageId: messageId!, reasonCode: 0x80 })
+    lamp.close()
+    publisher.publish('expired', 'x', { qos: 1, messageId: 1, properties: { messageExpiryInterval: 5 } })
+    publisher.publish('unread', 'x', { qos: 1, messageId: 1 })
+    hand.advance(90_000)
+    expect(letters().map(({ reason, topic }) => `${reason} ${topic}`)).toEqual([
+      'refused-by-client refused',
+      'expired expired',
+      'session-ended unread',
+    ])
+  })
+})
+
+test.each([
+  ['the feature is off', undefined, 'order/1', 1],
+  ['no filter matches', { ...policy, filters: ['invoice/#'] }, 'order/1', 1],
+  ['it has QoS 0', policy, 'order/1', 0],
+] as const)('no dead letter: %s', (_name, deadLetters, topic, qos) => {
+  const { lamp, publisher, letters } = brokerWith(deadLetters, { queueMessages: 0 })
+  lamp.close()
+  publisher.publish(topic, 'x', { qos, ...(qos > 0 && { messageId: 1 }) })
+  expect(letters()).toEqual([])
+})
+
+test('the oldest dead letters are removed when there are too many, and all when their time is over', () => {
+  const { hand, lamp, publisher, letters } = brokerWith({ ...policy, messages: 3 }, { queueMessages: 0 })
+  lamp.close()
+  for (let at = 0; at < 5; at++) publisher.publish(`a/${at}`, 'x', { qos: 1, messageId: 1 })
+  expect(letters().map(({ topic }) => topic)).toEqual(['a/2', 'a/3', 'a/4'])
+  hand.advance(3_601_000)
+  expect(letters()).toEqual([])
+})

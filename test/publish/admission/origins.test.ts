@@ -1,0 +1,129 @@
+import { readFileSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { describe, expect, test } from 'vitest'
+import { AdminPublishing } from '../../../src/admin/publishing.ts'
+import { type Origin, origins } from '../../../src/publish/admission/origins.ts'
+import { streamDefaults } from '../../../src/destinations/definition.ts'
+import { received, schemes, send, Site, topicsOf } from './site.ts'
+
+interface Row {
+  /** Does what comes before a revocation. @returns what makes the broker publish a message to door/open */
+  prepare(site: Site): Promise<() => unknown>
+  /** The message is published for eve. */
+  readonly isOfClient: boolean
+  readonly topic?: string
+}
+
+const payload = Buffer.from('x')
+const byLibrary = ({ broker, prefix }: Site, bytes = payload) =>
+  broker.node.broker.inject({ topic: `${prefix}door/open`, payload: bytes, qos: 1, retain: false })
+
+const rows: Record<Origin, Row> = {
+  publish: {
+    isOfClient: true,
+    async prepare(site) {
+      const eve = await site.connect('eve')
+      return () => send(eve, 'door/open')
+    },
+  },
+  will: {
+    isOfClient: true,
+    async prepare(site) {
+      const eve = await site.connect('eve', { will: { topic: 'door/open', payload, qos: 1, retain: false } })
+      return () => eve.disconnect(0x04)
+    },
+  },
+  delayed: {
+    isOfClient: true,
+    async prepare(site) {
+      const eve = await site.connect('eve')
+      expect(await send(eve, '$delayed/5/door/open')).toBe(0)
+      await eve.disconnect()
+      return () => site.clock.advance('6s')
+    },
+  },
+  commit: {
+    isOfClient: true,
+    async prepare(site) {
+      const first = await site.connect('eve')
+      expect(await send(first, '$tx/1/door/open')).toBe(0)
+      await first.disconnect()
+      return async () => send(await site.connect('eve', { clientId: 'second' }), '$tx/1/$commit', {}, '1')
+    },
+  },
+  'tx-check': {
+    isOfClient: true,
+    async prepare(site) {
+      const eve = await site.connect('eve')
+      expect(await send(eve, '$tx/1/door/half', { responseTopic: 'door/open' })).toBe(0)
+      await eve.disconnect()
+      return () => site.clock.advance('61s')
+    },
+  },
+  'dead-letter': {
+    isOfClient: false,
+    topic: '$dlq/too-large/door/open',
+    async prepare(site) {
+      const small = await site.connect('door', { clientId: 'small', properties: { maximumPacketSize: 100 } })
+      await small.subscribe('door/open', 1)
+      return () => byLibrary(site, Buffer.alloc(200))
+    },
+  },
+  admin: {
+    isOfClient: false,
+    prepare({ broker, prefix }) {
+      const message = { topic: 'door/open', payload: 'x', ...(prefix !== '' && { tenant: 'north' }) }
+      const publishing = new AdminPublishing(broker.node.broker)
+      return Promise.resolve(() => publishing.publishAll([message], { dryRun: false, skipInvalid: false }))
+    },
+  },
+  library: { isOfClient: false, prepare: (site) => Promise.resolve(() => byLibrary(site)) },
+  replay: {
+    isOfClient: false,
+    prepare(site) {
+      const { sources, consuming, sessions } = site.broker.node.broker
+      sources.declare('$stream/h', { ...streamDefaults, filter: `${site.prefix}door/#` }, 'api')
+      byLibrary(site)
+      return Promise.resolve(() => {
+        for (const session of sessions.values()) consuming.replay(session, '$stream/h', 'earliest', () => {})
+      })
+    },
+  },
+}
+
+test('each origin has a row', () => expect(Object.keys(rows)).toEqual(Object.keys(origins)))
+
+test('only the admission, and the broker for its own topics, route a message without a connection', () => {
+  const files = execFileSync('find', ['src', '-name', '*.ts'], { encoding: 'utf8' }).trim().split('\n')
+  const callers = files.flatMap((file) =>
+    [...readFileSync(file, 'utf8').matchAll(/(?:publishing|router)\.inject\(/g)].map(() => file),
+  )
+  expect(callers.sort()).toEqual([
+    ...Array<string>(2).fill('src/publish/admission/admission.ts'),
+    ...Array<string>(2).fill('src/broker/broker.ts'),
+  ])
+})
+
+describe.each(schemes)('with %s', (scheme) => {
+  async function run(row: Row, isRevoked: boolean) {
+    const site = await new Site(scheme).start()
+    const publish = await row.prepare(site)
+    const [door, spy] = [await site.connect('door'), await site.connect('spy')]
+    expect(await door.subscribe(row.topic ?? 'door/#')).toBe(0)
+    for (const filter of ['#', '+/+/door/open', '$dlq/#', '$dlq/+/door/#']) await spy.subscribe(filter)
+    if (isRevoked) await site.revoke()
+    await publish()
+    await site.clock.advance('1s')
+    const { refused } = site.broker.node.broker.ledger
+    return { door: await topicsOf(door), spy: await received(spy), refused }
+  }
+
+  describe.each(Object.entries(rows))('a message from %s', (_, row) => {
+    const delivered = { door: [row.topic ?? 'door/open'], spy: [], refused: 0 }
+
+    test('reaches only those who may receive its topic', async () => expect(await run(row, false)).toEqual(delivered))
+
+    test(`${row.isOfClient ? 'is refused' : 'is not affected'} when the publisher has lost its permission`, async () =>
+      expect(await run(row, true)).toEqual(row.isOfClient ? { door: [], spy: [], refused: 1 } : delivered))
+  })
+})
