@@ -119,7 +119,7 @@ export class WalAppendBuffer {
     return this.#segment
   }
 
-  /** Begins a record. The caller writes its content, and then calls `end`; otherwise the next `begin` overwrites it. */
+  /** Begins a record. The caller writes its content, and then calls `end`. */
   begin(type: number): RecordWriter {
     // The new record would overwrite the open one, to which queues already refer.
     assert(!this.#isRecordOpen, 'a record began before the previous one was complete')

@@ -138,7 +138,7 @@ export class WriteAheadLog implements GroupCommitSource {
     return this.#appendBuffer.waitingBytes > this.#batchBytes
   }
 
-  /** Begins a record. The caller writes its fields, and then calls `end`; otherwise the record is discarded. */
+  /** Begins a record. The caller writes its fields, and must call `end` before the next record or commit. */
   begin(type: number): RecordWriter {
     return this.#appendBuffer.begin(type)
   }

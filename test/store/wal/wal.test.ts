@@ -29,16 +29,12 @@ describe('a commit log', () => {
     expect(testLog.disk.list('log').length).toBeGreaterThan(10)
   })
 
-  test('discards a record without end', () => {
+  test('neither overwrites nor commits a record without end', () => {
     const testLog = new TestLog()
-    const first = testLog.append(some)
-    testLog.log.begin(9).bytes(Buffer.alloc(100_000), 0, 100_000)
-    const second = testLog.append(some)
-    testLog.log.begin(9).text('never')
-    testLog.turns.run()
-    const third = testLog.append(some)
-    testLog.turns.run()
-    expect(new TestLog(testLog.disk).replayed.map(told)).toEqual([first, second, third].map(told))
+    testLog.append(some)
+    testLog.log.begin(9).text('open')
+    expect(() => testLog.append(some)).toThrow('before the previous one was complete')
+    expect(() => testLog.turns.run()).toThrow('left open until the commit')
   })
 
   test('commits the records of a turn with one write and one sync, and later ones with the next', () => {
