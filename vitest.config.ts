@@ -120,7 +120,7 @@ export default defineConfig({
     tags: [{ name: 'slow', skip: !runsSlow && !isNamed('.test.ts') }],
     pool: 'forks',
     // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
-    // into a function call. Only coverage reports need it; mutants that change source text do not work with it.
+    // into a function call. Only coverage reports need it.
     experimental: { viteModuleRunner: isNamed('--coverage'), nodeLoader: false },
     execArgv: [
       `--import=${new URL('test/support/typescript.mjs', import.meta.url).href}`,

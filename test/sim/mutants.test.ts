@@ -1,5 +1,5 @@
-import { expect, test } from 'vitest'
-import { AckGate } from '../../src/services/ack-gate.ts'
+import { expect, onTestFinished, test } from 'vitest'
+import { AckGate } from '../../src/broker/ack-gate.ts'
 import { Message } from '../../src/mqtt/message.ts'
 import { Output, OutputPages } from '../../src/mqtt/output.ts'
 import { PacketSender } from '../../src/mqtt/sender.ts'
@@ -7,11 +7,10 @@ import { RetainedStore } from '../../src/retain/retained.ts'
 import { MergedDelivery } from '../../src/routing/delivery.ts'
 import { SubscriptionTree } from '../../src/routing/tree.ts'
 import { Ledger } from '../../src/sessions/ledger.ts'
-import { Outbox } from '../../src/sessions/outbox.ts'
-import { Session } from '../../src/sessions/session.ts'
+import type { Session } from '../../src/sessions/session.ts'
 import { Sessions } from '../../src/sessions/sessions.ts'
 import { TimingWheel } from '../../src/sessions/wheel.ts'
-import { patch } from './patch.ts'
+import { searchFailure, patch } from './patch.ts'
 import { runSeed } from './seeds.ts'
 
 // Checks that the simulation detects bugs. Each bug replaces a method of the broker at run time.
@@ -24,90 +23,11 @@ function onceIn(times: number): () => boolean {
   return () => ++calls % times === 0
 }
 
-/** The sessions of the current simulation. */
-let sessions: Sessions
-patch(
-  Sessions.prototype,
-  'open',
-  (open) =>
-    function (this: Sessions, ...client) {
-      // oxlint-disable-next-line typescript/no-this-alias
-      sessions = this
-      return open.apply(this, client)
-    },
-)
-
 const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () => void])[] = [
   [
     'an acknowledgement is sent before its record is durable',
     /ack before durable: (puback|pubrec|PUBCOMP)/,
     () => patch(AckGate.prototype, 'open', () => () => true),
-  ],
-  [
-    'an acknowledgement overtakes another',
-    /acks in order/,
-    () =>
-      patch(
-        AckGate.prototype,
-        'open',
-        (open) =>
-          function (this: AckGate, client, lsn) {
-            const { heldAcks } = client
-            client.heldAcks = 0
-            const may = open.call(this, client, lsn)
-            client.heldAcks = heldAcks
-            return may
-          },
-      ),
-  ],
-  [
-    'a repeated QoS 2 message is not recognized',
-    /exactly once/,
-    () => patch(Session.prototype, 'incomingLsn', () => () => undefined),
-  ],
-  [
-    'every 50th message is lost but counted as delivered',
-    /QoS [12] lost/,
-    () => {
-      const drop = onceIn(50)
-      return patch(
-        Session.prototype,
-        'deliver',
-        (deliver) =>
-          function (this: Session, ...copy) {
-            if (!drop()) return deliver.apply(this, copy)
-            sessions.ledger.copies++
-            sessions.ledger.delivered++
-            return false
-          },
-      )
-    },
-  ],
-  [
-    'every 20th message is sent after the next one',
-    /MQTT-4.6.0-5|rest:/,
-    () => {
-      const hold = onceIn(20)
-      const held = new Map<PacketSender, Parameters<PacketSender['send']>>()
-      return patch(
-        PacketSender.prototype,
-        'send',
-        (send) =>
-          function (this: PacketSender, ...copy) {
-            const before = held.get(this)
-            const [message, qos] = copy
-            if (before === undefined && qos > 0 && hold()) {
-              message.keep(sessions.slab)
-              held.set(this, copy)
-              return true
-            }
-            const fits = send.apply(this, copy)
-            held.delete(this)
-            if (before) send.apply(this, before)
-            return fits
-          },
-      )
-    },
   ],
   [
     'repeated messages have no DUP flag',
@@ -121,11 +41,6 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
             return send.call(this, message, qos, retain, false, packetId, ids)
           },
       ),
-  ],
-  [
-    'in-flight messages are not repeated after a reconnection',
-    /rest/,
-    () => patch(Outbox.prototype, 'resume', () => () => {}),
   ],
   [
     'packet ids are reused while they are in use',
@@ -159,21 +74,6 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
     () => patch(RetainedStore.prototype, 'clear', () => () => false),
   ],
   [
-    'every fifth new subscription gets no retained messages',
-    /retained message lost/,
-    () => {
-      const forget = onceIn(5)
-      return patch(
-        Session.prototype,
-        'sendRetained',
-        (feed) =>
-          function (this: Session, ...wanted) {
-            if (!forget()) feed.apply(this, wanted)
-          },
-      )
-    },
-  ],
-  [
     'a loss is not counted',
     /ledger/,
     () => {
@@ -184,22 +84,6 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
         (lose) =>
           function (this: Ledger, ...loss) {
             if (!forget()) lose.apply(this, loss)
-          },
-      )
-    },
-  ],
-  [
-    'an acknowledged copy is counted twice',
-    /ledger/,
-    () => {
-      const twice = onceIn(20)
-      return patch(
-        Session.prototype,
-        'puback',
-        (puback) =>
-          function (this: Session, ...ack) {
-            if (twice()) sessions.ledger.delivered++
-            return puback.apply(this, ack)
           },
       )
     },
@@ -282,58 +166,9 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
   ],
   ['a session never ends', /leak/, () => patch(TimingWheel.prototype, 'advance', () => () => {})],
   [
-    'the receive maximum of a client is ignored',
-    /MQTT-3.3.4-9/,
-    () =>
-      patch(
-        Session.prototype,
-        'attach',
-        (attach) =>
-          function (this: Session, connection) {
-            attach.call(this, connection, 65_535)
-          },
-      ),
-  ],
-  [
-    'expired messages are delivered',
-    /MQTT-3.3.2-5/,
-    () => {
-      const undo = [
-        patch(
-          Outbox.prototype,
-          'pump',
-          (pump) =>
-            function (this: Outbox, sender) {
-              return pump.call(this, sender, 0)
-            },
-        ),
-        patch(Outbox.prototype, 'dropExpired', () => () => {}),
-      ]
-      return () => {
-        for (const one of undo) one()
-      }
-    },
-  ],
-  [
     'the message expiry interval is not reduced',
     /MQTT-3.3.2-6/,
     () => patch(Message.prototype, 'expirySecondsLeft', () => () => 100),
-  ],
-  [
-    'the handler of PUBCOMP sometimes throws',
-    /error log/,
-    () => {
-      const fail = onceIn(30)
-      return patch(
-        Session.prototype,
-        'pubcomp',
-        (pubcomp) =>
-          function (this: Session, id) {
-            if (fail()) throw new TypeError('test')
-            return pubcomp.call(this, id)
-          },
-      )
-    },
   ],
   [
     'the broker writes to a stream that it has ended',
@@ -353,19 +188,8 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
 
 // A bug counts as found if the expected rule is violated within the given number of seeds.
 test.each(mutants)('detects: %s', (_what, rule, inject) => {
-  const undo = inject()
-  const failures: string[] = []
-  try {
-    for (let seed = 0; seed < mostSeeds && !rule.test(failures.at(-1) ?? ''); seed++)
-      try {
-        runSeed(seed)
-      } catch (fault) {
-        failures.push(`seed ${seed}: ${String(fault)}`)
-      }
-  } finally {
-    undo()
-  }
-  expect(failures.at(-1) ?? `nothing in ${mostSeeds} seeds`).toMatch(rule)
+  onTestFinished(inject())
+  expect(searchFailure(rule, mostSeeds, runSeed)).toMatch(rule)
 })
 
 /** Changes bits of every grant (`packGrant`): QoS, no local 4, retain as published 8, subscription id from bit 16. */

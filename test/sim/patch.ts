@@ -8,3 +8,15 @@ export function patch<T extends object, K extends keyof T>(
   prototype[name] = make(original)
   return () => void (prototype[name] = original)
 }
+
+/** Runs seeds until one fails with a message that matches `rule`. Returns the last failure. */
+export function searchFailure(rule: RegExp, seeds: number, run: (seed: number) => unknown): string {
+  let last = `nothing in ${seeds} seeds`
+  for (let seed = 0; seed < seeds && !rule.test(last); seed++)
+    try {
+      run(seed)
+    } catch (fault) {
+      last = `seed ${seed}: ${String(fault)}`
+    }
+  return last
+}
