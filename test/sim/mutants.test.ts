@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { AckGate } from '../../src/broker/ack-gate.ts'
+import { AckGate } from '../../src/services/ack-gate.ts'
 import { Message } from '../../src/mqtt/message.ts'
 import { Output, OutputPages } from '../../src/mqtt/output.ts'
 import { PacketSender } from '../../src/mqtt/sender.ts'
@@ -10,7 +10,7 @@ import { Ledger } from '../../src/sessions/ledger.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { Sessions } from '../../src/sessions/sessions.ts'
 import { TimingWheel } from '../../src/sessions/wheel.ts'
-import { searchFailure, patch } from './patch.ts'
+import { patch, searchFailure } from './patch.ts'
 import { runSeed } from './seeds.ts'
 
 // Checks that the simulation detects bugs. Each bug replaces a method of the broker at run time.

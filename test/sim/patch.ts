@@ -1,3 +1,5 @@
+import { SimDisk } from './disk.ts'
+
 /** Replaces a method with `make(original)`. Returns a function that restores it. */
 export function patch<T extends object, K extends keyof T>(
   prototype: T,
@@ -19,4 +21,19 @@ export function searchFailure(rule: RegExp, seeds: number, run: (seed: number) =
       last = `seed ${seed}: ${String(fault)}`
     }
   return last
+}
+
+/** Makes all simulated disks report each sync of a file as complete without doing it. */
+export function skipSyncs(): () => void {
+  return patch(
+    SimDisk.prototype,
+    'open',
+    (open) =>
+      function (this: SimDisk, name, create) {
+        const file = open.call(this, name, create)
+        // An empty read ends later, as a sync does.
+        file.sync = (done) => file.read(Buffer.alloc(0), 0, () => done(undefined))
+        return file
+      },
+  )
 }

@@ -3,7 +3,7 @@ import { DiskStore } from '../../src/store/disk-store.ts'
 import { StoreSimulation as StoreWorld } from '../store/model.ts'
 import { SimDisk } from './disk.ts'
 import type { StoreSizes } from './machine.ts'
-import { searchFailure, patch } from './patch.ts'
+import { patch, searchFailure } from './patch.ts'
 import { runSeed } from './seeds.ts'
 
 // Checks that the simulation detects bugs in crash recovery. Each bug replaces a method of the store or disk port, or

@@ -2,8 +2,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { Link } from '../../../src/cluster/transport/link.ts'
 import { DiskStore } from '../../../src/store/disk-store.ts'
-import { SimDisk } from '../disk.ts'
-import { searchFailure, patch } from '../patch.ts'
+import { patch, searchFailure, skipSyncs } from '../patch.ts'
 import type { LoadProfile } from './fleet.ts'
 import { runSeed } from './seeds.ts'
 
@@ -18,12 +17,7 @@ const mutants: readonly (readonly [
   profile: Partial<LoadProfile>,
   insert: () => () => void,
 ])[] = [
-  [
-    'the disk does not sync folders',
-    /lost/,
-    { crash: 25, publish: 70 },
-    () => patch(SimDisk.prototype, 'syncFolder', () => (_folder, done) => done(undefined)),
-  ],
+  ['the disk only pretends to sync', /lost/, { crash: 25, publish: 70 }, skipSyncs],
   [
     'the store does not record subscriptions',
     /lost|rest/,
