@@ -23,7 +23,7 @@ import { openToAll, SessionPermissions } from '../services/access/authorization.
 import type { Client } from '../services/client.ts'
 import type { Cluster } from '../services/cluster-port.ts'
 import { heldMemory } from './monitoring/figures.ts'
-import { DurabilityRules } from '../services/durability.ts'
+import { DurabilityRules, type DurabilityPolicy } from '../services/durability.ts'
 import { EventLog } from '../services/monitoring/events.ts'
 import { HookRunner } from '../services/access/hook-runner.ts'
 import { ClientIdentities } from '../services/access/identities.ts'
@@ -32,7 +32,6 @@ import type { Limits } from '../services/limits.ts'
 import { MemoryGuard } from '../services/memory.ts'
 import type { Observer } from '../services/observer.ts'
 import type { BrokerCoreOptions } from './options.ts'
-import type { DurabilityPolicy } from '../publish/publishing.ts'
 import { noRates, Throttle } from '../services/rates.ts'
 import { SessionTree } from './session-tree.ts'
 import { noTenants, Tenants } from '../services/tenants.ts'
@@ -42,7 +41,7 @@ import type { Watchdog } from '../services/watchdog.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
-/** What the handlers of packets share. */
+/** All shared parts. Each handler gets this object, and declares the members that it uses in an interface of its own. */
 export interface BrokerParts {
   // From outside.
   readonly host: Host

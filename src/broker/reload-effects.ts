@@ -3,13 +3,23 @@ import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
+import type { ClientIdentities } from '../services/access/identities.ts'
+import type { Watchdog } from '../services/watchdog.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../publish/admission/permission-checks.ts'
 import { type PolicySet, SessionPermissions } from '../services/access/authorization.ts'
 import { type Client, lacksLogIn } from '../services/client.ts'
-import type { BrokerParts } from './parts.ts'
 import type { ConfiguredTenants } from '../services/tenants.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import type { Access } from './connect/authentication.ts'
+
+interface ReloadEffectParts {
+  readonly access: Access
+  readonly sessions: Sessions
+  readonly watchdogs: ReadonlyMap<Client, Watchdog>
+  readonly identities: ClientIdentities
+}
 
 /** Log-ins and permissions that a reload would bring. */
 export interface NextAccess {
@@ -33,7 +43,7 @@ export interface ReloadEffects {
 const maxListedClients = 20
 
 /** Computes the effects of a reload, and changes nothing. */
-export function* reloadEffects(parts: BrokerParts, next: NextAccess): Steps<ReloadEffects> {
+export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Steps<ReloadEffects> {
   const identities = new Map<Client, Identity>()
   const toDisconnect = new Set<Client>()
   let steps = 0
@@ -58,7 +68,7 @@ export function* reloadEffects(parts: BrokerParts, next: NextAccess): Steps<Relo
 }
 
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */
-function nextIdentity(client: Client, parts: BrokerParts, next: NextAccess): Identity | undefined | false {
+function nextIdentity(client: Client, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
   const logIn = parts.identities.get(client)
   if (!logIn) {
     const isNewlyRequired = next.requiresLogIn && parts.access.logIns === undefined

@@ -1,20 +1,51 @@
+import type { Hooks } from '../access/hooks.ts'
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
 import { parseSourceFilter } from '../destinations/address.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
+import type { RetainedStore } from '../retain/retained.ts'
 import { MergedDelivery, type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
+import type { ClientAudit } from '../services/access/audit.ts'
+import type { HookRunner } from '../services/access/hook-runner.ts'
+import type { AckGate } from '../services/ack-gate.ts'
+import type { Limits } from '../services/limits.ts'
+import type { MemoryGuard } from '../services/memory.ts'
+import type { EventLog } from '../services/monitoring/events.ts'
+import type { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
+import type { Observer } from '../services/observer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
+import type { Ledger } from '../sessions/ledger.ts'
 import { isPropertyEntry, maxEntryLength, propertyEntry } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Lsn, whyFull } from '../store/port.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import { type Lsn, whyFull, type Store } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import { type Client, clientInfo } from '../services/client.ts'
 import { neededFilters, subscribeDenial } from '../publish/admission/permission-checks.ts'
-import { RemoteAckCounter } from '../services/cluster-port.ts'
-import type { BrokerParts } from './parts.ts'
+import { RemoteAckCounter, type Cluster } from '../services/cluster-port.ts'
 import { type Consuming, grantedQos } from '../destinations/consumers/consuming.ts'
+
+interface SubscribeParts {
+  readonly now: () => number
+  readonly store: Store
+  readonly cluster: Cluster
+  readonly hooks: Hooks
+  readonly observer: Observer
+  readonly limits: Limits
+  readonly sessions: Sessions
+  readonly tree: SubscriptionTree<Session>
+  readonly retained: RetainedStore
+  readonly ledger: Ledger
+  readonly events: EventLog
+  readonly gate: AckGate
+  readonly audit: ClientAudit
+  readonly hookRunner: HookRunner
+  readonly memory: MemoryGuard
+  readonly warnings: LimitWarnings
+}
 
 /** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
 const searchStride = 1000
@@ -49,10 +80,10 @@ interface SubscribeAnswer {
 
 /** Handles SUBSCRIBE and UNSUBSCRIBE, and sends the retained messages that match a new subscription. */
 export class Subscribing {
-  readonly #parts: BrokerParts
+  readonly #parts: SubscribeParts
   readonly #consuming: Consuming
 
-  constructor(parts: BrokerParts, consuming: Consuming) {
+  constructor(parts: SubscribeParts, consuming: Consuming) {
     this.#consuming = consuming
     this.#parts = parts
   }

@@ -1,16 +1,30 @@
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter } from '../mqtt/topic.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
+import type { Limits } from '../services/limits.ts'
+import type { Ledger } from '../sessions/ledger.ts'
+import type { Sessions } from '../sessions/sessions.ts'
 import type { Definition } from './definition.ts'
+import type { FullQueues } from './full-queues.ts'
 import { type Source, sourcePrefix } from './source.ts'
 import { StoredMessages } from '../services/stored/stored-messages.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { sourceKey } from './address.ts'
 import { Session } from '../sessions/session.ts'
-import type { RecoveredSession } from '../store/port.ts'
+import type { RecoveredSession, Store } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
-import type { BrokerParts } from '../broker/parts.ts'
 import type { Directory } from './remote/directory.ts'
+
+export interface HostedSourceParts {
+  readonly now: () => number
+  readonly store: Store
+  readonly limits: Limits
+  readonly sessions: Sessions
+  readonly fullQueues: FullQueues
+  readonly tree: SubscriptionTree<Session>
+  readonly ledger: Ledger
+}
 
 /** Who has defined a source. */
 export type SourceOrigin = 'configuration' | 'api' | 'client'
@@ -28,7 +42,7 @@ export interface SourceState {
 }
 
 export interface HostContext {
-  readonly parts: BrokerParts
+  readonly parts: HostedSourceParts
   readonly sources: StreamContext
   /** The bytes of all sources. */
   readonly space: Quota

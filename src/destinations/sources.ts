@@ -1,8 +1,15 @@
+import type { Host, Clock } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
+import type { TopicTable } from '../mqtt/topic.ts'
+import type { Cluster } from '../services/cluster-port.ts'
+import type { DurabilityPolicy } from '../services/durability.ts'
+import type { Limits } from '../services/limits.ts'
+import type { StoredSessions } from '../services/stored/stored-sessions.ts'
 import { AddedProperties } from './added-properties.ts'
 import { type Channel, ChannelKind } from '../services/channel.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
+import type { DeadLetters } from './dead-letters.ts'
 import { type Definition, type Definitions, queueDefaults, streamDefaults } from './definition.ts'
 import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
@@ -12,12 +19,27 @@ import { Tasks } from '../services/tasks.ts'
 import { type RecoveredSession, whyFull } from '../store/port.ts'
 import { anonymous, type Quota } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
-import type { BrokerParts } from '../broker/parts.ts'
 import { Directory } from './remote/directory.ts'
 import { type Attach, type Attached, Frame } from './remote/frames.ts'
-import { type HostContext, HostedSource, type SourceOrigin, type SourceState } from './hosted-source.ts'
+import {
+  type HostContext,
+  HostedSource,
+  type SourceOrigin,
+  type SourceState,
+  type HostedSourceParts,
+} from './hosted-source.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteSources } from './remote/remote-sources.ts'
+
+interface DestinationParts extends HostedSourceParts {
+  readonly host: Host
+  readonly clock: Clock
+  readonly cluster: Cluster
+  readonly stored: StoredSessions
+  readonly deadLetters: DeadLetters
+  readonly topics: TopicTable
+  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
+}
 
 /** Time in which all nodes learn of a new source. */
 const announceMs = 2000
@@ -32,7 +54,7 @@ export class Sources {
   /** The name of this node; empty without a cluster. */
   readonly self: string
   configured: Definitions
-  readonly #parts: BrokerParts
+  readonly #parts: DestinationParts
   readonly #context: HostContext
   readonly #channel: Channel
   readonly #remote: RemoteSources
@@ -40,7 +62,7 @@ export class Sources {
   readonly #conditionSinceMs = new Map<string, number>()
   #rotation = this.hosted.values()
 
-  constructor(parts: BrokerParts, configured: Definitions = new Map()) {
+  constructor(parts: DestinationParts, configured: Definitions = new Map()) {
     this.#parts = parts
     this.configured = configured
     const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
@@ -287,7 +309,7 @@ export function noSuchSource(address: string): MqttError {
 }
 
 /** The limit follows the free space, so sources are refused before the disk is full, whatever else is on it. */
-function spaceQuota({ sessions: { quotas }, store, limits }: BrokerParts): Quota {
+function spaceQuota({ sessions: { quotas }, store, limits }: DestinationParts): Quota {
   if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
   const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
     Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
@@ -295,7 +317,7 @@ function spaceQuota({ sessions: { quotas }, store, limits }: BrokerParts): Quota
   return quota
 }
 
-function sourceContext({ sessions, stored, topics, clock, deadLetters, limits }: BrokerParts): StreamContext {
+function sourceContext({ sessions, stored, topics, clock, deadLetters, limits }: DestinationParts): StreamContext {
   const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
   return {
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },

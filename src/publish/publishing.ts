@@ -1,34 +1,44 @@
 import type { Message } from '../mqtt/message.ts'
+import type { RetainedStore } from '../retain/retained.ts'
+import type { Limits } from '../services/limits.ts'
+import type { MemoryGuard } from '../services/memory.ts'
+import type { EventLog } from '../services/monitoring/events.ts'
+import type { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
+import type { TopicActivity } from '../services/monitoring/topic-activity.ts'
+import type { Tracing } from '../services/monitoring/trace.ts'
 import type { AddReceipt } from './receipts.ts'
 import { isTransactional } from './transactions/topic.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
-import type { Overflow, DeliveryOptions } from '../sessions/outbox-context.ts'
+import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
-import { Admission, withoutBrokerProperties } from './admission/admission.ts'
+import { Admission, withoutBrokerProperties, type AdmissionParts } from './admission/admission.ts'
 import { publishActions, publishDenial } from './admission/permission-checks.ts'
 import type { Client } from '../services/client.ts'
 import type { ForwardedMessage, Forwarded } from '../services/cluster-port.ts'
 import type { AckSender } from '../services/ack-gate.ts'
-import { type DurabilityClass, durabilityClass, type DurabilityRules } from '../services/durability.ts'
-import type { BrokerParts } from '../broker/parts.ts'
-import { whenMatched } from './slow-match.ts'
-import { PublishDelayed } from './delayed/publish-delayed.ts'
-import { PublishOnce } from './deduplication/publish-once.ts'
-import { diskFull, PublishRefusals } from './publish-refusals.ts'
+import { type DurabilityClass, durabilityClass, type DurabilityPolicy } from '../services/durability.ts'
+import { whenMatched, type SlowMatchParts } from './slow-match.ts'
+import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
+import { PublishOnce, type PublishOnceParts } from './deduplication/publish-once.ts'
+import { diskFull, PublishRefusals, type RefusalParts } from './publish-refusals.ts'
 import type { PublishSteps } from './publish-steps.ts'
-import { PublishTransactional } from './transactions/publish-transactional.ts'
+import { PublishTransactional, type TransactionalParts } from './transactions/publish-transactional.ts'
 
-/** A reload changes it in place. */
-export interface DurabilityPolicy {
-  /** Default for messages that come through no listener. */
-  readonly durability: Durability
-  readonly rules: DurabilityRules
-  readonly overflow: Overflow
+interface PublishParts
+  extends AdmissionParts, RefusalParts, SlowMatchParts, PublishOnceParts, PublishDelayedParts, TransactionalParts {
+  readonly now: () => number
+  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
+  readonly retained: RetainedStore
+  readonly events: EventLog
+  readonly tracing: Tracing
+  readonly activity: TopicActivity
+  readonly memory: MemoryGuard
+  readonly warnings: LimitWarnings
 }
 
 /**
@@ -41,7 +51,7 @@ export interface DurabilityPolicy {
 export class Publishing {
   readonly admission: Admission
   readonly refusals: PublishRefusals
-  readonly #parts: BrokerParts
+  readonly #parts: PublishParts
   /** Keeps V8 from removing the prefetch reads as dead code. */
   #prefetched = 0
   /** Publishers that are held while too much waits for the disk. */
@@ -62,7 +72,7 @@ export class Publishing {
   readonly #delayed: PublishDelayed
   readonly #transactional: PublishTransactional
 
-  constructor(parts: BrokerParts) {
+  constructor(parts: PublishParts) {
     this.#parts = parts
     this.#stores = parts.store.hasDisk
     this.#full = parts.store.full

@@ -1,13 +1,22 @@
+import type { Clock } from '../host.ts'
+import type { Pace } from '../mqtt/pace.ts'
 import { asError } from '../mqtt/reason.ts'
 import type { Topic } from '../mqtt/topic.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
 import type { Client } from '../services/client.ts'
-import type { BrokerParts } from '../broker/parts.ts'
+import type { Session } from '../sessions/session.ts'
+
+export interface SlowMatchParts {
+  readonly tree: SubscriptionTree<Session>
+  readonly pace: Pace
+  readonly clock: Clock
+}
 
 /**
  * Finds the recipients of a topic in steps, between which other clients are served. The publisher waits.
  * @param then called when the match is cached, perhaps at once; not if the connection was closed meanwhile
  */
-export function whenMatched({ tree, pace, clock }: BrokerParts, from: Client, topic: Topic, then: () => void): void {
+export function whenMatched({ tree, pace, clock }: SlowMatchParts, from: Client, topic: Topic, then: () => void): void {
   const step = tree.matchInSteps(topic)
   const isComplete = (): boolean => {
     const sinceMs = clock.now()

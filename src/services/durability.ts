@@ -1,4 +1,5 @@
 import { type CachedDurability, type Topic, type TopicFilter, topicMatches } from '../mqtt/topic.ts'
+import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'
 
 /** The classes as users name them. The store has three, which mean more with a replica: see `Durability`. */
@@ -13,6 +14,14 @@ export function storeDurability(name: DurabilityClass, hasReplica: boolean): Dur
 export function durabilityClass(durability: Durability, hasReplica: boolean): DurabilityClass {
   if (!hasReplica || durability === 'memory') return durability
   return durability === 'fsync' ? 'replicated' : 'fsync'
+}
+
+/** A reload changes it in place. */
+export interface DurabilityPolicy {
+  /** Default for messages that come through no listener. */
+  readonly durability: Durability
+  readonly rules: DurabilityRules
+  readonly overflow: Overflow
 }
 
 /** The durability of messages whose topic matches `filter`. */

@@ -1,7 +1,7 @@
 import type { Audit } from '../../access/audit.ts'
 import { Backoff } from '../../access/backoff.ts'
 import type { Chain, LogIn } from '../../access/chain.ts'
-import { type ExchangeAnswer, type ExchangeStep, Unanswered } from '../../access/hooks.ts'
+import { type ExchangeAnswer, type ExchangeStep, Unanswered, type Hooks } from '../../access/hooks.ts'
 import {
   type Credentials,
   type Denial,
@@ -11,8 +11,13 @@ import {
   sources,
 } from '../../access/identity.ts'
 import { type ScramExchange, scramMethod } from '../../access/scram.ts'
+import type { Pace } from '../../mqtt/pace.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../../mqtt/reason.ts'
+import type { ClientAudit } from '../../services/access/audit.ts'
+import type { SessionPermissions } from '../../services/access/authorization.ts'
+import type { HookRunner } from '../../services/access/hook-runner.ts'
+import type { ClientIdentities } from '../../services/access/identities.ts'
 import {
   addressOf,
   type Client,
@@ -21,8 +26,19 @@ import {
   holdWhileConnected,
   lacksLogIn,
 } from '../../services/client.ts'
-import type { BrokerParts } from '../parts.ts'
-import { clientLeft, PasswordQueue } from './password-queue.ts'
+import type { Tenants } from '../../services/tenants.ts'
+import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
+
+interface AuthenticationParts extends PasswordQueueParts {
+  readonly hooks: Hooks
+  readonly access: Access
+  readonly tenants: Tenants
+  readonly pace: Pace
+  readonly identities: ClientIdentities
+  readonly permissions: SessionPermissions
+  readonly audit: ClientAudit
+  readonly hookRunner: HookRunner
+}
 
 /** Where log-ins are checked and recorded. A reload replaces both members: read them on each use. */
 export interface Access {
@@ -83,7 +99,7 @@ const maxWaitingLogIns = 10_000
  *   AUTH after CONNACK: the same exchange once more, for the same user; then the permissions are renewed
  */
 export class ClientAuthentication {
-  readonly #parts: BrokerParts
+  readonly #parts: AuthenticationParts
   readonly #exchanges = new Map<Client, AuthExchange>()
   readonly #backoff = new Backoff()
   readonly #passwords: PasswordQueue
@@ -92,7 +108,7 @@ export class ClientAuthentication {
   #waiting = 0
   #wasRequired: boolean
 
-  constructor(parts: BrokerParts) {
+  constructor(parts: AuthenticationParts) {
     this.#parts = parts
     this.#passwords = new PasswordQueue(parts, this.#backoff)
     this.#wasRequired = this.isRequired

@@ -1,10 +1,19 @@
 import type { Backoff } from '../../access/backoff.ts'
 import type { PasswordTurn } from '../../access/identity.ts'
-import { BusyError } from '../../host.ts'
+import { BusyError, type Host, type Clock } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
-import { Timer } from '../../sessions/wheel.ts'
+import type { Limits } from '../../services/limits.ts'
+import type { Watchdog } from '../../services/watchdog.ts'
+import { Timer, type TimingWheel } from '../../sessions/wheel.ts'
 import type { Client } from '../../services/client.ts'
-import type { BrokerParts } from '../parts.ts'
+
+export interface PasswordQueueParts {
+  readonly host: Host
+  readonly clock: Clock
+  readonly limits: Limits
+  readonly watchdogs: ReadonlyMap<Client, Watchdog>
+  readonly wheel: TimingWheel
+}
 
 /** A log-in with a password. */
 export interface PasswordAttempt {
@@ -45,7 +54,7 @@ const maxUnchecked = 100_000
  * All share `limits.bytesBeforeConnectTotal`. At that limit the address with the most log-ins loses one.
  */
 export class PasswordQueue {
-  readonly #parts: Pick<BrokerParts, 'clock' | 'host' | 'limits' | 'watchdogs' | 'wheel'>
+  readonly #parts: PasswordQueueParts
   readonly #backoff: Backoff
   readonly #throttle: LogThrottle
   readonly #timer = new Timer((nowMs) => this.#review(nowMs))
@@ -62,7 +71,7 @@ export class PasswordQueue {
   #checks = 0
   #isScheduled = false
 
-  constructor(parts: BrokerParts, backoff: Backoff) {
+  constructor(parts: PasswordQueueParts, backoff: Backoff) {
     this.#parts = parts
     this.#backoff = backoff
     this.#throttle = new LogThrottle(parts.clock)

@@ -1,8 +1,23 @@
-import type { HeldMemory } from '../../services/memory.ts'
+import type { RetainedStore } from '../../retain/retained.ts'
+import type { SubscriptionTree } from '../../routing/tree.ts'
+import type { Client } from '../../services/client.ts'
+import type { HeldMemory, MemoryGuard } from '../../services/memory.ts'
+import type { Watchdog } from '../../services/watchdog.ts'
+import type { Ledger } from '../../sessions/ledger.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
 import type { BrokerCoreOptions } from '../options.ts'
-import type { BrokerParts } from '../parts.ts'
 import type { SysFigures } from './sys.ts'
-import { totalTraffic } from './traffic-rates.ts'
+import { totalTraffic, type TrafficParts } from './traffic-rates.ts'
+
+interface FigureParts extends TrafficParts {
+  readonly sessions: Sessions
+  readonly retained: RetainedStore
+  readonly tree: SubscriptionTree<Session>
+  readonly watchdogs: ReadonlyMap<Client, Watchdog>
+  readonly ledger: Ledger
+  readonly memory: MemoryGuard
+}
 
 // Estimated memory use.
 const bytesOfSession = 1000
@@ -14,7 +29,7 @@ export function heldMemory({
   retained,
   tree,
   watchdogs,
-}: Pick<BrokerParts, 'sessions' | 'retained' | 'tree' | 'watchdogs'>): HeldMemory {
+}: Pick<FigureParts, 'sessions' | 'retained' | 'tree' | 'watchdogs'>): HeldMemory {
   let unsentBytes = 0
   let unreadBytes = 0
   for (const client of watchdogs.keys()) {
@@ -32,7 +47,7 @@ export function heldMemory({
 
 /** Counts and sizes for `$SYS` and metrics. */
 export function readFigures(
-  parts: BrokerParts,
+  parts: FigureParts,
   options: BrokerCoreOptions,
 ): Omit<SysFigures, 'uptimeSeconds' | 'logInsDenied'> {
   const { sessions, ledger, retained, tree, memory } = parts

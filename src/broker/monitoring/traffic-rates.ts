@@ -1,5 +1,11 @@
-import { Traffic } from '../../mqtt/output.ts'
-import type { BrokerParts } from '../parts.ts'
+import { Traffic, type OutputTurn } from '../../mqtt/output.ts'
+import type { Tenants } from '../../services/tenants.ts'
+
+export interface TrafficParts {
+  readonly now: () => number
+  readonly turn: OutputTurn
+  readonly tenants: Tenants
+}
 
 /** Per second. */
 export interface TrafficPerSecond {
@@ -19,11 +25,11 @@ const samples = 12
 
 /** The traffic of the last minute. */
 export class TrafficRates {
-  readonly #parts: Pick<BrokerParts, 'now' | 'turn' | 'tenants'>
+  readonly #parts: TrafficParts
   /** Totals at earlier times, oldest first. */
   readonly #samples: TrafficTotals[]
 
-  constructor(parts: Pick<BrokerParts, 'now' | 'turn' | 'tenants'>) {
+  constructor(parts: TrafficParts) {
     this.#parts = parts
     this.#samples = [this.totals()]
   }
@@ -45,7 +51,7 @@ export class TrafficRates {
 }
 
 /** Since the start of the node. Clients of a tenant count in its own `Traffic`. */
-export function totalTraffic({ turn, tenants }: Pick<BrokerParts, 'turn' | 'tenants'>): Traffic {
+export function totalTraffic({ turn, tenants }: Pick<TrafficParts, 'turn' | 'tenants'>): Traffic {
   const total = new Traffic()
   total.add(turn.traffic)
   tenants.addTraffic(total)

@@ -1,6 +1,11 @@
+import type { Clock } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { QoS } from '../../mqtt/topic.ts'
+import type { AckGate } from '../../services/ack-gate.ts'
+import type { LimitWarnings } from '../../services/monitoring/limit-warnings.ts'
+import type { Ledger } from '../../sessions/ledger.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { packetIdCount, packetIdOf } from '../../sessions/ring.ts'
@@ -8,9 +13,16 @@ import type { Session } from '../../sessions/session.ts'
 import type { Outbox } from '../../sessions/outbox.ts'
 import type { Client } from '../../services/client.ts'
 import { RemoteAckCounter } from '../../services/cluster-port.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
 import { Deliveries } from './deliveries.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+
+export interface ClientFeedParts {
+  readonly clock: Clock
+  readonly sessions: Sessions
+  readonly ledger: Ledger
+  readonly gate: AckGate
+  readonly warnings: LimitWarnings
+}
 
 /** How the messages of one subscription are sent. */
 export class ClientTarget implements FeedTarget, DeliveryOptions {
@@ -59,13 +71,13 @@ export class ClientFeeds {
   readonly #client: Client
   readonly #session: Session
   readonly #outbox: Outbox
-  readonly #parts: BrokerParts
+  readonly #parts: ClientFeedParts
   readonly #unsettled = new Deliveries()
   /** A feed has found that nothing can be sent, and waits for `wake`. */
   #isAwaited = false
   #isClosing = false
 
-  constructor(client: Client, parts: BrokerParts) {
+  constructor(client: Client, parts: ClientFeedParts) {
     this.#client = client
     this.#session = client.session!
     this.#outbox = this.#session.openOutbox()

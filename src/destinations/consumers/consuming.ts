@@ -1,27 +1,31 @@
 import { type MqttError, Reason } from '../../mqtt/reason.ts'
 import { parseFilter, type QoS } from '../../mqtt/topic.ts'
+import type { Limits } from '../../services/limits.ts'
 import { parseSourceFilter } from '../address.ts'
 import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Client } from '../../services/client.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
-import { ClientFeeds, ClientTarget } from './client-feeds.ts'
+import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { Feed } from './feed.ts'
-import { type ReplayResult, SessionReplay } from './replay.ts'
+import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
 import type { Sources } from '../sources.ts'
+
+interface ConsumerParts extends ClientFeedParts, SessionReplayParts {
+  readonly limits: Limits
+}
 
 /** JSON has no Infinity. */
 const maxKeepSeconds = 0xffff_ffff
 
 /** Connects the subscriptions of clients to queues and streams. */
 export class Consuming {
-  readonly #parts: BrokerParts
+  readonly #parts: ConsumerParts
   readonly #sources: Sources
   readonly #clients = new Map<Client, ClientFeeds>()
   readonly #replays = new Set<SessionReplay>()
 
-  constructor(parts: BrokerParts, sources: Sources) {
+  constructor(parts: ConsumerParts, sources: Sources) {
     this.#parts = parts
     this.#sources = sources
   }

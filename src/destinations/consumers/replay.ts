@@ -1,8 +1,19 @@
 import { Message } from '../../mqtt/message.ts'
+import type { SubscriptionTree } from '../../routing/tree.ts'
+import type { Ledger } from '../../sessions/ledger.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
+import type { Store } from '../../store/port.ts'
 import { Outcome } from '../consumer.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
 import type { Feed, FeedTarget } from './feed.ts'
+
+export interface SessionReplayParts {
+  readonly now: () => number
+  readonly store: Store
+  readonly sessions: Sessions
+  readonly tree: SubscriptionTree<Session>
+  readonly ledger: Ledger
+}
 
 export interface ReplayResult {
   /** Messages that were sent or queued. */
@@ -17,7 +28,7 @@ const stallMs = 30_000
 /** Delivers messages of a stream to the ordinary subscriptions of a session, as fast as its queue takes them. */
 export class SessionReplay implements FeedTarget {
   readonly #session: Session
-  readonly #parts: BrokerParts
+  readonly #parts: SessionReplayParts
   readonly #feed: Feed
   readonly #done: (result: ReplayResult) => void
   #messages = 0
@@ -26,7 +37,7 @@ export class SessionReplay implements FeedTarget {
 
   constructor(
     session: Session,
-    parts: BrokerParts,
+    parts: SessionReplayParts,
     feedTo: (target: FeedTarget) => Feed,
     done: (result: ReplayResult) => void,
   ) {

@@ -1,18 +1,31 @@
-import { Unanswered } from '../../access/hooks.ts'
+import { Unanswered, type Hooks } from '../../access/hooks.ts'
+import type { FullQueues } from '../../destinations/full-queues.ts'
 import { Message } from '../../mqtt/message.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
-import type { Topic } from '../../mqtt/topic.ts'
+import type { Topic, TopicTable } from '../../mqtt/topic.ts'
 import { withoutUserProperties } from '../../mqtt/user-properties.ts'
 import { deadLetterProperties } from '../../destinations/dead-letters.ts'
-import { withTopic } from '../delayed/delayed.ts'
+import type { SubscriptionTree } from '../../routing/tree.ts'
+import type { Cluster } from '../../services/cluster-port.ts'
+import type { Session } from '../../sessions/session.ts'
+import { withTopic, type DelayedMessages } from '../delayed/delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
-import { type Durability, whyFull } from '../../store/port.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
+import { type Durability, whyFull, type Store } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
 import { type Address, invalidTopic, isForSource, storedAddress } from './address.ts'
 import { addressFor, type Origin, origins } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
-import { type MessagePublisher, Publishers } from './publishers.ts'
+import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
+
+export interface AdmissionParts extends PublisherParts {
+  readonly store: Store
+  readonly cluster: Cluster
+  readonly hooks: Hooks
+  readonly delayed: DelayedMessages
+  readonly fullQueues: FullQueues
+  readonly tree: SubscriptionTree<Session>
+  readonly topics: TopicTable
+}
 
 /** The last two steps, which `Publishing` implements. */
 export interface Router {
@@ -41,11 +54,11 @@ export class Admission {
   readonly publishers: Publishers
   /** Whether the cluster has a queue or stream with this address, or will have it. */
   hasSource: (address: string) => boolean = () => false
-  readonly #parts: BrokerParts
+  readonly #parts: AdmissionParts
   readonly #router: Router
   readonly #refusals: PublishRefusals
 
-  constructor(parts: BrokerParts, router: Router, refusals: PublishRefusals) {
+  constructor(parts: AdmissionParts, router: Router, refusals: PublishRefusals) {
     this.#parts = parts
     this.#router = router
     this.#refusals = refusals

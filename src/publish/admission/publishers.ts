@@ -1,13 +1,23 @@
 import type { ClientInfo, HookResult } from '../../access/hooks.ts'
 import { ClientPermissions, type Holder } from '../../access/permissions.ts'
 import type { Topic } from '../../mqtt/topic.ts'
+import type { SessionPermissions } from '../../services/access/authorization.ts'
+import type { HookRunner } from '../../services/access/hook-runner.ts'
+import type { ClientIdentities } from '../../services/access/identities.ts'
 import type { StoredPublisher } from '../../services/stored/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Client, clientInfo } from '../../services/client.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
 import type { Permitted } from './permission-checks.ts'
+
+export interface PublisherParts {
+  readonly sessions: Sessions
+  readonly permissions: SessionPermissions
+  readonly identities: ClientIdentities
+  readonly hookRunner: HookRunner
+}
 
 /** The client that a message is published for. Its `rights` are always the current ones. */
 export interface MessagePublisher extends Permitted {
@@ -16,8 +26,6 @@ export interface MessagePublisher extends Permitted {
   /** Calls a hook. `then` is not called if a client that waits for the answer disconnects. */
   ask<T>(hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void
 }
-
-type PublisherParts = Pick<BrokerParts, 'sessions' | 'permissions' | 'identities' | 'hookRunner'>
 
 /** Finds the permissions of a publisher, whether it is connected, offline, or known only from a stored message. */
 export class Publishers {

@@ -1,20 +1,40 @@
+import type { Clock } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
+import type { TopicTable } from '../../mqtt/topic.ts'
+import type { ClientIdentities } from '../../services/access/identities.ts'
+import type { Limits } from '../../services/limits.ts'
+import type { Observer } from '../../services/observer.ts'
+import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
+import type { TimingWheel } from '../../sessions/wheel.ts'
 import { Deduplication } from './deduplication.ts'
 import type { AddReceipt } from '../receipts.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type Lsn, whyFull } from '../../store/port.ts'
+import { type Lsn, whyFull, type Store } from '../../store/port.ts'
 import type { Client } from '../../services/client.ts'
-import { RemoteAckCounter } from '../../services/cluster-port.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
+import { RemoteAckCounter, type Cluster } from '../../services/cluster-port.ts'
 import type { PublishSteps } from '../publish-steps.ts'
+
+export interface PublishOnceParts {
+  readonly clock: Clock
+  readonly store: Store
+  readonly cluster: Cluster
+  readonly observer: Observer
+  readonly limits: Limits
+  readonly sessions: Sessions
+  readonly stored: StoredSessions
+  readonly topics: TopicTable
+  readonly wheel: TimingWheel
+  readonly identities: ClientIdentities
+}
 
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`. */
 export class PublishOnce {
   readonly deduplication: Deduplication
-  readonly #parts: BrokerParts
+  readonly #parts: PublishOnceParts
   readonly #steps: PublishSteps
 
-  constructor(parts: BrokerParts, steps: PublishSteps) {
+  constructor(parts: PublishOnceParts, steps: PublishSteps) {
     this.#parts = parts
     this.#steps = steps
     this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })

@@ -1,22 +1,28 @@
 import type { Message } from '../../mqtt/message.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
+import type { DurabilityPolicy } from '../../services/durability.ts'
 import type { DueMessage } from './delayed-schedule.ts'
 import type { AddReceipt } from '../receipts.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Address } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import type { Client } from '../../services/client.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-steps.ts'
+import type { DelayedMessages } from './delayed.ts'
+
+export interface PublishDelayedParts {
+  readonly delayed: DelayedMessages
+  readonly durabilityPolicy: DurabilityPolicy
+}
 
 /** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC`, and publishes their messages when they are due. */
 export class PublishDelayed {
-  readonly #parts: BrokerParts
+  readonly #parts: PublishDelayedParts
   readonly #steps: PublishSteps
   readonly #once: PublishOnce
 
-  constructor(parts: BrokerParts, steps: PublishSteps, once: PublishOnce) {
+  constructor(parts: PublishDelayedParts, steps: PublishSteps, once: PublishOnce) {
     this.#parts = parts
     this.#steps = steps
     this.#once = once

@@ -1,6 +1,15 @@
+import type { Clock } from '../../host.ts'
 import { Message } from '../../mqtt/message.ts'
 import { decodeMessageProperties } from '../../mqtt/message-properties.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
+import type { TopicTable } from '../../mqtt/topic.ts'
+import type { Cluster } from '../../services/cluster-port.ts'
+import type { Limits } from '../../services/limits.ts'
+import type { Observer } from '../../services/observer.ts'
+import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
+import type { Tenants } from '../../services/tenants.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
+import type { TimingWheel } from '../../sessions/wheel.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import type { AddReceipt } from '../receipts.ts'
 import { ClusterTransactions } from './cluster-transactions.ts'
@@ -8,13 +17,26 @@ import { LocalTransactions } from './local-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { parseTransactional } from './topic.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
-import type { Lsn } from '../../store/port.ts'
+import type { Lsn, Store } from '../../store/port.ts'
 import { type Address, isTransactionId } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import { type Client, holdWhileConnected } from '../../services/client.ts'
-import type { BrokerParts } from '../../broker/parts.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-steps.ts'
+
+export interface TransactionalParts {
+  readonly clock: Clock
+  readonly store: Store
+  readonly cluster: Cluster
+  readonly observer: Observer
+  readonly limits: Limits
+  readonly sessions: Sessions
+  readonly stored: StoredSessions
+  readonly topics: TopicTable
+  readonly tenants: Tenants
+  readonly wheel: TimingWheel
+  readonly gate: AckGate
+}
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
@@ -72,13 +94,13 @@ const decisions = new Map<string, number>([
 
 /** Handles PUBLISH packets for `$tx/ID/…`. A client is not read while it waits for a decision or for another node. */
 export class PublishTransactional {
-  readonly #parts: BrokerParts
+  readonly #parts: TransactionalParts
   readonly #steps: PublishSteps
   readonly #once: PublishOnce
   readonly #local: LocalTransactions
   readonly #cluster: ClusterTransactions
 
-  constructor(parts: BrokerParts, steps: PublishSteps, once: PublishOnce) {
+  constructor(parts: TransactionalParts, steps: PublishSteps, once: PublishOnce) {
     const { cluster, store } = parts
     this.#parts = parts
     this.#steps = steps
