@@ -33,7 +33,7 @@ export interface PeerCertificate {
 }
 
 /** One peer's byte stream, as the core uses it. */
-export interface Stream {
+export interface ByteStream {
   /** Address and port of the peer, for logs and permissions. */
   readonly remote: string
   /** tcp, tls, ws or wss. */
@@ -76,7 +76,7 @@ export interface Net {
    */
   dial(
     address: string,
-    opened: (stream: Stream, node: string) => StreamEvents,
+    opened: (stream: ByteStream, node: string) => StreamEvents,
     failed: (fault: Error & { readonly code?: string }) => void,
   ): void
 }

@@ -208,12 +208,12 @@ class BrokerNode implements RunningNode {
       limits,
       maxSockets: maxSockets(),
     }))
-    const tracing = parts.tracing?.tracing
+    const telemetry = parts.tracing?.tracing
     const policySet = policySetOf(config, hooks)
     this.#accessInUse = accessInUse(config, policySet.policies)
     const broker = (this.broker = new Broker({
-      ...{ host, limits, hooks, version, heapBytes, tracing },
-      observer: tracing?.observe(observer) ?? observer,
+      ...{ host, limits, hooks, version, heapBytes, telemetry },
+      observer: telemetry?.observe(observer) ?? observer,
       ...{ store: parts.store, topics: parts.topics, entryPages: parts.entryPages },
       durabilityPolicy: durabilityPolicyOf(config),
       rates: config.rates,

@@ -39,7 +39,7 @@ export class AddressRange {
 
   /**
    * Lists call it for each client, so most IPv4 addresses are only compared as texts.
-   * @param remote an address followed by a colon and a port, as `Stream.remote`
+   * @param remote an address followed by a colon and a port, as `ByteStream.remote`
    */
   has(remote: string): boolean {
     const isMapped = remote.charCodeAt(0) === colon && hasTextAt(remote, mappedPrefix, 0) && remote.includes('.')

@@ -79,7 +79,7 @@ export class Denied extends MqttError {
 }
 
 /** The hook did not answer in time. The request is denied, but does not count as a failed attempt. */
-export class Unanswered extends Denied {
+export class HookTimeoutError extends Denied {
   constructor() {
     super(Reason.notAuthorized, 'the hook did not answer in time')
   }
@@ -116,7 +116,7 @@ export function ask<T>(
     cancelTimeout()
     then(result)
   }
-  const cancelTimeout = delay(() => settle({ denied: new Unanswered() }))
+  const cancelTimeout = delay(() => settle({ denied: new HookTimeoutError() }))
   Promise.resolve(answer).then(
     (value) => settle(resultOf(value)),
     (fault: unknown) => settle({ denied: denial(fault) }),

@@ -1,5 +1,5 @@
 import type { Identity } from '../access/identity.ts'
-import type { Stream } from '../host.ts'
+import type { ByteStream } from '../host.ts'
 import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
 import type { ConnectionEvents } from '../mqtt/connection-events.ts'
 import { LogThrottle } from '../mqtt/log-throttle.ts'
@@ -37,11 +37,11 @@ import { readFigures } from './monitoring/figures.ts'
 import type { BrokerCoreOptions } from './options.ts'
 import { OrphanedNodeQueues } from './orphaned-queues.ts'
 import { type BrokerParts, createParts } from './parts.ts'
-import { Publishing } from '../publish/publishing.ts'
+import { PublishHandler } from '../publish/publish-handler.ts'
 import { noRates } from '../services/rates.ts'
-import { Consuming } from '../destinations/consumers/consuming.ts'
+import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { Sources } from '../destinations/sources.ts'
-import { Subscribing } from './subscribing.ts'
+import { SubscribeHandler } from './subscribe-handler.ts'
 import { type SysFigures, SysTopics } from './monitoring/sys.ts'
 import { tenantFigures, type TenantReport } from './monitoring/tenant-figures.ts'
 import type { Tenants } from '../services/tenants.ts'
@@ -72,8 +72,8 @@ export interface BrokerSettings extends Pick<
  * Handles the events of all connections. Each event runs to completion; everything outside comes by the constructor.
  *
  *   CONNECT      connect.ts, authentication.ts
- *   SUBSCRIBE    subscribing.ts
- *   PUBLISH ─▶ allowed? ─▶ tree.match ─▶ session.deliver … ─▶ store ─▶ acknowledgement, once on disk     publishing.ts, ack-gate.ts
+ *   SUBSCRIBE    subscribe-handler.ts
+ *   PUBLISH ─▶ allowed? ─▶ tree.match ─▶ session.deliver … ─▶ store ─▶ acknowledgement, once on disk     publish-handler.ts, ack-gate.ts
  */
 export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly parts: BrokerParts
@@ -86,19 +86,19 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly rates: TrafficRates
   /** Queues and streams, and their consumers. */
   readonly sources: Sources
-  readonly consuming: Consuming
+  readonly consuming: ConsumerRegistry
   readonly admission: Admission
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
   readonly #authentication: ClientAuthentication
   readonly #handshake: ConnectHandshake
-  readonly #publishing: Publishing
-  readonly #subscribing: Subscribing
+  readonly #publishing: PublishHandler
+  readonly #subscribing: SubscribeHandler
   readonly #wills: Wills
   readonly #sys: SysTopics
   readonly #orphanedQueues = new OrphanedNodeQueues()
-  readonly #tracing: Tracing
+  readonly #packetTrace: Tracing
   readonly #options: BrokerCoreOptions
   readonly #stopTicking: () => void
   readonly #startedMs: number
@@ -116,26 +116,26 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.retained = parts.retained
     this.tenants = parts.tenants
     this.ledger = parts.ledger
-    this.#tracing = parts.tracing
+    this.#packetTrace = parts.packetTrace
     this.rates = new TrafficRates(parts)
     this.#context = {
-      events: options.tracing?.around(this) ?? this,
-      createSender: options.tracing?.createSender,
+      events: options.telemetry?.around(this) ?? this,
+      createSender: options.telemetry?.createSender,
       decoder: new PacketDecoder(limits),
       wrongProtocolLog: new LogThrottle(clock),
       limits: options.limits,
       ...{ topics, turn, pace, clock, log: parts.host.log },
     }
     const authentication = (this.#authentication = new ClientAuthentication(parts))
-    const publishing = (this.#publishing = new Publishing(parts))
+    const publishing = (this.#publishing = new PublishHandler(parts))
     const admission = (this.admission = publishing.admission)
     parts.deadLetters.publish = (message) => void admission.submit('dead-letter', message)
     parts.deadLetters.policy = options.deadLetters
     const wills = (this.#wills = new Wills(parts, publishing))
     const sources = (this.sources = new Sources(parts, options.sources))
     admission.hasSource = (address) => sources.configured.has(address) || sources.directory.nodesOf(address).length > 0
-    const consuming = (this.consuming = new Consuming(parts, this.sources))
-    this.#subscribing = new Subscribing(parts, consuming)
+    const consuming = (this.consuming = new ConsumerRegistry(parts, this.sources))
+    this.#subscribing = new SubscribeHandler(parts, consuming)
     this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
@@ -152,13 +152,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   #reportLosses(): void {
-    const { ledger, warnings, events, deadLetters, tracing } = this.parts
+    const { ledger, warnings, events, deadLetters, packetTrace } = this.parts
     ledger.listener = (loss, clientId, message) => {
       if (loss === 'queue-full') warnings.queueFull(clientId, message)
       if (loss === 'retained-full') warnings.notRetained(message!)
       events.lost(loss, clientId, message)
       deadLetters.lost(loss, clientId, message)
-      if (tracing.active) tracing.lost(loss, clientId, message)
+      if (packetTrace.active) packetTrace.lost(loss, clientId, message)
     }
   }
 
@@ -169,7 +169,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       canRouteWills: () => cluster.ready,
       sessionEnded: (session) => this.#ended(session),
       redeliver: (message, options, filter, from) => this.#publishing.redeliver(message, options, filter, from),
-      deliverRetained: (session, message, delivery) => this.#tracing.deliverRetained(session, message, delivery),
+      deliverRetained: (session, message, delivery) => this.#packetTrace.deliverRetained(session, message, delivery),
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
       computeRights: (session, before) =>
@@ -246,7 +246,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
    * @param durability of messages that no rule covers
    * @param allowAnonymous clients without credentials need not log in
    */
-  accept(stream: Stream, durability?: Durability, allowAnonymous = false): Client {
+  accept(stream: ByteStream, durability?: Durability, allowAnonymous = false): Client {
     const { durabilityPolicy, watchdogs, wheel, limits } = this.parts
     const connection = new Connection<Session>(stream, this.#context)
     connection.durability = durability ?? durabilityPolicy.durability
@@ -263,7 +263,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   connect(from: Client, packet: ConnectPacket): void {
     if (this.parts.memory.refusesNew) return this.parts.memory.refuse(from)
     from.connectNumber = ++this.#connects
-    if (this.#tracing.active) this.#tracing.connect(from, packet)
+    if (this.#packetTrace.active) this.#packetTrace.connect(from, packet)
     this.#handshake.connect(from, packet)
   }
 
@@ -272,12 +272,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   subscribe(from: Client, packet: SubscribePacket): void {
-    if (this.#tracing.active) this.#tracing.subscribe(from, packet)
+    if (this.#packetTrace.active) this.#packetTrace.subscribe(from, packet)
     this.#subscribing.subscribe(from, packet)
   }
 
   unsubscribe(from: Client, packet: UnsubscribePacket): void {
-    if (this.#tracing.active) this.#tracing.unsubscribe(from, packet)
+    if (this.#packetTrace.active) this.#packetTrace.unsubscribe(from, packet)
     this.#subscribing.unsubscribe(from, packet)
   }
 
@@ -290,13 +290,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   puback(from: Client, packetId: number, reason: number): void {
-    if (this.#tracing.active) this.#tracing.acknowledged(from, 'PUBACK', packetId, reason)
+    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
     if (this.consuming.feedsOf(from)?.puback(packetId, reason) === true) return
     from.session!.puback(packetId, reason)
   }
 
   pubrec(from: Client, packetId: number, reason: number): void {
-    if (this.#tracing.active) this.#tracing.acknowledged(from, 'PUBREC', packetId, reason)
+    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBREC', packetId, reason)
     if (this.consuming.feedsOf(from)?.pubrec(packetId, reason) === true) return
     // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
     const lsn = from.session!.pubrec(packetId, reason)
@@ -314,7 +314,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   pubcomp(from: Client, packetId: number): void {
-    if (this.#tracing.active) this.#tracing.acknowledged(from, 'PUBCOMP', packetId, 0)
+    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
     from.session!.pubcomp(packetId)
     this.consuming.feedsOf(from)?.wake()
   }
@@ -349,7 +349,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.consuming.closed(from)
     if (fault instanceof MqttError) this.ledger.refusal(fault.reason)
     const session = from.session
-    if (this.#tracing.active) this.#tracing.closed(from, fault?.message ?? 'disconnected')
+    if (this.#packetTrace.active) this.#packetTrace.closed(from, fault?.message ?? 'disconnected')
     if (session === undefined) events.refused(from, fault)
     if (session?.connection !== from) return
     this.sessions.detach(session, fault !== undefined)
@@ -440,7 +440,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     if (sinceMs > 10 * wheel.resolutionMs) return
     permissions.tick()
     events.tick()
-    this.#tracing.tick(nowMs)
+    this.#packetTrace.tick(nowMs)
     this.rates.tick(nowMs)
     this.parts.activity.tick(nowMs)
     wheel.advance(nowMs)

@@ -41,7 +41,7 @@ export interface BrokerCoreOptions {
   /** The queues and streams of the configuration. */
   readonly sources?: Definitions | undefined
   /** Default: messages are not traced. */
-  readonly tracing?: SpanTracing | undefined
+  readonly telemetry?: SpanTracing | undefined
   readonly version: string
   /** Default: memory is not limited. */
   readonly memory?: { readonly gauge: MemoryGauge; readonly limitBytes: number } | undefined

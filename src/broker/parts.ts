@@ -67,7 +67,7 @@ export interface BrokerParts {
   readonly tenants: Tenants
   readonly ledger: Ledger
   readonly events: EventLog
-  readonly tracing: Tracing
+  readonly packetTrace: Tracing
   readonly activity: TopicActivity
   /** One for each open connection, before CONNECT and after. */
   readonly watchdogs: Map<Client, Watchdog>
@@ -176,7 +176,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     ledger,
     events,
     activity: new TopicActivity(),
-    tracing: new Tracing({ clock, store }),
+    packetTrace: new Tracing({ clock, store }),
     watchdogs,
     wheel,
     turn,

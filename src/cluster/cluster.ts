@@ -7,7 +7,7 @@ import {
   RemoteAckCounter,
 } from '../services/cluster-port.ts'
 import { isRouted } from '../broker/session-tree.ts'
-import type { Stream, StreamEvents } from '../host.ts'
+import type { ByteStream, StreamEvents } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter } from '../mqtt/topic.ts'
@@ -149,7 +149,7 @@ export class ClusterNode implements Cluster {
   }
 
   /** Takes a stream that a peer has opened. Its certificate has proven that it is `node`. */
-  accept(stream: Stream, node: NodeId): StreamEvents {
+  accept(stream: ByteStream, node: NodeId): StreamEvents {
     return this.links.accept(stream, node)
   }
 

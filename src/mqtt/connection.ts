@@ -1,5 +1,5 @@
 import type { IConnackPacket, Packet } from 'mqtt-packet'
-import type { Bytes, Clock, Log, Stream, StreamEvents } from '../host.ts'
+import type { Bytes, Clock, Log, ByteStream, StreamEvents } from '../host.ts'
 import type { Allowance } from './allowance.ts'
 import { sameBytes, varintLength } from './bytes.ts'
 import type { ConnectionEvents } from './connection-events.ts'
@@ -96,7 +96,7 @@ export class Connection<S> implements StreamEvents {
   /** Those of `heldAcks` that wait for a sync of the disk. */
   heldSyncs = 0
   readonly #context: ConnectionContext<S>
-  readonly #stream: Stream
+  readonly #stream: ByteStream
   /** Exists only while received data is kept, or a chunk with several packets is handled. */
   #frames: FrameDecoder | undefined = undefined
   readonly #limits: ConnectionContext<S>['limits']
@@ -114,7 +114,7 @@ export class Connection<S> implements StreamEvents {
   #lastTopicBytes: Uint8Array = noBytes
   #topicAliases: (Topic | undefined)[] | undefined = undefined
 
-  constructor(stream: Stream, context: ConnectionContext<S>) {
+  constructor(stream: ByteStream, context: ConnectionContext<S>) {
     this.#context = context
     this.#limits = context.limits
     this.#stream = stream
@@ -135,7 +135,7 @@ export class Connection<S> implements StreamEvents {
   }
 
   /** What is known about the client before CONNECT. */
-  get peer(): Pick<Stream, 'remote' | 'protocol' | 'certificate'> {
+  get peer(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate'> {
     return this.#stream
   }
 

@@ -1,4 +1,4 @@
-import type { Stream } from '../host.ts'
+import type { ByteStream } from '../host.ts'
 import { copyInto, RepeatedCopy, varintLength, writeVarint } from './bytes.ts'
 import type { Message } from './message.ts'
 import { assert } from './reason.ts'
@@ -135,7 +135,7 @@ export class Output {
   listener: { drained(): void } | undefined = undefined
   /** Counters of the broker, or of the client's tenant. */
   traffic: Traffic
-  readonly #stream: Stream
+  readonly #stream: ByteStream
   readonly #turn: OutputTurn
   readonly #limitBytes: number
   /** Most clients never need them. */
@@ -149,7 +149,7 @@ export class Output {
   #closed = false
 
   /** @param limitBytes data that may wait for the socket before the client counts as congested */
-  constructor(stream: Stream, turn: OutputTurn, limitBytes = 0) {
+  constructor(stream: ByteStream, turn: OutputTurn, limitBytes = 0) {
     this.#limitBytes = limitBytes
     this.#stream = stream
     this.#turn = turn

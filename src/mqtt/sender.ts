@@ -1,5 +1,5 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import type { Clock, Stream } from '../host.ts'
+import type { Clock, ByteStream } from '../host.ts'
 import { varintLength } from './bytes.ts'
 import type { Message } from './message.ts'
 import { Output, type OutputTurn } from './output.ts'
@@ -26,7 +26,7 @@ export class PacketSender extends Output {
   #aliases: Map<Topic, number> | undefined = undefined
   #aliasMaximum = 0
 
-  constructor(stream: Stream, turn: OutputTurn, limitBytes: number, clock: Clock) {
+  constructor(stream: ByteStream, turn: OutputTurn, limitBytes: number, clock: Clock) {
     super(stream, turn, limitBytes)
     this.#clock = clock
   }

@@ -2,7 +2,7 @@ import type { Broker } from '../broker/broker.ts'
 import type { Config } from '../config/config.ts'
 import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
-import type { Host, Stream, StreamEvents } from '../host.ts'
+import type { Host, ByteStream, StreamEvents } from '../host.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
 import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../platform/net/listen-options.ts'
 import { openListener } from '../platform/net/listener.ts'
@@ -32,7 +32,7 @@ export class ClientListeners {
   readonly #endedSockets: EndedSockets
   readonly #threads: IoThreads
   readonly #servers: ClientListener[] = []
-  readonly #streams = new Set<Stream>()
+  readonly #streams = new Set<ByteStream>()
   /** Callers of `empty` that still wait. */
   readonly #whenEmpty = new Set<() => void>()
 
@@ -89,12 +89,12 @@ export class ClientListeners {
     return { server, settings }
   }
 
-  #accept(stream: Stream, { durability, allowAnonymous }: Listener): StreamEvents {
+  #accept(stream: ByteStream, { durability, allowAnonymous }: Listener): StreamEvents {
     this.#streams.add(stream)
     return this.#options.broker.accept(stream, durability, allowAnonymous)
   }
 
-  readonly #ended = (stream: Stream): void => {
+  readonly #ended = (stream: ByteStream): void => {
     this.#streams.delete(stream)
     if (this.#streams.size === 0) for (const end of this.#whenEmpty) end()
   }

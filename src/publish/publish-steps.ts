@@ -7,7 +7,7 @@ import type { Client } from '../services/client.ts'
 import type { RemoteAckCounter } from '../services/cluster-port.ts'
 import type { PublishRefusals } from './publish-refusals.ts'
 
-/** The steps of `Publishing` that delayed, deduplicated and transactional messages use. */
+/** The steps of `PublishHandler` that delayed, deduplicated and transactional messages use. */
 export interface PublishSteps {
   readonly refusals: PublishRefusals
   readonly admission: Admission

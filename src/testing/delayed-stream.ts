@@ -1,4 +1,4 @@
-import type { Bytes, Clock, PeerCertificate, Stream } from '../host.ts'
+import type { Bytes, Clock, PeerCertificate, ByteStream } from '../host.ts'
 import { FrameDecoder } from '../mqtt/frame-decoder.ts'
 
 /** What happens to packets that the broker sends. */
@@ -13,11 +13,11 @@ export interface Delays {
 const ackTypes = new Set([4, 5, 7, 9, 11])
 
 /** A client's stream that loses and delays packets of the broker. */
-export class DelayedStream implements Stream {
+export class DelayedStream implements ByteStream {
   readonly remote: string
   readonly protocol: string
   readonly openedMs: number | undefined
-  readonly #stream: Stream
+  readonly #stream: ByteStream
   readonly #clock: Clock
   readonly #delays: Delays
   readonly #frames: FrameDecoder
@@ -29,7 +29,7 @@ export class DelayedStream implements Stream {
   readonly #lost = new Set<number>()
   #destroyed = false
 
-  constructor(stream: Stream, clock: Clock, delays: Delays) {
+  constructor(stream: ByteStream, clock: Clock, delays: Delays) {
     this.remote = stream.remote
     this.protocol = stream.protocol ?? 'tcp'
     this.openedMs = stream.openedMs

@@ -1,7 +1,7 @@
 import { Broker } from '../broker/broker.ts'
 import type { Client } from '../services/client.ts'
 import type { BrokerCoreOptions } from '../broker/options.ts'
-import type { Stream } from '../host.ts'
+import type { ByteStream } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../mqtt/packets.ts'
 import { connectReasons, MqttError, publishReasons, type Reason, subscribeReasons } from '../mqtt/reason.ts'
@@ -65,7 +65,7 @@ export class FaultyBroker extends Broker {
     this.#faults = faults
   }
 
-  override accept(stream: Stream, durability?: Durability, allowAnonymous?: boolean): Client {
+  override accept(stream: ByteStream, durability?: Durability, allowAnonymous?: boolean): Client {
     const delayed = new DelayedStream(stream, this.parts.clock, this.#faults)
     const client = super.accept(delayed, durability, allowAnonymous)
     this.#streams.set(client, delayed)

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import type { Broker } from '../../src/broker/broker.ts'
 import { defaultLimits } from '../../src/services/limits.ts'
 import { defaultStore } from '../../src/config/store.ts'
-import type { Stream } from '../../src/host.ts'
+import type { ByteStream } from '../../src/host.ts'
 import { Condition } from '../support/condition.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
@@ -112,7 +112,7 @@ function heldBytes(): number {
 }
 
 /** A client without a socket. It discards its messages after checking that their numbers are consecutive. */
-class Client implements Stream {
+class Client implements ByteStream {
   readonly remote = '192.0.2.1:1'
   reads = true
   wrong = 0

@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import type { Stream } from '../../src/host.ts'
+import type { ByteStream } from '../../src/host.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { receiveTexts, join, publishEach } from '../standard/kit.ts'
 import type { Version } from '../standard/wire.ts'
@@ -29,7 +29,7 @@ export async function connectNormalClients(broker: TestBroker, version: Version 
 }
 
 /** A client without a socket, for tests with many connections. It records what it receives. */
-export class Peer implements Stream {
+export class Peer implements ByteStream {
   readonly remote = 'a peer without a socket'
   readonly #sent: Uint8Array[] = []
   /** The broker has ended the connection. */

@@ -2,7 +2,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import mqttPacket from 'mqtt-packet'
 import { expect, test } from 'vitest'
-import type { Stream } from '../../src/host.ts'
+import type { ByteStream } from '../../src/host.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
 
@@ -20,7 +20,7 @@ function heldBytes(): number {
 }
 
 /** Shared by all clients, so that only the memory of the broker counts. */
-const stream: Stream = {
+const stream: ByteStream = {
   remote: '192.0.2.1:1',
   tryWrite: (_bytes, length) => length,
   write: () => expect.fail('the socket takes everything at once'),

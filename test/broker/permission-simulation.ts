@@ -4,7 +4,7 @@ import { type Action, actions, compileRules, type Rule } from '../../src/access/
 import { Broker } from '../../src/broker/broker.ts'
 import { defaultLimits } from '../../src/services/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
-import type { Stream } from '../../src/host.ts'
+import type { ByteStream } from '../../src/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
@@ -391,7 +391,7 @@ class PermissionSimulation {
 }
 
 /** A client with a persistent session, and the model of its state. */
-class SimulatedClient implements Stream {
+class SimulatedClient implements ByteStream {
   readonly remote = '192.0.2.1:1'
   readonly filters = new Map<string, number>()
   /** Messages received since the last comparison, and those expected. */

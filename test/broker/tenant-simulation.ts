@@ -5,7 +5,7 @@ import { Broker } from '../../src/broker/broker.ts'
 import { defaultLimits } from '../../src/services/limits.ts'
 import type { ConfiguredTenants } from '../../src/services/tenants.ts'
 import { alone } from '../../src/cluster/alone.ts'
-import type { Clock, Stream } from '../../src/host.ts'
+import type { Clock, ByteStream } from '../../src/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
 import type { Session } from '../../src/sessions/session.ts'
@@ -134,7 +134,7 @@ function policySet(rules: readonly Rule[] | undefined) {
 }
 
 /** The connection of a client to one of its two brokers. */
-class ClientStream implements Stream {
+class ClientStream implements ByteStream {
   readonly remote = '192.0.2.1:1'
   readonly connection: Connection<Session>
   readonly came: Buffer[] = []

@@ -7,15 +7,15 @@ test.each([
   ['ip', '192.0.2.1'],
 ] as const)('a trace of a %s shows the retained messages of a new subscription', (kind, value) => {
   const server = new InProcessBroker()
-  const { tracing } = server.broker.parts
+  const { packetTrace } = server.broker.parts
   const publisher = server.client('publisher')
   const lamp = server.client('lamp', { properties: { receiveMaximum: 1, maximumPacketSize: 100 } })
   for (const [at, qos] of [0, 0, 1, 1].entries())
     publisher.publish(`t/${at}`, 'x'.repeat(at === 1 ? 100 : 1), { retain: true, qos, messageId: 1 })
-  tracing.start({ kind, value }, 60, false)
+  packetTrace.start({ kind, value }, 60, false)
   for (const at of [0, 1, 2, 3]) lamp.subscribe(`t/${at}`, 1)
   lamp.send({ cmd: 'puback', messageId: 1 })
-  expect(tracing.read({ kind, value }, 0).steps.filter(({ step }) => step !== 'SUBSCRIBE')).toMatchObject([
+  expect(packetTrace.read({ kind, value }, 0).steps.filter(({ step }) => step !== 'SUBSCRIBE')).toMatchObject([
     { step: 'sent', client: 'lamp', topic: 't/0', qos: 0, detail: 'retained' },
     { step: 'dropped', topic: 't/1', detail: 'retained, too-large' },
     { step: 'sent', topic: 't/2', qos: 1 },

@@ -1,4 +1,4 @@
-import type { Bytes, Stream } from '../../src/host.ts'
+import type { Bytes, ByteStream } from '../../src/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
 import { MqttError, reasonName } from '../../src/mqtt/reason.ts'
 import type { Session } from '../../src/sessions/session.ts'
@@ -9,7 +9,7 @@ import { Finding } from './finding.ts'
 let count = 0
 
 /** A connection of a script: the client's side of the stream, and what it received. */
-export class Peer implements Stream {
+export class Peer implements ByteStream {
   /** Different addresses, because the broker delays clients after failures from the same address. */
   readonly remote = `fuzz-${++count % 50}:${count}`
   connection!: Connection<Session>

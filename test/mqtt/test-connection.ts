@@ -1,5 +1,5 @@
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
-import type { Clock, Log, Stream } from '../../src/host.ts'
+import type { Clock, Log, ByteStream } from '../../src/host.ts'
 import { Connection, type ConnectionContext } from '../../src/mqtt/connection.ts'
 import type { ConnectionEvents } from '../../src/mqtt/connection-events.ts'
 import type { Message } from '../../src/mqtt/message.ts'
@@ -11,7 +11,7 @@ import { TopicTable } from '../../src/mqtt/topic.ts'
 import * as read from './readings.ts'
 
 /** A stream that records writes, and completes them when the test says so. */
-export class FakeStream implements Stream {
+export class FakeStream implements ByteStream {
   readonly remote = 'test:1'
   readonly writes: Buffer[] = []
   /** Other calls, in order. */

@@ -1,4 +1,4 @@
-import type { Bytes, Stream, StreamEvents } from '../../src/host.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../../src/host.ts'
 import type { Store } from '../../src/store/port.ts'
 import type { SimulationRandom } from './random.ts'
 import { OrderedChannel, type SendState, SendStates } from './ordered-channel.ts'
@@ -41,7 +41,7 @@ export interface LinkParts {
  *   client ── send ──▶ channel up: split, joined, delayed ──▶ inbox while paused ──▶ events.data
  *   peer.data ◀── channel down ◀── outgoing ◀── write
  */
-export class Link implements Stream {
+export class Link implements ByteStream {
   /** The first event at which the client may have lost the connection; Infinity while it is intact. */
   brokenSeq = Infinity
   brokenMs = Infinity

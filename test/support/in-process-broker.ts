@@ -3,7 +3,7 @@ import { Broker } from '../../src/broker/broker.ts'
 import type { BrokerCoreOptions } from '../../src/broker/options.ts'
 import { defaultLimits, type Limits } from '../../src/services/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
-import type { Stream } from '../../src/host.ts'
+import type { ByteStream } from '../../src/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
@@ -108,7 +108,7 @@ export class InProcessClient {
       this.closed = true
       this.connection.closed()
     }
-    const stream: Stream = {
+    const stream: ByteStream = {
       remote,
       write: (bytes, written) => {
         this.sentBytes += bytes.length

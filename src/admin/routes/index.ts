@@ -70,7 +70,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...eventRoutes(broker.parts.events, node.name),
     ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
-    ...traceRoutes(broker.parts.tracing, node.name),
+    ...traceRoutes(broker.parts.packetTrace, node.name),
     ...figureRoutes(() => broker.tenantFigures(), refusals),
     metricsRoute(node),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),

@@ -1,7 +1,7 @@
 import type { Audit } from '../../access/audit.ts'
 import { Backoff } from '../../access/backoff.ts'
 import type { Chain, LogIn } from '../../access/chain.ts'
-import { type ExchangeAnswer, type ExchangeStep, Unanswered, type Hooks } from '../../access/hooks.ts'
+import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError, type Hooks } from '../../access/hooks.ts'
 import {
   type Credentials,
   type Denial,
@@ -327,7 +327,7 @@ export class ClientAuthentication {
 
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
   #deniedByHost(client: Client, denied: MqttError): void {
-    const isLate = denied instanceof Unanswered
+    const isLate = denied instanceof HookTimeoutError
     const fault = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
     const busy = fault.reason === Reason.serverBusy || fault.reason === Reason.serverUnavailable
     const backoffUser = this.#parts.identities.get(client)?.backoffUser

@@ -19,7 +19,7 @@ import type { ClientAuthentication, Access } from './authentication.ts'
 import { type Client, holdUntilAnswered, holdWhileConnected } from '../../services/client.ts'
 import type { SessionDecision, Cluster } from '../../services/cluster-port.ts'
 import type { Limits } from '../../services/limits.ts'
-import type { Consuming } from '../../destinations/consumers/consuming.ts'
+import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import type { Wills } from './wills.ts'
 
 interface HandshakeParts {
@@ -31,7 +31,7 @@ interface HandshakeParts {
   readonly sessions: Sessions
   readonly tenants: Tenants
   readonly events: EventLog
-  readonly tracing: Tracing
+  readonly packetTrace: Tracing
   readonly watchdogs: ReadonlyMap<Client, Watchdog>
   readonly gate: AckGate
   readonly permissions: SessionPermissions
@@ -39,7 +39,7 @@ interface HandshakeParts {
   readonly throttle: Throttle
   readonly authentication: ClientAuthentication
   readonly wills: Wills
-  readonly consuming: Consuming
+  readonly consuming: ConsumerRegistry
 }
 
 /**
@@ -214,11 +214,11 @@ export class ConnectHandshake {
   }
 
   #reportConnected(client: Client, present: boolean): void {
-    const { host, events, tracing } = this.#parts
+    const { host, events, packetTrace } = this.#parts
     const { clientId: id, remote, version } = client
     host.log.debug({ client: id, remote, version, present }, 'connected')
     events.connected(client)
-    if (tracing.active) tracing.accepted(client, present)
+    if (packetTrace.active) packetTrace.accepted(client, present)
   }
 
   #accept(client: Client, present: boolean, properties: ConnackProperties, receiveMaximum: number): void {

@@ -1,4 +1,4 @@
-import type { Bytes, Clock, Net, Stream, StreamEvents } from '../../host.ts'
+import type { Bytes, Clock, Net, ByteStream, StreamEvents } from '../../host.ts'
 import { type Channel, ChannelKind } from '../../services/channel.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { ClusterNode } from '../cluster.ts'
@@ -64,7 +64,7 @@ export class Tunnels {
       this.#addEnd(from, false, number, (stream) => this.#cluster.accept(stream, bytes.toString()))
   }
 
-  #addEnd(node: NodeId, isOpener: boolean, number: number, connect: (stream: Stream) => StreamEvents): void {
+  #addEnd(node: NodeId, isOpener: boolean, number: number, connect: (stream: ByteStream) => StreamEvents): void {
     const key = keyOf(node, isOpener, number)
     const end = { node, events: undefined as StreamEvents | undefined }
     // In a later step, because a link may write while a frame of the outer link is being encoded.
@@ -74,7 +74,7 @@ export class Tunnels {
         then()
       })
     const close = (): void => send(Frame.close, noBytes, () => this.#ends.get(key) === end && this.#closed(key))
-    const write: Stream['write'] = (bytes, written) => send(Frame.data, bytes, written)
+    const write: ByteStream['write'] = (bytes, written) => send(Frame.data, bytes, written)
     this.#ends.set(key, end)
     // Links have their own flow control, and never pause.
     end.events = connect({ remote: `through node ${node}`, write, pause() {}, end: close, destroy: close })

@@ -11,7 +11,7 @@ import { type Durability, type Lsn, type RecoveredSession, type Store, whyFull }
 import type { RecordReader } from '../../store/records/codec.ts'
 import { InternalSessions } from '../internal-sessions.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
-import { StreamReceiver, type StreamReceiverContext } from './receiver.ts'
+import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type RemoteGroup, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import { inPrefix, serialPrefix } from '../internal-names.ts'
@@ -43,7 +43,7 @@ const expireMs = 1000
 /**
  * Messages to and from other nodes: one hop, one copy for each node with a subscriber, in the order in which they were published.
  *
- *   PUBLISH ─▶ RemoteSubscriptions.match ─▶ NodeQueue ─▶ OutgoingStream ─▶ link ─▶ StreamReceiver ─▶ broker of the other node
+ *   PUBLISH ─▶ RemoteSubscriptions.match ─▶ NodeQueue ─▶ OutgoingStream ─▶ link ─▶ ForwardReceiver ─▶ broker of the other node
  *   PUBACK  ◀─ RemoteAckCounter ◀────────── `acknowledged` ◀────────────── link ◀─ when the message is durable there
  */
 export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiverContext {
@@ -76,7 +76,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly #delayedUnsubscribes: DelayedUnsubscribes
   readonly #unserved: UnservedMessages
   readonly #queues = new Map<NodeId, NodeQueue>()
-  readonly #receivers = new Map<NodeId, StreamReceiver>()
+  readonly #receivers = new Map<NodeId, ForwardReceiver>()
   /** Reused by every call of `forward`. */
   readonly #forwarded: { -readonly [Name in keyof Forwarded]: Forwarded[Name] } = {
     nodes: 0,
@@ -456,9 +456,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     fence.then(true, serial)
   }
 
-  #receiverOf(node: NodeId): StreamReceiver {
+  #receiverOf(node: NodeId): ForwardReceiver {
     let receiver = this.#receivers.get(node)
-    if (receiver === undefined) this.#receivers.set(node, (receiver = new StreamReceiver(node, this)))
+    if (receiver === undefined) this.#receivers.set(node, (receiver = new ForwardReceiver(node, this)))
     return receiver
   }
 

@@ -1,5 +1,5 @@
 import { KeyKind } from '../gossip/keys.ts'
-import type { TableVersion } from '../gossip/replicas.ts'
+import type { TableVersion } from '../gossip/remote-tables.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
 import { type InternalSessions, InternalSession } from '../internal-sessions.ts'

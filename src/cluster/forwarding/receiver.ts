@@ -140,7 +140,7 @@ type StoredStream = Pick<RecoveredSession, 'number' | 'incoming' | 'epoch'>
  *
  *   publish ─▶ received before? ─▶ broker.deliverForwarded ─▶ store ─▶ durable ─▶ `acknowledged`, once a turn
  */
-export class StreamReceiver {
+export class ForwardReceiver {
   readonly node: NodeId
   readonly #context: StreamReceiverContext
   readonly #streams = new Map<number, IncomingStream>()

@@ -3,7 +3,7 @@ import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import type { GossipReceiver } from './receiver.ts'
-import { compareReplicas, type Replica, type Replicas, type TableVersion } from './replicas.ts'
+import { compareReplicas, type RemoteTable, type RemoteTables, type TableVersion } from './remote-tables.ts'
 import { type TableDigest, readTableDigest, writeTableDigest } from './table-digest.ts'
 import { Verifications, type TableComparison } from './verification.ts'
 
@@ -31,14 +31,14 @@ export class AntiEntropy {
   /** By the hash of a node's name: see `Gossip.requireVersion`. */
   readonly minVersions = new Map<number, TableVersion>()
   readonly #peers: Peers
-  readonly #replicas: Replicas
+  readonly #replicas: RemoteTables
   readonly #receiver: GossipReceiver
   readonly #random: Random
   readonly #verifications: Verifications
 
   constructor(
     { peers, clock, random }: { peers: Peers; clock: Clock; random: Random },
-    replicas: Replicas,
+    replicas: RemoteTables,
     receiver: GossipReceiver,
   ) {
     this.#peers = peers
@@ -112,7 +112,7 @@ export class AntiEntropy {
     } while (from < replicas.length)
   }
 
-  #sendNewer(to: NodeId, replicas: readonly Replica[]): void {
+  #sendNewer(to: NodeId, replicas: readonly RemoteTable[]): void {
     for (let from = 0; from < replicas.length; from += digestsPerFrame) {
       const writer = this.#begin(to, Kind.newer)
       if (writer === undefined) return
@@ -120,7 +120,7 @@ export class AntiEntropy {
     }
   }
 
-  #endWithDigests(writer: RecordWriter, replicas: readonly Replica[]): void {
+  #endWithDigests(writer: RecordWriter, replicas: readonly RemoteTable[]): void {
     writer.varint(replicas.length)
     for (const replica of replicas) writeTableDigest(writer, replica)
     this.#peers.end()
@@ -136,7 +136,7 @@ export class AntiEntropy {
   }
 
   #compareAll(from: NodeId, reader: RecordReader): void {
-    const newer: Replica[] = []
+    const newer: RemoteTable[] = []
     reader.varint()
     this.#forEachPair(reader, (replica, digest) => {
       if (digest === undefined) {
@@ -160,7 +160,7 @@ export class AntiEntropy {
   /** Joins the digests of a frame with our replicas in its range. Returns whether the frame is the last one. */
   #forEachPair(
     reader: RecordReader,
-    handle: (replica: Replica | undefined, digest: TableDigest | undefined) => void,
+    handle: (replica: RemoteTable | undefined, digest: TableDigest | undefined) => void,
   ): boolean {
     const after = reader.varint()
     const until = reader.varint()
@@ -204,7 +204,7 @@ export class AntiEntropy {
     return min !== undefined && !isFromOwner && compareReplicas(incarnation, version, min) < 0
   }
 
-  #requestMissing(from: NodeId, { incarnation, version, low, high }: TableDigest, replica: Replica): void {
+  #requestMissing(from: NodeId, { incarnation, version, low, high }: TableDigest, replica: RemoteTable): void {
     const order = replica.isComplete
       ? compareReplicas(incarnation, version, replica)
       : incarnation - replica.incarnation || 1
@@ -222,7 +222,11 @@ export class AntiEntropy {
   }
 }
 
-function addResult(comparison: TableComparison, replica: Replica | undefined, digest: TableDigest | undefined): void {
+function addResult(
+  comparison: TableComparison,
+  replica: RemoteTable | undefined,
+  digest: TableDigest | undefined,
+): void {
   const node = replica?.node ?? `#${digest!.nodeHash.toString(16)}`
   if (digest === undefined) {
     // A node without any changes need not be known there.
@@ -238,6 +242,6 @@ function addResult(comparison: TableComparison, replica: Replica | undefined, di
 }
 
 /** Only complete tables have a version to compare. */
-function isKnown({ isComplete, incarnation }: Replica): boolean {
+function isKnown({ isComplete, incarnation }: RemoteTable): boolean {
   return isComplete && incarnation > 0
 }

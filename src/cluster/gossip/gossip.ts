@@ -6,7 +6,7 @@ import { AntiEntropy } from './anti-entropy.ts'
 import { Confirmations } from './confirmations.ts'
 import { KeyedHash } from './hash.ts'
 import { type GossipCounts, type GossipListener, GossipReceiver } from './receiver.ts'
-import { compareReplicas, Replicas, Replica, type ReplicaView, type TableVersion } from './replicas.ts'
+import { compareReplicas, RemoteTables, RemoteTable, type ReplicaView, type TableVersion } from './remote-tables.ts'
 import { GossipSender, readTableRequest } from './sender.ts'
 import { readIncarnation } from './table-digest.ts'
 import { RecentChanges, ReplicatedTable } from './table.ts'
@@ -74,7 +74,7 @@ export interface LocalTable extends ReplicaView {
 export class Gossip implements ClusterModule {
   readonly family = 0x20
   readonly own: LocalTable
-  readonly #replicas: Replicas
+  readonly #replicas: RemoteTables
   readonly #timeSlice: TimeSlice
   readonly #sender: GossipSender
   readonly #receiver: GossipReceiver
@@ -245,22 +245,22 @@ export class Gossip implements ClusterModule {
   }
 }
 
-function createReplicas({ self, incarnation, key = '' }: GossipOptions, settings: GossipSettings): Replicas {
+function createReplicas({ self, incarnation, key = '' }: GossipOptions, settings: GossipSettings): RemoteTables {
   const { ownChanges, otherChanges, shardAtKeys } = settings
   const hash = new KeyedHash(key)
-  const replicas = new Replicas(self, hash, (node, nodeHash) => {
+  const replicas = new RemoteTables(self, hash, (node, nodeHash) => {
     const recentChanges = new RecentChanges(node === self ? ownChanges : otherChanges)
-    return new Replica(node, nodeHash, new ReplicatedTable(hash, shardAtKeys), recentChanges)
+    return new RemoteTable(node, nodeHash, new ReplicatedTable(hash, shardAtKeys), recentChanges)
   })
   replicas.own.incarnation = incarnation
   return replicas
 }
 
 class LocalReplica implements LocalTable {
-  readonly #replica: Replica
+  readonly #replica: RemoteTable
   readonly #changed: () => void
 
-  constructor(replica: Replica, changed: () => void) {
+  constructor(replica: RemoteTable, changed: () => void) {
     this.#replica = replica
     this.#changed = changed
   }

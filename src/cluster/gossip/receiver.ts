@@ -1,7 +1,7 @@
 import { RecordReader } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
-import type { IncomingSnapshot, FrameConfirmation, Replica, Replicas, SetHash } from './replicas.ts'
+import type { IncomingSnapshot, FrameConfirmation, RemoteTable, RemoteTables, SetHash } from './remote-tables.ts'
 import { SnapshotFlags, type GossipSender } from './sender.ts'
 import { readIncarnation, writeTableDigest } from './table-digest.ts'
 import { positions } from './table.ts'
@@ -46,7 +46,7 @@ const maxEvicted = 10_000
 export class GossipReceiver {
   readonly counts = new GossipCounts()
   readonly #peers: Peers
-  readonly #replicas: Replicas
+  readonly #replicas: RemoteTables
   readonly #sender: GossipSender
   readonly #timeSlice: TimeSlice
   readonly #now: () => number
@@ -55,15 +55,15 @@ export class GossipReceiver {
   readonly #listeners: readonly GossipListener[]
   readonly #reader = new RecordReader()
   #pendingBytes = 0
-  /** Replicas with pending frames or a sweep. */
-  readonly #busy = new Set<Replica>()
+  /** Tables with pending frames or a sweep. */
+  readonly #busy = new Set<RemoteTable>()
   #confirmations: FrameConfirmation[] = []
   /** The last incarnation of evicted nodes, by the hash of their name. */
   readonly #evicted = new Map<number, number>()
 
   constructor(options: {
     peers: Peers
-    replicas: Replicas
+    replicas: RemoteTables
     sender: GossipSender
     timeSlice: TimeSlice
     now: () => number
@@ -135,7 +135,7 @@ export class GossipReceiver {
   // ── requests and confirmations ─────────────────────────────────────────────────────────────────────────────────
 
   /** Requests the changes that follow our version of a table, at most once per `requestIntervalMs` from the same node. */
-  requestMissing(to: NodeId, replica: Replica): void {
+  requestMissing(to: NodeId, replica: RemoteTable): void {
     const nowMs = this.#now()
     if (replica.isEvicted || (replica.requestedFrom === to && nowMs - replica.requestedMs < requestIntervalMs)) return
     const writer = this.#peers.begin(to, FrameType.tableRequest)
@@ -160,7 +160,7 @@ export class GossipReceiver {
   }
 
   /** False also if the snapshot has made no progress for some time. */
-  isReceivingSnapshot({ snapshot, requestedMs }: Replica): boolean {
+  isReceivingSnapshot({ snapshot, requestedMs }: RemoteTable): boolean {
     if (snapshot === undefined || this.#peers.version(snapshot.from) === 0) return false
     return this.#now() - requestedMs < 3 * requestIntervalMs
   }
@@ -177,7 +177,7 @@ export class GossipReceiver {
     }
   }
 
-  #confirm(to: NodeId, replica: Replica, frames = 1): void {
+  #confirm(to: NodeId, replica: RemoteTable, frames = 1): void {
     this.#timeSlice.begin()
     if (replica.confirmation?.to === to) replica.confirmation.frames += frames
     else this.#confirmations.push((replica.confirmation = { to, replica, frames }))
@@ -258,7 +258,7 @@ export class GossipReceiver {
   // ── applying frames ────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Checks the whole frame. The replica is undefined if the table must be rejected. */
-  #readHeader(type: FrameType, reader: RecordReader): { replica: Replica | undefined; incarnation: number } {
+  #readHeader(type: FrameType, reader: RecordReader): { replica: RemoteTable | undefined; incarnation: number } {
     const node = reader.text()
     const incarnation = readIncarnation(reader)
     if (node === '') throw new WireError('a table without an owner')
@@ -273,7 +273,7 @@ export class GossipReceiver {
   }
 
   /** Continues a sweep, or applies the next pending frame. */
-  #continue(replica: Replica): void {
+  #continue(replica: RemoteTable): void {
     if (replica.snapshot?.sweep !== undefined) return this.#sweep(replica, replica.snapshot)
     const frame = replica.pendingFrames?.shift()
     if (replica.pendingFrames?.length === 0) replica.pendingFrames = undefined
@@ -284,13 +284,13 @@ export class GossipReceiver {
     this.#apply(frame.from, frame.type, replica, reader.varint(), reader)
   }
 
-  #apply(from: NodeId, type: FrameType, replica: Replica, incarnation: number, reader: RecordReader): void {
+  #apply(from: NodeId, type: FrameType, replica: RemoteTable, incarnation: number, reader: RecordReader): void {
     if (type === FrameType.tableChanges) this.#applyChanges(from, replica, incarnation, reader)
     else this.#applyChunk(from, replica, incarnation, reader)
     this.#confirm(from, replica)
   }
 
-  #applyChanges(from: NodeId, replica: Replica, incarnation: number, reader: RecordReader): void {
+  #applyChanges(from: NodeId, replica: RemoteTable, incarnation: number, reader: RecordReader): void {
     const since = reader.varint()
     const count = reader.varint()
     if (incarnation < replica.incarnation) return
@@ -312,7 +312,7 @@ export class GossipReceiver {
     this.#advanced(replica)
   }
 
-  #startEmpty(replica: Replica, incarnation: number): void {
+  #startEmpty(replica: RemoteTable, incarnation: number): void {
     this.#sender.drop(replica)
     this.#markIncomplete(replica)
     replica.incarnation = incarnation
@@ -321,7 +321,7 @@ export class GossipReceiver {
   }
 
   /** Applies those of `count` changes after `since` that are new here. */
-  #applyNewer(replica: Replica, since: number, count: number, reader: RecordReader): void {
+  #applyNewer(replica: RemoteTable, since: number, count: number, reader: RecordReader): void {
     for (let version = since + 1; version <= since + count; version++) {
       const key = reader.text()
       const value = reader.varint()
@@ -333,7 +333,7 @@ export class GossipReceiver {
   }
 
   /** Applies a frame of a snapshot, which contains the positions from `start` to `end`. */
-  #applyChunk(from: NodeId, replica: Replica, incarnation: number, reader: RecordReader): void {
+  #applyChunk(from: NodeId, replica: RemoteTable, incarnation: number, reader: RecordReader): void {
     const version = reader.varint()
     const begins = (reader.u8() & SnapshotFlags.begins) !== 0
     const size = reader.varint()
@@ -357,7 +357,7 @@ export class GossipReceiver {
 
   /** Returns the keys of position `end`: a frame may end in the middle of a position. */
   #setEntries(
-    replica: Replica,
+    replica: RemoteTable,
     { receivedKeys }: IncomingSnapshot,
     start: number,
     end: number,
@@ -377,7 +377,7 @@ export class GossipReceiver {
   /** Begins a snapshot, or continues one after an interrupted link. Undefined: it is not needed. */
   #beginSnapshot(
     from: NodeId,
-    replica: Replica,
+    replica: RemoteTable,
     incarnation: number,
     version: number,
     start: number,
@@ -401,7 +401,7 @@ export class GossipReceiver {
     return (replica.snapshot = { from, position: 0, version, receivedKeys, sweep: undefined })
   }
 
-  #markIncomplete(replica: Replica): void {
+  #markIncomplete(replica: RemoteTable): void {
     replica.isComplete = false
     replica.version = 0
     replica.recentChanges.restart(0)
@@ -409,7 +409,7 @@ export class GossipReceiver {
   }
 
   /** Removes old keys until the time slice is over. */
-  #sweep(replica: Replica, snapshot: IncomingSnapshot): void {
+  #sweep(replica: RemoteTable, snapshot: IncomingSnapshot): void {
     const { to, keys, nextReceivedKeys, hash } = snapshot.sweep!
     for (let steps = 1, next = keys.next(); !next.done; next = keys.next(), steps++) {
       if (!snapshot.receivedKeys!.has(next.value)) this.#set(replica, next.value, 0)
@@ -424,7 +424,7 @@ export class GossipReceiver {
     else this.#completeSnapshot(replica, snapshot, hash)
   }
 
-  #completeSnapshot(replica: Replica, { from, version }: IncomingSnapshot, { low, high }: SetHash): void {
+  #completeSnapshot(replica: RemoteTable, { from, version }: IncomingSnapshot, { low, high }: SetHash): void {
     if (replica.table.low !== low || replica.table.high !== high) {
       this.counts.mismatches++
       return this.requestMissing(from, replica)
@@ -436,7 +436,7 @@ export class GossipReceiver {
     this.#advanced(replica)
   }
 
-  #remove(replica: Replica): void {
+  #remove(replica: RemoteTable): void {
     this.#replicas.remove(replica)
     for (const listener of this.#listeners) listener.reset?.(replica.node)
     // The node may have returned meanwhile, and sends its table only on request.
@@ -444,13 +444,13 @@ export class GossipReceiver {
   }
 
   /** The replica has a newer version: informs its owner, and nodes that receive it from us. */
-  #advanced(replica: Replica): void {
+  #advanced(replica: RemoteTable): void {
     this.#replicas.changed(replica)
     this.#sender.changed(replica)
     this.#confirm(replica.node, replica, 0)
   }
 
-  #set(replica: Replica, key: string, value: number): void {
+  #set(replica: RemoteTable, key: string, value: number): void {
     const before = replica.table.set(key, value)
     if (before === value) return
     for (const listener of this.#listeners) listener.changed(replica.node, key, value, before)
@@ -458,13 +458,13 @@ export class GossipReceiver {
 }
 
 /** Further frames of the table have to wait. */
-function isBusy({ pendingFrames, snapshot }: Replica): boolean {
+function isBusy({ pendingFrames, snapshot }: RemoteTable): boolean {
   return pendingFrames !== undefined || snapshot?.sweep !== undefined
 }
 
 /** The keys that a snapshot must contain up to position `to`, or that are outdated. */
 function* keysBetween(
-  { table }: Replica,
+  { table }: RemoteTable,
   { position, receivedKeys }: IncomingSnapshot,
   to: number,
 ): IterableIterator<string> {

@@ -1,7 +1,7 @@
 import { type RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
-import type { Replica, Replicas } from './replicas.ts'
+import type { RemoteTable, RemoteTables } from './remote-tables.ts'
 import { type TableDigest, readTableDigest } from './table-digest.ts'
 import { positions, type ReplicatedTable } from './table.ts'
 import type { TimeSlice } from './time-slice.ts'
@@ -37,7 +37,7 @@ interface SnapshotCursor {
 /** What one node gets of one table. */
 interface ReplicaFeed {
   readonly to: NodeId
-  readonly replica: Replica
+  readonly replica: RemoteTable
   /** The node had, or was sent, all changes up to this version. */
   sentVersion: number
   incarnation: number
@@ -66,11 +66,11 @@ export interface GossipSenderSettings {
  */
 export class GossipSender {
   readonly #peers: Peers
-  readonly #replicas: Replicas
+  readonly #replicas: RemoteTables
   readonly #timeSlice: TimeSlice
   readonly #settings: GossipSenderSettings
   readonly #ownFeeds = new Map<NodeId, ReplicaFeed>()
-  readonly #otherFeeds = new Map<Replica, Map<NodeId, ReplicaFeed>>()
+  readonly #otherFeeds = new Map<RemoteTable, Map<NodeId, ReplicaFeed>>()
   #queue: ReplicaFeed[] = []
   /** Encoded changes or entries of a frame. */
   readonly #body = new RecordWriter(16_384)
@@ -79,7 +79,7 @@ export class GossipSender {
   #bodyUntil = -1
   #bodyIncarnation = -1
 
-  constructor(peers: Peers, replicas: Replicas, timeSlice: TimeSlice, settings: GossipSenderSettings) {
+  constructor(peers: Peers, replicas: RemoteTables, timeSlice: TimeSlice, settings: GossipSenderSettings) {
     this.#peers = peers
     this.#replicas = replicas
     this.#timeSlice = timeSlice
@@ -87,7 +87,7 @@ export class GossipSender {
   }
 
   /** A node has requested a table. */
-  request(from: NodeId, replica: Replica, request: TableRequest): void {
+  request(from: NodeId, replica: RemoteTable, request: TableRequest): void {
     if (!replica.isComplete) return
     const feed = this.#getOrCreateFeed(from, replica)
     // Unconfirmed frames still count, so that repeated requests do not exceed the window.
@@ -99,7 +99,7 @@ export class GossipSender {
   }
 
   /** A node has handled some frames, and has this version now. */
-  confirm(from: NodeId, replica: Replica, incarnation: number, version: number, frames: number): void {
+  confirm(from: NodeId, replica: RemoteTable, incarnation: number, version: number, frames: number): void {
     const feed = this.#feed(from, replica)
     if (feed === undefined) return
     feed.unconfirmedFrames = Math.max(0, feed.unconfirmedFrames - frames)
@@ -113,19 +113,19 @@ export class GossipSender {
   }
 
   /** The node receives this table from another node. */
-  stop(to: NodeId, replica: Replica): void {
+  stop(to: NodeId, replica: RemoteTable): void {
     this.#otherFeeds.get(replica)?.delete(to)
   }
 
   /** The replica has a newer version. */
-  changed(replica: Replica): void {
+  changed(replica: RemoteTable): void {
     const feeds = this.#feedsOf(replica)
     if (feeds === undefined) return
     for (const feed of feeds.values()) this.#enqueue(feed)
   }
 
   /** The replica is about to be replaced. */
-  drop(replica: Replica): void {
+  drop(replica: RemoteTable): void {
     this.#otherFeeds.delete(replica)
   }
 
@@ -157,15 +157,15 @@ export class GossipSender {
     return false
   }
 
-  #feedsOf(replica: Replica): Map<NodeId, ReplicaFeed> | undefined {
+  #feedsOf(replica: RemoteTable): Map<NodeId, ReplicaFeed> | undefined {
     return replica === this.#replicas.own ? this.#ownFeeds : this.#otherFeeds.get(replica)
   }
 
-  #feed(node: NodeId, replica: Replica): ReplicaFeed | undefined {
+  #feed(node: NodeId, replica: RemoteTable): ReplicaFeed | undefined {
     return this.#feedsOf(replica)?.get(node)
   }
 
-  #getOrCreateFeed(to: NodeId, replica: Replica): ReplicaFeed {
+  #getOrCreateFeed(to: NodeId, replica: RemoteTable): ReplicaFeed {
     let feeds = this.#feedsOf(replica)
     if (feeds === undefined) this.#otherFeeds.set(replica, (feeds = new Map<NodeId, ReplicaFeed>()))
     let feed = feeds.get(to)
@@ -259,7 +259,7 @@ export class GossipSender {
   }
 
   /** Fills `#body` with the changes after `since`. Returns the version of the last one. */
-  #encodeChanges(replica: Replica, since: number): number {
+  #encodeChanges(replica: RemoteTable, since: number): number {
     const isOwn = replica === this.#replicas.own
     if (isOwn && this.#isEncoded(replica, since)) return this.#bodyUntil
     const body = this.#body
@@ -278,7 +278,7 @@ export class GossipSender {
   }
 
   /** Does `#body` contain these changes already, and either all or a full frame of them? */
-  #isEncoded({ incarnation, version }: Replica, since: number): boolean {
+  #isEncoded({ incarnation, version }: RemoteTable, since: number): boolean {
     const isFull = this.#body.at >= this.#settings.frameBytes
     return since === this.#bodySince && this.#bodyIncarnation === incarnation && (isFull || this.#bodyUntil === version)
   }
@@ -339,7 +339,7 @@ function startSnapshot(feed: ReplicaFeed): void {
   feed.cursor = newCursor(feed.replica, 0)
 }
 
-function newCursor({ table, version }: Replica, position: number): SnapshotCursor {
+function newCursor({ table, version }: RemoteTable, position: number): SnapshotCursor {
   const { isUnsharded } = table
   const start = isUnsharded ? 0 : Math.min(position, positions)
   return { position: start, entries: undefined, isFirst: true, version, isUnsharded }

@@ -145,9 +145,9 @@ export class HandoverContext {
    * Tells the exporting node that its session, or the messages of it, are durable here.
    * @param confirmed all live nodes know this node's claim
    */
-  sendTaken(to: NodeId, id: number, confirmed: boolean): void {
+  sendCommitted(to: NodeId, id: number, confirmed: boolean): void {
     const isKnown = confirmed && this.unreachable().length === 0
-    this.send(to, FrameType.taken, id, (writer) => writer.u8(isKnown ? 1 : 0))
+    this.send(to, FrameType.committed, id, (writer) => writer.u8(isKnown ? 1 : 0))
   }
 
   /** The highest claim of another node for a client id; undefined if there is none. */

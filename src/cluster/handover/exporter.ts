@@ -167,7 +167,7 @@ export class SessionExporter {
     return isSent ? new ExportedSession({ to, id, session, isOffer: true }, this.#exportContext) : undefined
   }
 
-  onTake(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
+  onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
     const known = this.#context.sessions.get(clientId)
     // It has moved or ended since the other node read the claim.
     if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
@@ -188,7 +188,7 @@ export class SessionExporter {
     this.#invitations.delete(session)
     const { duplicates, now } = this.#context
     const receivedUpTo = this.#receivedUpTo(session)
-    this.#context.send(to, FrameType.given, id, (writer) =>
+    this.#context.send(to, FrameType.snapshot, id, (writer) =>
       writeSessionSnapshot(
         writer,
         session,
@@ -257,7 +257,7 @@ export class SessionExporter {
   }
 
   /** The receiver owns the session, and all nodes know its claim. */
-  onTaken(exported: ExportedSession): void {
+  onCommitted(exported: ExportedSession): void {
     this.#handOver(exported.session, resultOf(exported), exported.to)
   }
 

@@ -30,7 +30,7 @@ import { FrameType } from '../transport/wire.ts'
 //
 // Rules
 //   1. The owner of a client id is the node with the highest claim: epoch, then node name (`claims.ts`, `epochs.ts`).
-//   2. The exporting node keeps the session until the importing node has it on disk (`taken`).
+//   2. The exporting node keeps the session until the importing node has it on disk (`committed`).
 //   3. The client gets CONNACK when the exporting node has deleted the session on disk (`released`). If that node does not answer,
 //      the client gets it all the same. The exporting node may then use the session again, with an epoch that is higher by more than
 //      a move (`resumedEpoch`), and the other version is dropped when the nodes meet. With a replica it waits instead.
@@ -44,9 +44,9 @@ import { FrameType } from '../transport/wire.ts'
 //
 //   state      event                            action                                                        next state
 //   ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
-//   none       CONNECT, session on a live node  send `take`                                                   requested
-//   none       `invite` from the owner          send `take`; if draining, full or in use here: `refused`      requested, none
-//   requested  `given`                          store the session, buffer new messages, inform all nodes      receiving
+//   none       CONNECT, session on a live node  send `sessionRequest`                                                   requested
+//   none       `invite` from the owner          send `sessionRequest`; if draining, full or in use here: `refused`      requested, none
+//   requested  `snapshot`                          store the session, buffer new messages, inform all nodes      receiving
 //   requested  `complete`                       the client starts a new session                               none
 //   receiving  all nodes informed               send `progress` (confirmed)                                   receiving
 //   receiving  `entry`                          store the message; `progress` once a turn                     receiving
@@ -54,7 +54,7 @@ import { FrameType } from '../transport/wire.ts'
 //   receiving  all nodes fenced                 append the buffer to the queue, raise the epoch               adopted
 //   receiving  informing or fencing fails,      send `refused`, delete the copy, the client tries again       none
 //              buffer full
-//   adopted    session durable                  claim it; when all nodes know the claim, send `taken`         adopted
+//   adopted    session durable                  claim it; when all nodes know the claim, send `committed`         adopted
 //   adopted    `released`, `refused`, link      admit the client as soon as the session is durable            none
 //              lost, or timeout
 //   adopted    session ended                    the client tries again                                        none
@@ -67,25 +67,25 @@ import { FrameType } from '../transport/wire.ts'
 //   ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 //   none       drain                            send `invite`                                                 invited
 //   invited    `refused`, link lost, timeout    the drain tries again                                         none
-//   none,      `take`                           disconnect the client, send `given` and the queue             sending
-//   invited    `take` for a clean start         end the session, send `complete`                              none
-//              `take` of another user, busy,    send `refused`                                                unchanged
+//   none,      `sessionRequest`                           disconnect the client, send `snapshot` and the queue             sending
+//   invited    `sessionRequest` for a clean start         end the session, send `complete`                              none
+//              `sessionRequest` of another user, busy,    send `refused`                                                unchanged
 //              or no such session
-//   sending    `take` for another connection    send `refused` for the earlier one, then as in none           sending
+//   sending    `sessionRequest` for another connection    send `refused` for the earlier one, then as in none           sending
 //   sending    CONNECT here                     send `refused`, continue the session                          none
 //   sending    `progress`                       send more entries                                             sending
 //   sending    `progress` (confirmed)           fence all live nodes                                          sending
 //   sending    all nodes fenced                 send the rest of the queue and `complete`                     completed
-//   completed  `take` or CONNECT here           send `refused`; the client waits                              completed
-//   completed  `taken`, or a claim of the       delete the session, relay late messages, send `released`      none
+//   completed  `sessionRequest` or CONNECT here           send `refused`; the client waits                              completed
+//   completed  `committed`, or a claim of the       delete the session, relay late messages, send `released`      none
 //              importing node
 //   others     `refused` or link lost           keep the session                                              none
 //   others     timeout, or fencing fails        send `refused`, keep the session                              none
 //   others     session ended                    send `refused`                                                none
 //
 // Merge (`SessionMerger`): two nodes have different sessions of a client, after a partition or two connections at once. The node with the
-// lower claim exports only its queue. It sends `offer` instead of `given`, and continues as in sending. The other node appends each
-// `entry` to the queue of its own session, and answers `complete` with `taken`. Late messages are relayed in the same way.
+// lower claim exports only its queue. It sends `offer` instead of `snapshot`, and continues as in sending. The other node appends each
+// `entry` to the queue of its own session, and answers `complete` with `committed`. Late messages are relayed in the same way.
 
 /** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
@@ -302,13 +302,13 @@ export class Handover implements ClusterModule {
     switch (type) {
       case FrameType.invite:
         return this.#onInvite(from, id, reader.text())
-      case FrameType.take:
-        return this.#exporter.onTake(from, id, reader.text(), reader.u8() === 1, readOwner(reader))
+      case FrameType.sessionRequest:
+        return this.#exporter.onRequest(from, id, reader.text(), reader.u8() === 1, readOwner(reader))
       case FrameType.offer:
         return this.#merger.onOffer(from, id, reader.text(), reader.u8() === 1, readOwner(reader))
-      case FrameType.given: {
+      case FrameType.snapshot: {
         const pending = this.#importer.find(from, id)
-        return pending && this.#importer.onGiven(pending, readSessionSnapshot(reader))
+        return pending && this.#importer.onSnapshot(pending, readSessionSnapshot(reader))
       }
       case FrameType.entry:
         return this.#onEntry(from, id, reader)
@@ -318,8 +318,8 @@ export class Handover implements ClusterModule {
       }
       case FrameType.complete:
         return this.#onComplete(from, id, reader)
-      case FrameType.taken:
-        return this.#onTaken(from, id, reader.u8() === 1)
+      case FrameType.committed:
+        return this.#onCommitted(from, id, reader.u8() === 1)
       case FrameType.released: {
         const pending = this.#importer.find(from, id)
         return pending && this.#importer.onReleased(pending)
@@ -358,14 +358,14 @@ export class Handover implements ClusterModule {
   }
 
   /** @param isKnown all nodes know the claim of the new owner */
-  #onTaken(from: NodeId, id: number, isKnown: boolean): void {
+  #onCommitted(from: NodeId, id: number, isKnown: boolean): void {
     const exported = this.#exporter.find(from, id)
     // The claim of the new owner has arrived before this frame.
     if (exported === undefined) return isKnown ? this.#exporter.onClaimKnown(from, id) : undefined
     const { session, completedTo } = exported
-    if (isKnown) this.#exporter.onTaken(exported)
+    if (isKnown) this.#exporter.onCommitted(exported)
     else this.#exporter.onClaimed(session, from)
-    this.#relay.onTaken(session, completedTo)
+    this.#relay.onCommitted(session, completedTo)
   }
 
   #onRefused(from: NodeId, id: number, reason: number): void {

@@ -125,7 +125,7 @@ export class SessionImporter {
   request(clientId: string, { node, epoch }: SessionClaim, waiting: WaitingClient | undefined): boolean {
     if (this.full) return false
     const id = this.#context.nextId(node)
-    const isSent = this.#context.send(node, FrameType.take, id, (writer) => {
+    const isSent = this.#context.send(node, FrameType.sessionRequest, id, (writer) => {
       writer.text(clientId)
       writer.u8(waiting?.request.clean === true ? 1 : 0)
       const claimant = waiting?.request.claimant
@@ -151,7 +151,7 @@ export class SessionImporter {
     return this.#transfers.get(transferKey(from, id))
   }
 
-  onGiven(pending: PendingImport, snapshot: SessionSnapshot): void {
+  onSnapshot(pending: PendingImport, snapshot: SessionSnapshot): void {
     const { store, internalSessions, topics } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
     const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
@@ -256,7 +256,7 @@ export class SessionImporter {
     // The other nodes must know the new claim before the old one is withdrawn, and the shared subscriptions before the old owner
     // returns messages for them.
     confirm(live(), confirmTimeoutMs, (confirmed) => {
-      this.#context.sendTaken(pending.from, pending.id, confirmed)
+      this.#context.sendCommitted(pending.from, pending.id, confirmed)
       this.#effects.hasRoom()
     })
     if (!pending.awaitsRelease) this.#finish(pending)

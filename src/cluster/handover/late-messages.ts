@@ -163,7 +163,7 @@ export class LateMessageRelay {
     this.#unsubscribe(relayed)
     const { outbox } = relayed
     for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.#copyEntry(session, relayed, seq)
-    if (outbox) this.onTaken(relayed, outbox.next)
+    if (outbox) this.onCommitted(relayed, outbox.next)
     return true
   }
 
@@ -176,7 +176,7 @@ export class LateMessageRelay {
   }
 
   /** The new owner has stored the late messages before `next`. */
-  onTaken(session: Session, next: number): void {
+  onCommitted(session: Session, next: number): void {
     const { outbox } = session
     if (outbox === undefined || !(session instanceof RelayedSession)) return
     const { ledger } = this.#context.sessions

@@ -197,7 +197,7 @@ export class SessionMerger {
     counts.merged++
     parts.store.whenDurable(sessions.record(session), () => {
       if (sessions.get(clientId) === session) parts.claims.claim(session)
-      this.#context.sendTaken(from, id, true)
+      this.#context.sendCommitted(from, id, true)
     })
   }
 

@@ -1,4 +1,4 @@
-import type { Clock, Log, Net, Random, Stream, StreamEvents } from '../../host.ts'
+import type { Clock, Log, Net, Random, ByteStream, StreamEvents } from '../../host.ts'
 import type { NodeId } from './peers.ts'
 
 /** A node or an address to keep a link to. */
@@ -24,7 +24,7 @@ export interface DialSettings {
 
 export interface DialerOwner {
   /** A connection was established. `node` may be another node than the target. */
-  opened(target: DialTarget, stream: Stream, node: NodeId): StreamEvents
+  opened(target: DialTarget, stream: ByteStream, node: NodeId): StreamEvents
   /** No process listens at the address of the node. */
   refused(node: NodeId): void
 }

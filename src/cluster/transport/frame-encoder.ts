@@ -1,4 +1,4 @@
-import type { Stream } from '../../host.ts'
+import type { ByteStream } from '../../host.ts'
 import { RecordWriter } from '../../store/records/codec.ts'
 
 const pageBytes = 64 * 1024
@@ -30,7 +30,7 @@ export class FramePagePool {
 export class LinkFrameEncoder {
   /** Bytes that were given to the stream, and that it has not taken yet. */
   unsentBytes = 0
-  readonly #stream: Stream
+  readonly #stream: ByteStream
   readonly #pages: FramePagePool
   readonly #writer = new RecordWriter(0)
   /** Page and length of each write that has not ended, oldest first. */
@@ -43,7 +43,7 @@ export class LinkFrameEncoder {
   #isFlushPending = false
   #isClosed = false
 
-  constructor(stream: Stream, pages: FramePagePool) {
+  constructor(stream: ByteStream, pages: FramePagePool) {
     this.#stream = stream
     this.#pages = pages
   }

@@ -1,4 +1,4 @@
-import type { Stream, StreamEvents } from '../../host.ts'
+import type { ByteStream, StreamEvents } from '../../host.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../../store/records/codec.ts'
 import type { DialTarget } from './dialer.ts'
 import { LinkFrameDecoder, type LinkFrameSink } from './frame-decoder.ts'
@@ -74,7 +74,7 @@ export class Link implements StreamEvents, LinkFrameSink {
   isDirty = false
   readonly encoder: LinkFrameEncoder
   readonly #owner: LinkOwner
-  readonly #stream: Stream
+  readonly #stream: ByteStream
   readonly #decoder = new LinkFrameDecoder(maxHelloBytes)
   readonly #reader = new RecordReader()
   #windowBytes = 0
@@ -88,7 +88,7 @@ export class Link implements StreamEvents, LinkFrameSink {
 
   constructor(
     readonly node: NodeId,
-    stream: Stream,
+    stream: ByteStream,
     /** Undefined: the peer dialled us. */
     readonly target: DialTarget | undefined,
     owner: LinkOwner,

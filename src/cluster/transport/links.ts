@@ -1,4 +1,4 @@
-import type { Clock, Log, Net, Random, Stream, StreamEvents } from '../../host.ts'
+import type { Clock, Log, Net, Random, ByteStream, StreamEvents } from '../../host.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { Dialer, type DialTarget } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
@@ -145,7 +145,7 @@ export class Links implements Peers, LinkOwner {
   }
 
   /** Takes a stream that a peer has opened. Its certificate has proven that it is `node`. */
-  accept(stream: Stream, node: NodeId): StreamEvents {
+  accept(stream: ByteStream, node: NodeId): StreamEvents {
     if (this.#isStopped) return destroyed(stream)
     // The peer has given up an earlier attempt that it did not complete.
     for (const link of this.#openLinksTo(node))
@@ -260,7 +260,7 @@ export class Links implements Peers, LinkOwner {
 
   // ── beginning and end of links ─────────────────────────────────────────────────────────────────────────────────
 
-  #opened(target: DialTarget, stream: Stream, node: NodeId): StreamEvents {
+  #opened(target: DialTarget, stream: ByteStream, node: NodeId): StreamEvents {
     if (this.#isStopped || !this.#dialer.isWanted(target)) return destroyed(stream)
     if (target.node === undefined || target.node === node) target.state = 'connected'
     else this.#dialer.foundOther(target, node)
@@ -362,7 +362,7 @@ export class Links implements Peers, LinkOwner {
   }
 }
 
-function destroyed(stream: Stream): StreamEvents {
+function destroyed(stream: ByteStream): StreamEvents {
   stream.destroy()
   return { data() {}, closed() {} }
 }

@@ -11,7 +11,7 @@ export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'iden
 /** Time for an orderly close; after it the socket is destroyed. */
 export const lingerMs = 2000
 
-/** The part of a `Stream` that is the same for TCP, TLS and WebSocket. */
+/** The part of a `ByteStream` that is the same for TCP, TLS and WebSocket. */
 export abstract class BaseStream<S extends Socket | WebSocket> {
   readonly openedMs: number | undefined
   protected readonly socket: S

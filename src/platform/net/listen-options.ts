@@ -1,4 +1,4 @@
-import type { Stream, StreamEvents } from '../../host.ts'
+import type { ByteStream, StreamEvents } from '../../host.ts'
 import type { TlsContexts } from '../tls/contexts.ts'
 import type { EndedSockets } from './ended-sockets.ts'
 import type { PendingConnections } from './pending-connections.ts'
@@ -31,9 +31,9 @@ export interface ListenOptions {
   readonly endedSockets: EndedSockets
   readonly threads: IoThreads
   /** Called for each new connection. */
-  readonly accept: (stream: Stream) => StreamEvents
+  readonly accept: (stream: ByteStream) => StreamEvents
   /** Called after the last event of an accepted connection. */
-  readonly closed: (stream: Stream) => void
+  readonly closed: (stream: ByteStream) => void
 }
 
 export function isHttp({ transport }: Pick<ListenOptions, 'transport'>): boolean {

@@ -2,7 +2,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import type { Duplex } from 'node:stream'
 import { createServer as createTlsServer, type Server as TlsServer, type TlsOptions, type TLSSocket } from 'node:tls'
 import { isMainThread } from 'node:worker_threads'
-import type { Bytes, Stream, StreamEvents } from '../../host.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
 import { EpollListener } from './epoll/epoll-listener.ts'
 import { loadSystemCalls } from './epoll/system-calls.ts'
@@ -114,7 +114,7 @@ class ConnectionAcceptor {
     this.#handOver(connection, carrier)
   }
 
-  #accepted(stream: Stream): StreamEvents {
+  #accepted(stream: ByteStream): StreamEvents {
     return new ClientEvents(stream, this.#options.accept(stream), this.#options.closed)
   }
 
@@ -183,9 +183,9 @@ function certificateRequest({ requestCert }: TlsContexts): { requestCert: boolea
 /** A class, because two closures for each connection would take three times the memory. */
 class ClientEvents implements StreamEvents {
   constructor(
-    readonly stream: Stream,
+    readonly stream: ByteStream,
     readonly client: StreamEvents,
-    readonly ended: (stream: Stream) => void,
+    readonly ended: (stream: ByteStream) => void,
   ) {}
 
   data(chunk: Bytes): void {

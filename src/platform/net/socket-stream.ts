@@ -1,12 +1,12 @@
 import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import type { Bytes, Stream, StreamEvents } from '../../host.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { BaseStream } from './base-stream.ts'
 import type { PendingConnection } from './pending-connections.ts'
 
 /** A TCP or TLS socket as a stream. */
-export class SocketStream extends BaseStream<Socket> implements Stream {
+export class SocketStream extends BaseStream<Socket> implements ByteStream {
   readonly remote: string
   readonly protocol: string
 

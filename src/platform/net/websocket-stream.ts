@@ -1,12 +1,12 @@
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
-import type { Bytes, Stream, StreamEvents } from '../../host.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
 
 /** A WebSocket as a byte stream: packets may start anywhere in its binary frames [MQTT-6.0.0-2]. */
-export class WebSocketStream extends BaseStream<WebSocket> implements Stream {
+export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream {
   readonly remote: string
   readonly protocol: string
   protected readonly transport: Duplex

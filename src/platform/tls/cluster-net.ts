@@ -1,6 +1,6 @@
 import type { AddressInfo, Socket } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
-import type { Log, Net, Stream, StreamEvents } from '../../host.ts'
+import type { Log, Net, ByteStream, StreamEvents } from '../../host.ts'
 import type { ClusterDirectory } from '../identity/cluster-directory.ts'
 import { certificateOwner } from '../identity/cluster-names.ts'
 import { answerJoin } from '../identity/join-server.ts'
@@ -49,7 +49,7 @@ export class TlsNet implements Net {
 
   dial(
     address: string,
-    opened: (stream: Stream, node: string) => StreamEvents,
+    opened: (stream: ByteStream, node: string) => StreamEvents,
     failed: (fault: Error & { readonly code?: string }) => void,
   ): void {
     const socket = connect({
@@ -91,7 +91,7 @@ export class TlsNet implements Net {
    */
   async listen(
     { host, port }: { readonly host: string; readonly port: number },
-    accept: (stream: Stream, node: string) => StreamEvents,
+    accept: (stream: ByteStream, node: string) => StreamEvents,
   ): Promise<number> {
     const server = createServer({
       ...this.#credentials(),
@@ -143,7 +143,7 @@ export class TlsNet implements Net {
     await closed
   }
 
-  #accept(socket: TLSSocket, accept: (stream: Stream, node: string) => StreamEvents): void {
+  #accept(socket: TLSSocket, accept: (stream: ByteStream, node: string) => StreamEvents): void {
     if (socket.alpnProtocol === alpn.join) return void answerJoin(socket, this.#directory, this.#log)
     const node = this.#peerName(socket)
     if (node !== undefined && socket.alpnProtocol === alpn.link) return open(socket, node, accept)
@@ -178,7 +178,7 @@ export class TlsNet implements Net {
   }
 }
 
-function open(socket: TLSSocket, node: string, take: (stream: Stream, node: string) => StreamEvents): void {
+function open(socket: TLSSocket, node: string, take: (stream: ByteStream, node: string) => StreamEvents): void {
   const stream = new SocketStream(socket)
   stream.feed(take(stream, node))
 }

@@ -1,4 +1,4 @@
-import { Unanswered, type Hooks } from '../../access/hooks.ts'
+import { HookTimeoutError, type Hooks } from '../../access/hooks.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import { Message } from '../../mqtt/message.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
@@ -27,7 +27,7 @@ export interface AdmissionParts extends PublisherParts {
   readonly topics: TopicTable
 }
 
-/** The last two steps, which `Publishing` implements. */
+/** The last two steps, which `PublishHandler` implements. */
 export interface Router {
   durabilityOf(topic: Topic): Durability
   /** Why a message cannot be stored for all its recipients. */
@@ -47,7 +47,7 @@ const brokerProperties = [...deadLetterProperties, 'tx-check'].map((name) => Buf
  *   `address` ─▶ `authorize` ─▶ room for it? ─▶ route, or keep it for later
  *                               └──────────── `submit` ─────────────┘
  *
- * A PUBLISH packet must be acknowledged, so `Publishing` takes the last two steps for it. A message that is kept for later
+ * A PUBLISH packet must be acknowledged, so `PublishHandler` takes the last two steps for it. A message that is kept for later
  * takes all steps again when its time has come.
  */
 export class Admission {
@@ -116,7 +116,7 @@ export class Admission {
     // The payload is in a buffer of the store, and a hook may answer later.
     if (this.#parts.hooks.authorizePublish) message.keep()
     this.authorize(origin, this.publishers.stored(stored), address, message, (denied) => {
-      if (denied instanceof Unanswered) return then('unknown')
+      if (denied instanceof HookTimeoutError) return then('unknown')
       if (denied) this.#refusals.refuseLater(origin, stored, message, denied)
       then(denied ? 'refused' : 'allowed')
     })

@@ -38,7 +38,7 @@ export interface Question {
   readonly will?: boolean | undefined
 }
 
-interface Decided {
+interface RuleResult {
   readonly allowed: boolean
   /** One for each action that must be allowed. */
   readonly decisions: readonly RuleExplanation[]
@@ -46,7 +46,7 @@ interface Decided {
   readonly receiving?: Receiving | undefined
 }
 
-export interface RuleAnswer extends Decided {
+export interface RuleAnswer extends RuleResult {
   readonly unusable: string[]
 }
 
@@ -67,7 +67,7 @@ export interface Basis extends Permitted {
 
 const topics = { named: (name: string): Topic => new Topic(parseTopicName(name), Buffer.from(name)) }
 
-function mayPublish(basis: Basis, { topic, retain = false, will = false }: Question): Decided {
+function mayPublish(basis: Basis, { topic, retain = false, will = false }: Question): RuleResult {
   // Rules apply to topics without the prefix, so the name of the tenant does not matter.
   const prefix = basis.hasTenant ? `${tenantLevel}/any/` : ''
   const address = addressFor(will ? 'will' : 'publish', topics.named(prefix + parseTopicName(topic)), topics)
@@ -76,7 +76,7 @@ function mayPublish(basis: Basis, { topic, retain = false, will = false }: Quest
 }
 
 /** Whether a client may publish to an address, and why. @param actions from `publishActions` */
-export function explainPublishing(basis: Basis, address: Address, actions: number): Decided {
+export function explainPublishing(basis: Basis, address: Address, actions: number): RuleResult {
   const denial = publishDenial(basis, address, actions)
   if (denial === reservedTopic) return refusedFor('publish', reservedText(address.topic))
   const explainAll = (topic: string): RuleExplanation[] =>
@@ -91,7 +91,7 @@ export function explainPublishing(basis: Basis, address: Address, actions: numbe
   return { allowed: denial === undefined, decisions: explainAll(address.topic.shown) }
 }
 
-function maySubscribe(basis: Basis, { topic }: Question): Decided {
+function maySubscribe(basis: Basis, { topic }: Question): RuleResult {
   const { policies, subject } = basis
   const parsed = parseFilter(topic)
   const denial = subscribeDenial(basis, parsed)
@@ -121,7 +121,7 @@ function reservedText({ shown }: Topic): string {
     : reservedTopic.message
 }
 
-function refusedFor(action: Action, why: string): Decided {
+function refusedFor(action: Action, why: string): RuleResult {
   return { allowed: false, decisions: [{ action, allowed: false, rule: undefined, why }] }
 }
 

@@ -1,4 +1,4 @@
-import type { ReplicaView } from '../../../src/cluster/gossip/replicas.ts'
+import type { ReplicaView } from '../../../src/cluster/gossip/remote-tables.ts'
 import { Gossip, type GossipSettings } from '../../../src/cluster/gossip/gossip.ts'
 import type { NodeId, Peers } from '../../../src/cluster/transport/peers.ts'
 import type { FrameType } from '../../../src/cluster/transport/wire.ts'

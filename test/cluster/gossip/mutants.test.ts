@@ -3,7 +3,7 @@ import { Confirmations } from '../../../src/cluster/gossip/confirmations.ts'
 import { AntiEntropy } from '../../../src/cluster/gossip/anti-entropy.ts'
 import { GossipSender } from '../../../src/cluster/gossip/sender.ts'
 import { GossipReceiver } from '../../../src/cluster/gossip/receiver.ts'
-import { Replicas } from '../../../src/cluster/gossip/replicas.ts'
+import { RemoteTables } from '../../../src/cluster/gossip/remote-tables.ts'
 import { RecentChanges, ReplicatedTable } from '../../../src/cluster/gossip/table.ts'
 import { patch } from '../../sim/patch.ts'
 import { Mesh } from './mesh.ts'
@@ -166,7 +166,7 @@ const scenarios: readonly (readonly [what: string, holds: () => boolean, inject:
   [
     'the hash of all tables does not change',
     changeReachesLastNode,
-    () => patch(Replicas.prototype, 'changed', () => () => {}),
+    () => patch(RemoteTables.prototype, 'changed', () => () => {}),
   ],
   [
     'an evicted node is accepted again',

@@ -6,7 +6,7 @@ import { defaultLimits } from '../../../src/services/limits.ts'
 import { alone } from '../../../src/cluster/alone.ts'
 import { ClusterNode, defaultClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
-import type { Log, Stream, StreamEvents } from '../../../src/host.ts'
+import type { Log, ByteStream, StreamEvents } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'
 import { openDiskStore } from '../../../src/store/disk-store.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
@@ -144,7 +144,7 @@ export class Machine {
 
   protected dial(
     address: string,
-    opened: (stream: Stream, node: string) => StreamEvents,
+    opened: (stream: ByteStream, node: string) => StreamEvents,
     failed: (fault: Error & { code?: string }) => void,
   ): void {
     const { testCluster, process } = this

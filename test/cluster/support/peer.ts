@@ -1,4 +1,4 @@
-import type { Bytes, Stream, StreamEvents } from '../../../src/host.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../../../src/host.ts'
 import { OrderedChannel } from '../../sim/ordered-channel.ts'
 import type { Process } from '../../sim/process.ts'
 import type { TestCluster } from './test-cluster.ts'
@@ -11,7 +11,7 @@ const socketBytes = 256 * 1024
  * One end of a connection between two nodes. Data arrives in order until the connection breaks. During a partition, data is held and
  * arrives afterwards.
  */
-export class PeerStream implements Stream {
+export class PeerStream implements ByteStream {
   other!: PeerStream
   events: StreamEvents | undefined
   over = false

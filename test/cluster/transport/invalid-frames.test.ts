@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { type Hello, writeHello } from '../../../src/cluster/transport/hello.ts'
 import type { LinkEnd } from '../../../src/cluster/transport/link.ts'
 import { FrameType, WireError } from '../../../src/cluster/transport/wire.ts'
-import type { Stream, StreamEvents } from '../../../src/host.ts'
+import type { ByteStream, StreamEvents } from '../../../src/host.ts'
 import { CorruptRecordError, RecordWriter } from '../../../src/store/records/codec.ts'
 import { RecordingModule, Node, VirtualNet } from './virtual-net.ts'
 
@@ -52,7 +52,7 @@ class StrictModule extends RecordingModule {
 }
 
 /** A peer that dials `node` with the certificate of `b` and sends arbitrary bytes. */
-class FaultyPeer implements Stream {
+class FaultyPeer implements ByteStream {
   readonly remote = 'peer:1'
   readonly events: StreamEvents
   closed = false

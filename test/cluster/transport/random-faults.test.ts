@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { LinkFrameDecoder } from '../../../src/cluster/transport/frame-decoder.ts'
 import { LinkFrameEncoder, FramePagePool } from '../../../src/cluster/transport/frame-encoder.ts'
 import { FrameType, WireError } from '../../../src/cluster/transport/wire.ts'
-import type { Stream } from '../../../src/host.ts'
+import type { ByteStream } from '../../../src/host.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { Node, VirtualNet } from './virtual-net.ts'
 import { randomFaults } from './random-faults.ts'
@@ -23,7 +23,7 @@ describe('frames', () => {
           taken()
         })
       },
-    } as unknown as Stream
+    } as unknown as ByteStream
     const output = new LinkFrameEncoder(stream, new FramePagePool())
     sizes.forEach((size, number) => {
       const writer = output.begin(0x31)

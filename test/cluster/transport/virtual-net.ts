@@ -1,4 +1,4 @@
-import type { Bytes, Host, Log, Net, Stream, StreamEvents } from '../../../src/host.ts'
+import type { Bytes, Host, Log, Net, ByteStream, StreamEvents } from '../../../src/host.ts'
 import { Links, type LinksOptions } from '../../../src/cluster/transport/links.ts'
 import type { NodeId, ClusterModule } from '../../../src/cluster/transport/peers.ts'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
@@ -8,7 +8,7 @@ import { OrderedChannel } from '../../sim/ordered-channel.ts'
 import { SimulatedClock } from '../../sim/clock.ts'
 
 /** One end of a simulated connection. Data arrives in order, in pieces of any size, or not at all. */
-export class VirtualStream implements Stream {
+export class VirtualStream implements ByteStream {
   events: StreamEvents | undefined
   other!: VirtualStream
   /** Number of bytes until the network breaks the connection. */

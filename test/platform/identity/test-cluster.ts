@@ -3,7 +3,7 @@ import { createPrivateKey, createPublicKey, type KeyObject } from 'node:crypto'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import type { Log, Stream, StreamEvents } from '../../../src/host.ts'
+import type { Log, ByteStream, StreamEvents } from '../../../src/host.ts'
 import { newKey } from '../../../src/platform/identity/certificates.ts'
 import { ClusterDirectory, initCluster } from '../../../src/platform/identity/cluster-directory.ts'
 import {
@@ -71,7 +71,7 @@ export class StreamRecorder implements StreamEvents {
   readonly changed = new Condition()
 
   constructor(
-    readonly stream: Stream,
+    readonly stream: ByteStream,
     readonly peer: string,
   ) {}
 

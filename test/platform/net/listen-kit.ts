@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { expect, onTestFinished } from 'vitest'
-import type { Stream } from '../../../src/host.ts'
+import type { ByteStream } from '../../../src/host.ts'
 import { clock } from '../../../src/platform/host.ts'
 import { EndedSockets } from '../../../src/platform/net/ended-sockets.ts'
 import type { ListenOptions, OpenListener } from '../../../src/platform/net/listen-options.ts'
@@ -23,7 +23,7 @@ export interface Setup extends Partial<IoThreadsOptions> {
 }
 
 export interface Accepted {
-  readonly stream: Stream
+  readonly stream: ByteStream
   readonly chunks: Uint8Array[]
   readonly closed: Promise<Error | undefined>
 }

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import type { Bytes, PeerCertificate, Stream, StreamEvents } from '../../../host.ts'
+import type { Bytes, PeerCertificate, ByteStream, StreamEvents } from '../../../host.ts'
 import type { ListenOptions, ListenSettings } from '../listen-options.ts'
 import type { PendingConnection } from '../pending-connections.ts'
 import { checkUpgrade, type UpgradeAnswer, type UpgradeRequest } from '../upgrade-check.ts'
@@ -24,7 +24,7 @@ export interface Arrival {
 }
 
 /** A connection of the epoll engine as the broker gets it. It is in the core's thread, wherever its wire is. */
-export class ClientStream implements Stream, LayerEvents {
+export class ClientStream implements ByteStream, LayerEvents {
   /** The highest layer that has started. */
   wire: Wire = noWire
   arrival: Arrival | undefined = undefined

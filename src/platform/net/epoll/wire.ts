@@ -1,4 +1,4 @@
-import type { Bytes, Stream, StreamEvents } from '../../../host.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../../../host.ts'
 import type { ConnectionFailure } from '../pending-connections.ts'
 import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 
@@ -8,7 +8,7 @@ import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 //   └──────── in the core's thread, or in an I/O thread: ─ ThreadConnection ═ rings ═ ThreadWire ┘
 
 /** A byte stream without the client's identity. */
-export type Wire = Pick<Stream, 'write' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified'>
+export type Wire = Pick<ByteStream, 'write' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified'>
 
 export interface WireEvents extends StreamEvents {
   /** The peer sends nothing more. The wire stays open for the answers until `end` is called. */

@@ -19,7 +19,7 @@ interface ConsumerParts extends ClientFeedParts, SessionReplayParts {
 const maxKeepSeconds = 0xffff_ffff
 
 /** Connects the subscriptions of clients to queues and streams. */
-export class Consuming {
+export class ConsumerRegistry {
   readonly #parts: ConsumerParts
   readonly #sources: Sources
   readonly #clients = new Map<Client, ClientFeeds>()

@@ -59,7 +59,7 @@ export interface PendingFrame {
 /** Tells a node how many of its frames for one table were handled. */
 export interface FrameConfirmation {
   readonly to: NodeId
-  readonly replica: Replica
+  readonly replica: RemoteTable
   frames: number
 }
 
@@ -69,7 +69,7 @@ export interface FrameConfirmation {
  *   complete     incarnation, version and table belong together; the versions of one owner are totally ordered
  *   incomplete   the table is between two versions: `version` is 0, and the replica is not sent to other nodes
  */
-export class Replica implements ReplicaView {
+export class RemoteTable implements ReplicaView {
   readonly node: NodeId
   /** A hash of `node`, for digests. */
   readonly nodeHash: number
@@ -90,7 +90,7 @@ export class Replica implements ReplicaView {
   /** The newest version that another node had in the last digest. */
   announcedIncarnation = 0
   announcedVersion = 0
-  /** Its part of `Replicas.checksum`. */
+  /** Its part of `RemoteTables.checksum`. */
   checksumLow = 0
   checksumHigh = 0
   isChecksumStale = false
@@ -129,28 +129,28 @@ export function compareReplicas(incarnation: number, version: number, replica: T
 }
 
 /** The tables of all known nodes, with a checksum over their versions. */
-export class Replicas {
-  readonly own: Replica
-  readonly #byNode = new Map<NodeId, Replica>()
-  readonly #byHash = new Map<number, Replica>()
+export class RemoteTables {
+  readonly own: RemoteTable
+  readonly #byNode = new Map<NodeId, RemoteTable>()
+  readonly #byHash = new Map<number, RemoteTable>()
   readonly #hash: KeyedHash
-  readonly #create: (node: NodeId, nodeHash: number) => Replica
-  readonly #stale: Replica[] = []
-  #sorted: Replica[] | undefined
+  readonly #create: (node: NodeId, nodeHash: number) => RemoteTable
+  readonly #stale: RemoteTable[] = []
+  #sorted: RemoteTable[] | undefined
   #checksumLow = 0
   #checksumHigh = 0
 
-  constructor(self: NodeId, hash: KeyedHash, create: (node: NodeId, nodeHash: number) => Replica) {
+  constructor(self: NodeId, hash: KeyedHash, create: (node: NodeId, nodeHash: number) => RemoteTable) {
     this.#hash = hash
     this.#create = create
     this.own = this.getOrCreate(self)
   }
 
-  get(node: NodeId): Replica | undefined {
+  get(node: NodeId): RemoteTable | undefined {
     return this.#byNode.get(node)
   }
 
-  getOrCreate(node: NodeId): Replica {
+  getOrCreate(node: NodeId): RemoteTable {
     let replica = this.#byNode.get(node)
     if (replica !== undefined) return replica
     replica = this.#create(node, this.hashOf(node))
@@ -160,7 +160,7 @@ export class Replicas {
     return replica
   }
 
-  byHash(nodeHash: number): Replica | undefined {
+  byHash(nodeHash: number): RemoteTable | undefined {
     return this.#byHash.get(nodeHash)
   }
 
@@ -168,7 +168,7 @@ export class Replicas {
     return this.#hash.hash53(node)
   }
 
-  remove(replica: Replica): void {
+  remove(replica: RemoteTable): void {
     this.#byNode.delete(replica.node)
     this.#byHash.delete(replica.nodeHash)
     this.#sorted = undefined
@@ -181,16 +181,16 @@ export class Replicas {
   }
 
   /** By the hash of the node's name, for digests. */
-  get sorted(): readonly Replica[] {
+  get sorted(): readonly RemoteTable[] {
     return (this.#sorted ??= [...this.#byHash.values()].sort((a, b) => a.nodeHash - b.nodeHash))
   }
 
-  all(): IterableIterator<Replica> {
+  all(): IterableIterator<RemoteTable> {
     return this.#byNode.values()
   }
 
   /** The replica has another version. Its checksum is computed on demand. */
-  changed(replica: Replica): void {
+  changed(replica: RemoteTable): void {
     if (replica.isChecksumStale) return
     replica.isChecksumStale = true
     this.#stale.push(replica)
@@ -207,7 +207,7 @@ export class Replicas {
     return { low: this.#checksumLow, high: this.#checksumHigh }
   }
 
-  #addChecksum(replica: Replica): void {
+  #addChecksum(replica: RemoteTable): void {
     const { nodeHash, incarnation, version, table } = replica
     const seed = mix((nodeHash | 0) ^ mix(upperBits(nodeHash) + mix(incarnation | 0)) ^ upperBits(incarnation))
     replica.checksumLow = mix(seed ^ mix(version | 0) ^ table.low)
@@ -216,7 +216,7 @@ export class Replicas {
     this.#checksumHigh ^= replica.checksumHigh
   }
 
-  #removeChecksum(replica: Replica): void {
+  #removeChecksum(replica: RemoteTable): void {
     this.#checksumLow ^= replica.checksumLow
     this.#checksumHigh ^= replica.checksumHigh
     replica.checksumLow = replica.checksumHigh = 0

@@ -26,7 +26,7 @@ import { parseStart, startRule } from '../destinations/stream/start.ts'
 import { type Client, clientInfo } from '../services/client.ts'
 import { neededFilters, subscribeDenial } from '../publish/admission/permission-checks.ts'
 import { RemoteAckCounter, type Cluster } from '../services/cluster-port.ts'
-import { type Consuming, grantedQos } from '../destinations/consumers/consuming.ts'
+import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 
 interface SubscribeParts {
   readonly now: () => number
@@ -79,11 +79,11 @@ interface SubscribeAnswer {
 }
 
 /** Handles SUBSCRIBE and UNSUBSCRIBE, and sends the retained messages that match a new subscription. */
-export class Subscribing {
+export class SubscribeHandler {
   readonly #parts: SubscribeParts
-  readonly #consuming: Consuming
+  readonly #consuming: ConsumerRegistry
 
-  constructor(parts: SubscribeParts, consuming: Consuming) {
+  constructor(parts: SubscribeParts, consuming: ConsumerRegistry) {
     this.#consuming = consuming
     this.#parts = parts
   }

@@ -35,7 +35,7 @@ interface PublishParts
   readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
   readonly retained: RetainedStore
   readonly events: EventLog
-  readonly tracing: Tracing
+  readonly packetTrace: Tracing
   readonly activity: TopicActivity
   readonly memory: MemoryGuard
   readonly warnings: LimitWarnings
@@ -48,7 +48,7 @@ interface PublishParts
  *                                                       │
  *                                                       └─ adds persistent sessions and queues to other nodes to the record
  */
-export class Publishing {
+export class PublishHandler {
   readonly admission: Admission
   readonly refusals: PublishRefusals
   readonly #parts: PublishParts
@@ -178,8 +178,8 @@ export class Publishing {
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
     const { message, durability, plain, groups, sender, packetId } = forwardedMessage
-    const { tree, store, ledger, tracing } = this.#parts
-    if (tracing.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
+    const { tree, store, ledger, packetTrace } = this.#parts
+    if (packetTrace.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, undefined)
@@ -311,8 +311,8 @@ export class Publishing {
     durability: Durability,
     addReceipt: AddReceipt | undefined,
   ): Lsn {
-    const { tree, ledger, cluster, tracing, activity } = this.#parts
-    if (tracing.active && !this.#isTracing)
+    const { tree, ledger, cluster, packetTrace, activity } = this.#parts
+    if (packetTrace.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, addReceipt)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
@@ -376,10 +376,10 @@ export class Publishing {
 
   /** Runs `deliver`, and records it for operators. */
   #trace(message: Message, publisher: Session | undefined, deliver: () => Lsn): Lsn {
-    const { tracing, tree } = this.#parts
+    const { packetTrace, tree } = this.#parts
     this.#isTracing = true
     try {
-      return tracing.route(message, publisher, tree.match(message.topic), deliver)
+      return packetTrace.route(message, publisher, tree.match(message.topic), deliver)
     } finally {
       this.#isTracing = false
     }
