@@ -1,6 +1,12 @@
-// npm run docs: writes the reference pages from the configuration schema and the help of the commands.
+// npm run docs: writes the reference pages from the configuration schema, the help of the commands, the metrics and
+// the admin routes.
 // npm run docs -- --check: changes nothing, and fails when a page is outdated.
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
@@ -19,6 +25,18 @@ const generated = '<!-- Written by `npm run docs`. Edit the descriptions in the 
 const root = await program([], process)
 const startFlags = root.commands.find((command) => command.name() === 'start').options.map(({ long }) => long)
 
+/** Each set has the options that its commands have in common, except those of earlier sets. */
+const optionSets = {
+  'Admin options': ['status', 'sessions ls', 'cluster evict'],
+  'List options': ['subs ls', 'queues ls', 'dlq ls'],
+  'Session filters': ['sessions ls', 'sessions kick', 'sessions rm'],
+  'TLS and log-in options': ['pub', 'simulate', 'conformance'],
+  'Client options': ['pub', 'sub', 'rr'],
+  'Benchmark options': ['bench pub', 'bench conn'],
+  'Users file options': ['users add', 'users ls'],
+  'Broker options': ['config show', 'config check', 'doctor'],
+}
+
 const keys = [...keysOf()]
 const defaults = defaultsWithoutFile()
 checkComplete()
@@ -27,11 +45,12 @@ const pages = {
   'docs/configuration-reference.md': configurationPage,
   'docs/cli.md': commandsPage,
   'docs/metrics.md': metricsPage,
+  'docs/admin-api.md': adminPage,
 }
 const outdated = []
 for (const [page, textOf] of Object.entries(pages)) {
   const file = fileURLToPath(new URL(`../${page}`, import.meta.url))
-  const text = await format(textOf(), { ...(await resolveConfig(file)), filepath: file })
+  const text = await format(await textOf(), { ...(await resolveConfig(file)), filepath: file })
   if (!process.argv.includes('--check')) writeFileSync(file, text)
   else if (!existsSync(file) || readFileSync(file, 'utf8') !== text) outdated.push(page)
 }
@@ -119,14 +138,23 @@ function sizeText(value, key) {
 
 function commandsPage() {
   const exits = Object.entries(exitMeanings).map(([exit, meaning]) => [code(exit), meaning])
+  const commands = commandsWithin(root)
+  const sets = sharedOptions(commands)
   return `# Commands
 
 ${generated}
 
 \`--help\` after a command shows the same text. In a clone of the repository, write \`node dist/main.js\` in place of \`godwit\`.
-\`godwit start\` also reads a [configuration file](configuration-reference.md).
+\`godwit start\` also reads a [configuration file](configuration-reference.md). [Shared options](#shared-options) and
+[exit codes](#exit-codes) are at the end of this page.
 
-${commandsWithin(root).map(commandText).join('\n\n')}
+${commands.map((command) => commandText(command, sets)).join('\n\n')}
+
+## Shared options
+
+A command that accepts one of these sets links to it.
+
+${sets.map(({ title, rows }) => `### ${title}\n\n${optionsTable(rows)}`).join('\n\n')}
 
 ## Exit codes
 
@@ -139,22 +167,58 @@ function commandsWithin(command) {
   return inner.flatMap((one) => [one, ...commandsWithin(one)])
 }
 
-function commandText(command) {
+function sharedOptions(commands) {
+  const byName = new Map(commands.map((command) => [nameOf(command), command]))
+  const sets = []
+  for (const [title, names] of Object.entries(optionSets)) {
+    const [first, ...others] = names.map((name) => {
+      const command = byName.get(`godwit ${name}`)
+      if (!command) throw new Error(`${title}: there is no command "${name}". See optionSets in scripts/docs.mjs`)
+      return optionsOf(command, sets).own
+    })
+    const rows = first.filter((row) => others.every((other) => hasRow(other, row)))
+    if (rows.length === 0) throw new Error(`${title}: the commands share no option. See optionSets in scripts/docs.mjs`)
+    sets.push({ title, rows })
+  }
+  return sets
+}
+
+/** A command uses a set only if it has all options of the set, with the same descriptions. */
+function optionsOf(command, sets) {
+  const help = command.createHelp()
+  const options = help.visibleOptions(command).filter(({ long }) => long !== '--help')
+  const all = options.map((one) => [code(one.flags), optionText(help, one, command)])
+  const used = sets.filter(({ rows }) => rows.every((row) => hasRow(all, row)))
+  return { used, own: all.filter((row) => !used.some(({ rows }) => hasRow(rows, row))) }
+}
+
+function hasRow(rows, [flags, text]) {
+  return rows.some((row) => row[0] === flags && row[1] === text)
+}
+
+function optionsTable(rows) {
+  return table(['Option', 'Description'], rows)
+}
+
+function nameOf(command) {
+  return command.parent ? `${nameOf(command.parent)} ${command.name()}` : command.name()
+}
+
+function commandText(command, sets) {
   const help = command.createHelp()
   const usage = help.commandUsage(command)
   const [name] = usage.split(/ (?=[-[<])/)
   const head = `${command.parent === root ? '##' : '###'} ${name}\n\n${sentence(command.description())}`
   if (command.commands.length > 0) return head
   const args = help.visibleArguments(command).map((one) => [code(one.name()), plain(help.argumentDescription(one))])
-  const options = help.visibleOptions(command).filter(({ long }) => long !== '--help')
+  const { used, own } = optionsOf(command, sets)
+  const links = used.map(({ title }) => `[${title}](#${title.toLowerCase().replaceAll(' ', '-')})`)
   return [
     head,
     block(usage),
     args.length > 0 ? table(['Argument', 'Description'], args) : '',
-    table(
-      ['Option', 'Description'],
-      options.map((one) => [code(one.flags), optionText(help, one, command)]),
-    ),
+    own.length > 0 ? optionsTable(own) : '',
+    links.length > 0 ? `Shared: ${links.join(', ')}.` : '',
     ...textAfter(command),
   ].join('\n\n')
 }
@@ -166,9 +230,50 @@ function optionText(help, option, command) {
   return plain(help.optionDescription(option)) + (value && ` (default: ${value})`)
 }
 
-/** Replaces only the tables at the end of the page; the rest is written by hand. */
+/** Replaces only the end of a page; the rest is written by hand. */
+function withEnd(name, text) {
+  const page = readFileSync(new URL(`../${name}`, import.meta.url), 'utf8')
+  return `${page.slice(0, page.indexOf(generated))}${generated}\n\n${text}\n`
+}
+
+async function adminPage() {
+  const nodesNames = { 'gets the request': 'this', 'has the item': 'owner', 'all nodes': 'all' }
+  const { paths } = await openApiDocument()
+  const rows = Object.keys(paths)
+    .sort()
+    .flatMap((path) =>
+      Object.entries(paths[path]).map(([method, { summary, description, security }]) => {
+        const nodes = Object.keys(nodesNames).find((words) => description.includes(words))
+        if (!nodes) throw new Error(`the description of ${path} does not say which nodes answer`)
+        const scope = security?.[0]?.token[0] ?? 'public'
+        return [code(`${method.toUpperCase()} ${path}`), scope, nodesNames[nodes], summary]
+      }),
+    )
+  return withEnd('docs/admin-api.md', table(['route', 'scope', 'nodes', 'purpose'], rows))
+}
+
+/** Asks a broker, because only `godwit start` has all routes. */
+async function openApiDocument() {
+  const folder = mkdtempSync(join(tmpdir(), 'godwit-docs-'))
+  const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
+  const flags = ['--listen', 'tcp://127.0.0.1:0', '--admin', '127.0.0.1:0', '--log-level', 'silent']
+  const options = { cwd: folder, env: {}, stdio: ['ignore', 'pipe', 'inherit'] }
+  const broker = spawn(process.execPath, [main, 'start', ...flags], options)
+  const exited = once(broker, 'exit')
+  try {
+    for await (const line of createInterface(broker.stdout)) {
+      const url = /admin: (\S+)/.exec(line)?.[1]
+      if (url) return await (await fetch(`${url}/v1/openapi.json`)).json()
+    }
+    throw new Error('the broker did not start')
+  } finally {
+    broker.kill('SIGKILL')
+    await exited
+    rmSync(folder, { recursive: true })
+  }
+}
+
 function metricsPage() {
-  const page = readFileSync(new URL('../docs/metrics.md', import.meta.url), 'utf8')
   const groups = {
     'All nodes': nodeMetrics,
     'Nodes that store data': storeMetrics,
@@ -177,7 +282,7 @@ function metricsPage() {
     'Nodes of a cluster': clusterMetrics,
   }
   const tables = Object.entries(groups).map(([name, metrics]) => `### ${name}\n\n${metricsTable(metrics)}`)
-  return `${page.slice(0, page.indexOf(generated))}${generated}\n\n${tables.join('\n\n')}\n`
+  return withEnd('docs/metrics.md', tables.join('\n\n'))
 }
 
 function metricsTable(metrics) {

@@ -39,7 +39,7 @@ export const exitMeanings: Record<Exit, string> = {
   0: 'success',
   1: 'failure',
   2: 'wrong arguments',
-  3: 'a mistake in the configuration, or an unusable data directory',
+  3: 'a mistake in the configuration, or an unusable data directory or token file',
   4: 'not found',
   5: 'refused by the broker, or not allowed',
   27: 'time limit reached',

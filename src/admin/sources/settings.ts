@@ -11,11 +11,12 @@ export type SourceKind = Definition['kind']
 const daySeconds = 86_400
 const flag = z.boolean('must be true or false')
 
+const maxSize = 2 ** 50
 const sizeRule = 'must be a number of bytes or a size like 500M or 2G, from 1 to 1024T'
 const size = z
-  .union([z.int(sizeRule), z.string()], sizeRule)
+  .union([z.int(sizeRule).meta({ minimum: 1, maximum: maxSize }), z.string()], sizeRule)
   .transform((given) => (typeof given === 'string' ? parseSize(given) : given))
-  .refine((bytes) => bytes >= 1 && bytes <= 2 ** 50, sizeRule)
+  .refine((bytes) => bytes >= 1 && bytes <= maxSize, sizeRule)
 
 const ageRule = 'must be a time like 90s, 10m, 1h or 7d, up to 36500d'
 const age = z
