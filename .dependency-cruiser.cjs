@@ -10,8 +10,8 @@ const layers = [
   ['publish'],
   ['broker'],
   ['cluster'],
-  ['admin'],
-  ['config'],
+  ['api'],
+  ['admin', 'config'],
   ['node'],
   ['node.ts'],
   ['cli'],
@@ -19,6 +19,7 @@ const layers = [
   ['testing'],
 ]
 const path = (name) => (name.endsWith('.ts') ? `^src/${name.replace('.', '\\.')}$` : `^src/${name}/`)
+const withoutSchemas = '^src/api/(index|paths|scopes|verdict|alarm-kinds)\\.ts$'
 const upward = layers.flatMap((folders, layer) =>
   folders.map((folder) => ({
     name: `layer-${layer}-${folder}`,
@@ -37,10 +38,17 @@ module.exports = {
     ...upward,
     {
       name: 'dashboard-uses-the-admin-api',
-      comment: 'The dashboard runs in a browser. It shares only two files that import nothing',
+      comment: 'The dashboard runs in a browser. It uses only the contract of the admin API',
       severity: 'error',
       from: { path: path('dashboard') },
-      to: { path: '^src/', pathNot: [path('dashboard'), path('admin/verdict.ts'), path('admin/alarms/kinds.ts')] },
+      to: { path: '^src/', pathNot: [path('dashboard'), path('api')] },
+    },
+    {
+      name: 'dashboard-loads-no-schemas',
+      comment: 'Schemas would add zod to the bundle, so only their types may be imported',
+      severity: 'error',
+      from: { path: [path('dashboard'), withoutSchemas] },
+      to: { path: '^src/', pathNot: [path('dashboard'), withoutSchemas], dependencyTypesNot: ['type-only'] },
     },
     {
       name: 'no-circular',

@@ -1,6 +1,6 @@
 import type { Hooks } from './access/hooks.ts'
-import { silentLog } from './admin/log-level.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
+import { silentLog } from './api/log-level.ts'
 import type { Limits } from './services/limits.ts'
 import type { Observer } from './services/observer.ts'
 import { loadConfig } from './config/config.ts'
@@ -22,10 +22,8 @@ export type {
 } from './access/hooks.ts'
 export type {
   AdminMethods,
-  BrokerStatus,
   Explanation,
   KickOptions,
-  ListPage,
   PageOptions,
   QueuedMessage,
   QueueMethods,
@@ -39,10 +37,12 @@ export type {
   WhyOptions,
 } from './admin/methods.ts'
 export { AdminProblem } from './admin/problem.ts'
-export type { SessionDetails, SessionSummary } from './admin/sessions.ts'
-export type { GroupSummary, SourceDetails, SourceSummary } from './admin/sources/figures.ts'
+export type { ListPage } from './api/pages.ts'
+export type { BrokerStatus } from './api/status.ts'
+export type { SessionDetails, SessionSummary } from './api/sessions.ts'
+export type { GroupSummary, SourceDetails, SourceSummary } from './api/sources.ts'
 export type { SourceMessage, StreamMethods, WorkQueueMethods } from './admin/sources/methods.ts'
-export type { Recipient, SubscriptionSummary } from './admin/subscriptions.ts'
+export type { Recipient, SubscriptionSummary } from './api/subscriptions.ts'
 export { defaultLimits, type Limits } from './services/limits.ts'
 export { ConfigError } from './config/problem.ts'
 export type { Log } from './host.ts'

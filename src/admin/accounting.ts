@@ -1,57 +1,12 @@
-import { z } from 'zod'
+import type { Page, PageRequest } from '../api/pages.ts'
+import type { ClientAccount, clientOrders, NodeAccount, TopicAccountRecord } from '../api/status.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Ledger } from '../sessions/ledger.ts'
-import { losses, type LossCounts, totalOf } from '../sessions/losses.ts'
+import { type LossCounts, totalOf } from '../sessions/losses.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { PrefixAccount } from '../sessions/topic-accounts.ts'
-import { type Page, type PageRequest, selectPage, shortKey } from './pages.ts'
-
-// Where all messages have gone. These sums hold:
-//
-//   published = unmatched + matched + refused
-//   copies    = delivered + queued + Σ dropped         a message has a copy for each subscriber
-
-const dropped = z
-  .partialRecord(z.enum(losses), z.int())
-  .describe('Copies that did not reach their subscriber, by reason.')
-
-export const nodeAccount = z.object({
-  published: z.int().describe('Messages from clients, wills and the broker itself.'),
-  refused: z.int(),
-  unmatched: z.int().describe('Messages without a subscriber.'),
-  matched: z.int(),
-  copies: z.int().describe('One for each subscriber of each message, and retained messages for new subscriptions.'),
-  delivered: z.int().describe('Sent with QoS 0, or acknowledged.'),
-  queued: z.int().describe('Queued, or sent and not acknowledged yet.'),
-  dropped,
-})
-export type NodeAccount = z.infer<typeof nodeAccount>
-
-export const topicAccount = z.object({
-  filter: z.string().describe('`#`: all topics that are counted in no other entry.'),
-  published: z.int(),
-  refused: z.int(),
-  unmatched: z.int(),
-  copies: z.int(),
-  passedOn: z.int().describe('Copies that were delivered or are queued.'),
-  dropped,
-})
-export type TopicAccountRecord = z.infer<typeof topicAccount>
-
-export const clientAccount = z.object({
-  client: z.string(),
-  tenant: z.string().optional(),
-  published: z.int().describe('Messages from the client, with refused ones.'),
-  refused: z.int(),
-  copies: z.int().describe('Messages for the client, since its session is on this node.'),
-  delivered: z.int(),
-  queued: z.int(),
-  dropped,
-})
-export type ClientAccount = z.infer<typeof clientAccount>
-
-export const clientOrders = ['published', 'copies', 'dropped'] as const
+import { selectPage, shortKey } from './pages.ts'
 
 export function accountOfNode(ledger: Ledger): NodeAccount {
   const { published, refused, unmatched, matched, copies, delivered, lost, lostTotal } = ledger

@@ -1,5 +1,6 @@
+import type { Page, PageRequest } from '../api/pages.ts'
 import type { Bytes } from '../host.ts'
-import { mergePages, type Page, parsePage, type PageRequest } from './pages.ts'
+import { mergePages, parsePage } from './pages.ts'
 import { AdminProblem, knownProblem } from './problem.ts'
 import type { Route } from './route.ts'
 

@@ -1,6 +1,7 @@
 import findMyWay from 'find-my-way'
 import { z } from 'zod'
 import type { AdminEvent } from '../access/audit.ts'
+import { includes, type Scope } from '../api/scopes.ts'
 import type { Bytes, Log } from '../host.ts'
 import type { HttpAnswer } from '../platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
@@ -10,7 +11,7 @@ import { checkOrigin, cookieOf } from './dashboard/cookie.ts'
 import type { Dashboard } from './dashboard/dashboard.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
 import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
-import { type Caller, type Exchange, includes, type Route, type Scope } from './route.ts'
+import type { Caller, Exchange, Route } from './route.ts'
 
 export const defaultBodyBytes = 65_536
 

@@ -1,6 +1,7 @@
 import type { AdminEvent, AuditOutcome } from '../access/audit.ts'
+import type { Scope } from '../api/scopes.ts'
 import { knownProblem } from './problem.ts'
-import type { Route, RouteRequest, Scope } from './route.ts'
+import type { Route } from './route.ts'
 
 type Fields = Readonly<Record<string, unknown>>
 
@@ -36,7 +37,7 @@ export class RequestAudit {
   }
 
   /** The request is valid, and begins. @param sent the body before defaults were added */
-  checked({ path, query, body }: RouteRequest<object, object, object>, sent: unknown): void {
+  checked({ path, query, body }: Record<'path' | 'query' | 'body', object>, sent: unknown): void {
     if (!this.#isChange) return
     this.#target = { ...this.#target, ...path, ...query, ...withoutContent(body), ...namesIn(body) }
     const text = this.#route!.body === undefined ? '{}' : JSON.stringify(withoutContent(sent as object))

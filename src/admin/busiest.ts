@@ -1,18 +1,6 @@
-import { z } from 'zod'
+import type { Busiest } from '../api/diagnostics.ts'
 import type { Broker } from '../broker/broker.ts'
 import { clientFields } from './accounting.ts'
-
-const rate = {
-  in: z.number().describe('Published messages per second.'),
-  out: z.number().describe('Copies per second.'),
-}
-
-export const busiestParts = z.object({
-  seconds: z.number().describe('The time that the rates refer to: since the previous request.'),
-  clients: z.array(z.object({ client: z.string(), tenant: z.string().optional(), ...rate })),
-  topics: z.array(z.object({ filter: z.string(), ...rate })),
-})
-export type Busiest = z.infer<typeof busiestParts>
 
 /** What the counters of a session or topic were at the last sample. */
 interface Counted {

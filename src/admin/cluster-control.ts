@@ -1,19 +1,18 @@
+import type {
+  ClusterStatus,
+  Difference,
+  DrainReport,
+  Evicted,
+  LeftBehind,
+  QueueVolume,
+  Verified,
+} from '../api/cluster.ts'
 import type { ClusterNode, NodeStatus } from '../cluster/cluster.ts'
 import type { TableComparison } from '../cluster/gossip/verification.ts'
 import type { Session } from '../sessions/session.ts'
 import { withoutZeros } from './accounting.ts'
 import type { OtherNodes } from './across-nodes.ts'
-import {
-  type ClusterControl,
-  type ClusterStatus,
-  type Difference,
-  type DrainReport,
-  type Evicted,
-  type LeftBehind,
-  ControlError,
-  type Verified,
-  type QueueVolume,
-} from './control.ts'
+import { type ClusterControl, ControlError } from './control.ts'
 
 export interface ClusterControlParts {
   readonly cluster: ClusterNode

@@ -1,4 +1,4 @@
-import type { NodeStatus } from '../cluster/cluster.ts'
+import type { ClusterStatus, DrainReport, Evicted, LeftBehind, TableReport, Verified } from '../api/cluster.ts'
 
 /** Cluster operations of the admin API. `cluster-control.ts` implements them for a `ClusterNode`, `single-node-control.ts` without a cluster. */
 export interface ClusterControl {
@@ -22,89 +22,9 @@ export interface ClusterControl {
   verify(): Promise<Verified>
 }
 
-export interface ClusterStatus {
-  /** Undefined without a cluster. */
-  readonly clusterId: string | undefined
-  /** `evicted`: the other nodes have removed this one, and it must be restarted. */
-  readonly state: 'serving' | 'draining' | 'left' | 'evicted'
-  /** Connected clients and sessions of this node. */
-  readonly clients: number
-  readonly sessions: number
-  /** Messages that were dropped with nodes that were evicted or had left. */
-  readonly evicted: number
-  /** Dropped copies for shared subscriptions without a member on any node. */
-  readonly unserved: number
-  /** Lost copies for other nodes by reason; `offline`: for clients without a persistent session on an unreachable node. */
-  readonly lost: Readonly<Record<string, number>>
-  /** Queues of old sessions on other nodes that were merged into the clients' sessions here, and their messages. */
-  readonly merged: QueueVolume
-  /** This node first, the others by name. */
-  readonly nodes: readonly NodeStatus[]
-}
-
 /** A member of the cluster to which this node has no link. Version 0 means no link. */
 export function isUnreachable({ state, version }: ClusterStatus['nodes'][number]): boolean {
   return state === 'suspect' || state === 'dead' || (state === 'alive' && version === 0)
-}
-
-export interface QueueVolume {
-  readonly sessions: number
-  readonly messages: number
-}
-
-/** Messages queued for another node. */
-interface BacklogReport {
-  readonly node: string
-  readonly messages: number
-}
-
-/** Sessions, and acknowledged messages for unreachable nodes that are stored only here. */
-export interface LeftBehind extends QueueVolume {
-  readonly waiting: readonly BacklogReport[]
-}
-
-export interface DrainReport {
-  /** Sessions moved to other nodes. */
-  readonly moved: number
-  /** Sessions that could not be moved. If there are any, the node has not left the cluster. */
-  readonly remaining: number
-  /** Undelivered messages for other nodes. If there are any, the node has not left the cluster. */
-  readonly waiting: readonly BacklogReport[]
-}
-
-export interface Evicted {
-  /** Dropped messages. */
-  readonly messages: number
-  readonly bytes: number
-}
-
-/** The subscription table of a node, as this node has it. */
-export interface TableReport {
-  readonly node: string
-  readonly incarnation: number
-  readonly version: number
-  /** Number of filters, groups and claims. */
-  readonly entries: number
-  /** Hash of the entries, independent of their order. */
-  readonly hash: string
-}
-
-export interface Verified {
-  /** Nodes that answered. */
-  readonly asked: readonly string[]
-  /** Running nodes that did not answer. */
-  readonly silent: readonly string[]
-  /** Tables that are different on another node. */
-  readonly differences: readonly Difference[]
-}
-
-export interface Difference {
-  /** The node of the table. */
-  readonly owner: string
-  /** The node with the different copy. */
-  readonly peer: string
-  /** The versions differ, so gossip will correct it. A difference in the same version is an error. */
-  readonly behind: boolean
 }
 
 export type RefusalCode = 'no-cluster' | 'no-such-node' | 'not-possible' | 'would-lose'

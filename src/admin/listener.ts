@@ -1,10 +1,11 @@
+import type { Scope } from '../api/scopes.ts'
 import type { Log } from '../host.ts'
-import { writeAdminUrl, openToken, tokenFileOf, removeAdminUrl } from '../platform/files/admin-files.ts'
-import { openHttp, type OpenHttp, sameSecret } from '../platform/http/server.ts'
+import { openToken, removeAdminUrl, tokenFileOf, writeAdminUrl } from '../platform/files/admin-files.ts'
+import { type OpenHttp, openHttp, sameSecret } from '../platform/http/server.ts'
 import type { OtherNodes } from './across-nodes.ts'
 import { AdminApi, type ApiOptions } from './api.ts'
 import { errorAnswer } from './responses.ts'
-import type { Route, Scope } from './route.ts'
+import type { Route } from './route.ts'
 
 export interface AdminOptions {
   readonly host: string

@@ -1,6 +1,7 @@
+import type { LevelReport } from '../api/configuration.ts'
+import { type LogComponent, logComponents, type LogLevel } from '../api/log-level.ts'
 import type { Clock, Log } from '../host.ts'
 import { dateOf } from '../platform/host.ts'
-import { type LogComponent, logComponents, type LogLevel } from './log-level.ts'
 
 /** A log with a level that can change; `pino` fits. */
 export interface LeveledLog extends Log {
@@ -13,14 +14,6 @@ interface Override {
   readonly untilMs: number | undefined
   /** Stops the timer. */
   readonly cancel: () => void
-}
-
-export interface LevelReport {
-  /** `all` for those without a level of their own. */
-  readonly component: LogComponent | 'all'
-  readonly level: LogLevel
-  /** When the configured level returns. */
-  readonly until?: string
 }
 
 /**

@@ -1,54 +1,15 @@
 import { isUtf8 } from 'node:buffer'
-import { z } from 'zod'
+import type { MessageContent, ShownContent } from '../api/messages.ts'
 import { isReserved } from '../publish/admission/address.ts'
 import type { Broker } from '../broker/broker.ts'
 import { isAboutDeadLetters } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../mqtt/message-properties.ts'
 import { MqttError } from '../mqtt/reason.ts'
-import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import { dateOf } from '../platform/host.ts'
 import { AdminProblem, malformed, parseField } from './problem.ts'
-
-// Messages as JSON. `godwit sub --json` prints the same fields, so its output can be imported.
-
-/** The name of a tenant, in queries and bodies. */
-export const tenantName = z.string().refine(isTenantName, { error: `must be ${tenantNameRule}` })
-
-const properties = z.strictObject({
-  payloadFormatIndicator: z.boolean().optional().describe('The payload is text in UTF-8.'),
-  contentType: z.string().optional(),
-  responseTopic: z.string().optional(),
-  correlationData: z.base64().max(87_380).optional(),
-  userProperties: z.array(z.tuple([z.string(), z.string()])).optional(),
-  messageExpiryInterval: z.int().min(0).max(0xffff_ffff).optional().describe('In seconds from now.'),
-})
-
-/** What a message has besides its topic. */
-export const messageFields = {
-  payload: z.string(),
-  encoding: z.enum(['utf8', 'base64']).default('utf8').describe('Encoding of the payload.'),
-  qos: z.literal([0, 1, 2]).default(0),
-  properties: properties.optional().describe('Properties of MQTT 5.'),
-  expiresAt: z.iso.datetime({ offset: true }).optional().describe('When the message expires.'),
-}
-
-export const messageContent = z.strictObject(messageFields)
-export type MessageContent = z.output<typeof messageContent>
-
-/** The content of a message in answers. */
-export const shownContent = {
-  payload: z.string().optional().describe('Only with `payload=true`.'),
-  encoding: z.enum(['utf8', 'base64']).optional(),
-  properties: properties.omit({ messageExpiryInterval: true }).optional(),
-}
-
-export interface ShownContent extends Pick<MessageContent, 'properties'> {
-  readonly payload: string
-  readonly encoding: 'utf8' | 'base64'
-}
 
 /** The payload and the properties, which only tokens with the scope `operate` may see. */
 export function contentOf(message: Message): ShownContent {

@@ -1,29 +1,17 @@
+import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
+import { api } from '../api/index.ts'
+import type { MessageContent, ShownContent } from '../api/messages.ts'
+import type { ListPage } from '../api/pages.ts'
+import type { Purged, PurgeOptions, QueueItem, QueueSearch } from '../api/queue.ts'
+import type { RetainedItem, RetainedSearch } from '../api/retained.ts'
+import type { SessionDetails, SessionFilter, SessionName, SessionOrder, SessionSummary } from '../api/sessions.ts'
+import type { BrokerStatus } from '../api/status.ts'
+import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/subscriptions.ts'
+import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../mqtt/reason.ts'
-import type { MessageContent, ShownContent } from './messages.ts'
-import type { PurgeOptions, Purged, QueueItem, QueuePage, QueueSearch } from './queue.ts'
-import { type Api, call, pathWith, unlessMissing } from './requests.ts'
-import type { RetainedItem, RetainedSearch } from './retained.ts'
-import type { SessionFilter } from './session-filter.ts'
-import type { SessionDetails, SessionName, SessionOrder, SessionSummary } from './sessions.ts'
-import type { RecentMessageRecord } from './routes/messages.ts'
+import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './sources/methods.ts'
-import type { NodeOverview } from './status.ts'
-import type { Recipient, SubscriptionFilter, SubscriptionSummary } from './subscriptions.ts'
-import { type Check, type Verdict, verdictOf } from './verdict.ts'
 import type { PossibleMessage } from './why.ts'
-
-// The routes of the admin API as methods of `createBroker`.
-
-/** One page of a list. */
-export interface ListPage<Item> {
-  readonly items: readonly Item[]
-  /** Items on all pages. */
-  readonly total: number
-  /** `cursor` of the next page; absent on the last one. */
-  readonly next?: string
-  /** Nodes of the cluster that did not answer: their items are missing. */
-  readonly unreachable?: readonly string[]
-}
 
 export interface PageOptions {
   /** Most items on the page, 1 to 1000. Default: 100. */
@@ -95,13 +83,6 @@ export interface Explanation extends Verdict {
   readonly recent: readonly RecentMessageRecord[]
 }
 
-export interface BrokerStatus {
-  /** One without a cluster. */
-  readonly nodes: readonly (NodeOverview & { readonly node: string })[]
-  /** Nodes of the cluster that did not answer. */
-  readonly unreachable?: readonly string[]
-}
-
 /** Shows and changes the state of the broker; in a cluster, of all nodes. The methods reject with an `AdminProblem`. */
 export interface AdminMethods {
   readonly sessions: {
@@ -138,56 +119,55 @@ export interface AdminMethods {
   status(): Promise<BrokerStatus>
 }
 
-export function adminMethods(api: Api): AdminMethods {
-  const get = <Answer>(path: string, query: object = {}): Promise<Answer> => call(api, 'GET', pathWith(path, query))
-  const post = <Answer>(path: string, body: object): Promise<Answer> => call(api, 'POST', path, body)
-  const message = '/v1/retained/message'
+export function adminMethods(server: Api): AdminMethods {
+  const call = localCalls(server)
   return {
     sessions: {
-      list: (options) => get('/v1/sessions', options),
-      get: (id, owner) => unlessMissing(post('/v1/session/show', { ...owner, id })),
-      delete: (id, options) => post('/v1/session/delete', { ...options, id }),
+      list: (options = {}) => call(api.sessions.list, options),
+      get: (id, owner) => unlessMissing(call(api.sessions.show, { ...owner, id })),
+      delete: (id, options) => call(api.sessions.delete, { ...options, id }),
     },
-    kick: (id, options) => post('/v1/session/disconnect', { ...options, id }),
+    kick: (id, options) => call(api.sessions.disconnect, { ...options, id }),
     subscriptions: {
-      list: (options) => get('/v1/subscriptions', options),
-      match: (topic, options) => get('/v1/subscriptions/match', { ...options, topic }),
+      list: (options = {}) => call(api.subscriptions.list, options),
+      match: (topic, options) => call(api.subscriptions.match, { ...options, topic }),
     },
     retained: {
-      list: (options) => get('/v1/retained', options),
+      list: (options = {}) => call(api.retained.list, options),
       async get(topic, options) {
-        const item = get<RetainedItem & ShownContent>(message, { ...options, topic, payload: true })
-        const found = await unlessMissing(item)
+        const found = await unlessMissing(call(api.retained.get, { ...options, topic, payload: true }))
         if (found === undefined) return undefined
-        const { payload, encoding, ...rest } = found
+        const { payload = '', encoding, ...rest } = found
         return { ...rest, payload: Buffer.from(payload, encoding) }
       },
-      set: (topic, payload, { tenant, ...options } = {}) =>
-        call(api, 'PUT', pathWith(message, { topic, tenant }), {
+      set: (topic, payload, options) =>
+        call(api.retained.set, {
           ...options,
+          topic,
           ...(typeof payload === 'string'
             ? { payload }
             : { payload: Buffer.from(payload).toString('base64'), encoding: 'base64' }),
         }),
-      delete: (topic, options) => call(api, 'DELETE', pathWith(message, { ...options, topic })),
+      delete: (topic, options) => call(api.retained.delete, { ...options, topic }),
     },
     queue: (id, owner) => ({
       async peek(options) {
-        const page = await post<QueuePage>('/v1/session/queue/show?payload=true', { ...options, ...owner, id })
+        const page = await call(api.sessionQueue.show, { ...options, ...owner, id, payload: true })
         return { ...page, items: page.items.map(withBytes) }
       },
-      purge: (options) => post('/v1/session/queue/purge', { ...options, ...owner, id }),
+      purge: (options) => call(api.sessionQueue.purge, { ...options, ...owner, id }),
     }),
-    queues: workQueueMethods(api),
-    streams: streamMethods(api),
+    queues: workQueueMethods(call),
+    streams: streamMethods(call),
     async why(client, topic, options = {}) {
       const about = { ...options, topic }
-      const publisher = options.from === undefined ? [] : (await get<Explanation>('/v1/why/publisher', about)).checks
-      const subscriber = await get<Explanation>('/v1/why', { ...about, client })
+      const { from } = options
+      const publisher = from === undefined ? [] : (await call(api.diagnostics.whyPublisher, { ...about, from })).checks
+      const subscriber = await call(api.diagnostics.why, { ...about, client })
       const checks = [...publisher, ...subscriber.checks]
       return { ...subscriber, checks, ...verdictOf(checks) }
     },
-    status: () => get('/v1/status'),
+    status: () => call(api.diagnostics.status, {}),
   }
 }
 

@@ -1,7 +1,8 @@
 import { z } from 'zod'
-import { pageSchema } from './pages.ts'
-import { problemSchema } from './problem.ts'
-import { route, type Route } from './route.ts'
+import { openApiContract } from '../api/health.ts'
+import { pageSchema } from '../api/pages.ts'
+import { problemSchema } from '../api/problem.ts'
+import { bind, type Route } from './route.ts'
 
 const node = {
   name: 'node',
@@ -17,18 +18,11 @@ const nodesTexts: Record<NonNullable<Route['nodes']>, string> = {
   all: 'Combines the answers of all nodes.',
 }
 
-/** `GET /v1/openapi.json`: describes all routes, itself included. */
-export function openApiRoute(routes: readonly Route[], version: string): Route {
+/** The route that describes all routes, itself included. */
+export function openApiRoutes(routes: readonly Route[], version: string): readonly Route[] {
   // Building it delays clients, and the route needs no token.
   let document: ReturnType<typeof openApi> | undefined
-  const own: Route = route({
-    method: 'GET',
-    path: '/v1/openapi.json',
-    summary: 'This document: OpenAPI 3.1',
-    scope: 'public',
-    answer: z.looseObject({ openapi: z.string() }),
-    handle: () => (document ??= openApi([...routes, own], version)),
-  })
+  const own: Route[] = bind(openApiContract, { read: () => (document ??= openApi([...routes, ...own], version)) })
   return own
 }
 

@@ -1,12 +1,8 @@
 import { z } from 'zod'
 import { type SliceClock, Slices } from '../access/steps.ts'
+import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from '../api/pages.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
-import { pageLimit } from './fields.ts'
 import { AdminProblem } from './problem.ts'
-import { route, type Route, type RouteRequest, type Scope } from './route.ts'
-
-/** Position in a sorted list: the value that it is sorted by, and an id for items with the same value. */
-export type SortKey = readonly [value: string | number, id: string]
 
 /** A cursor contains two keys of a list, and must fit into a URL. */
 const maxKey = 400
@@ -15,66 +11,6 @@ const hash = new KeyedHash('cursor')
 /** The text, or its prefix and a hash if it is too long for a cursor. */
 export function shortKey(text: string): string {
   return text.length <= maxKey ? text : `${text.slice(0, maxKey)}${hash.hash53(text)}`
-}
-
-/** Query parameters of a list. Add them to the schema of the query: `pageQuery.extend({ … })`. */
-export const pageQuery = z.object({
-  limit: pageLimit.describe('Most items in the answer.'),
-  cursor: z
-    .string()
-    .optional()
-    .transform((text, context) => {
-      if (text === undefined) return undefined
-      const key = parseCursor(text)
-      if (key) return key
-      context.addIssue('must be `next` of an earlier answer')
-      return z.NEVER
-    })
-    .describe('`next` of the previous page.'),
-})
-
-export type PageRequest = z.output<typeof pageQuery>
-
-/** The part of a sorted list that one node has. */
-export interface Page<Item> {
-  readonly items: readonly Item[]
-  /** For each item. */
-  readonly keys: readonly SortKey[]
-  /** Items on all pages. */
-  readonly total: number
-  readonly descending: boolean
-}
-
-export function pageSchema<Item extends z.ZodType>(item: Item) {
-  return z.object({
-    items: z.array(item),
-    total: z.int().describe('Items on all pages.'),
-    next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
-    unreachable: z.array(z.string()).optional().describe('Nodes that did not answer: their items are missing.'),
-  })
-}
-
-/** Declares a list of which each node has a part. `query` adds parameters to `pageQuery`. */
-export function listRoute<Item extends z.ZodType, Query extends z.ZodRawShape>(options: {
-  readonly path: string
-  readonly summary: string
-  readonly scope: Scope
-  readonly query: Query
-  readonly item: Item
-  readonly handle: (
-    request: RouteRequest<Record<string, never>, PageRequest & z.output<z.ZodObject<Query>>, Record<string, never>>,
-  ) => Page<z.input<Item>> | Promise<Page<z.input<Item>>>
-}): Route {
-  const { query, item, handle, ...rest } = options
-  return route({
-    ...rest,
-    method: 'GET',
-    nodes: 'pages',
-    query: pageQuery.extend(query),
-    // Each node answers with a `Page`, of which the items are described.
-    answer: item,
-    handle: (request) => handle(request as unknown as Parameters<typeof handle>[0]) as never,
-  })
 }
 
 export interface PageOrder<Source> {
@@ -236,19 +172,6 @@ function compareKeys([a, aId]: SortKey, [b, bId]: SortKey): number {
   if (a !== b) return a < b ? -1 : 1
   return aId < bId ? -1 : aId > bId ? 1 : 0
 }
-
-function cursorOf(key: SortKey): string {
-  return Buffer.from(JSON.stringify(key)).toString('base64url')
-}
-
-function parseCursor(text: string): SortKey | undefined {
-  try {
-    return keySchema.parse(JSON.parse(Buffer.from(text, 'base64url').toString()))
-  } catch {
-    return undefined
-  }
-}
-const keySchema = z.tuple([z.union([z.string(), z.number()]), z.string()])
 
 /** The page of another node, as it came over the link. @throws AdminProblem */
 export function parsePage(value: unknown): Page<unknown> {

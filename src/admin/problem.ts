@@ -1,4 +1,5 @@
-import { z } from 'zod'
+import type { z } from 'zod'
+import type { problemSchema } from '../api/problem.ts'
 import { MqttError } from '../mqtt/reason.ts'
 import { ControlError, type RefusalCode } from './control.ts'
 
@@ -19,17 +20,6 @@ export class AdminProblem extends Error {
     super(detail)
   }
 }
-
-export const problemSchema = z
-  .looseObject({
-    error: z.string().describe('The code: what programs compare.'),
-    reason: z.string().describe('The same as `detail`.'),
-    type: z.string().describe('`urn:godwit:problem:` and the code.'),
-    title: z.string(),
-    status: z.int(),
-    detail: z.string(),
-  })
-  .describe('An error (RFC 9457).')
 
 export function problemOf(status: number, code: string, detail: string): z.infer<typeof problemSchema> {
   return {

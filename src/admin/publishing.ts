@@ -1,43 +1,11 @@
-import { z } from 'zod'
 import { Slices } from '../access/steps.ts'
+import { type Accepted, type AcceptOptions, publication, type RefusedMessage } from '../api/messages.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
 import { Reason } from '../mqtt/reason.ts'
 import { type Lsn, type Store, whyFull } from '../store/port.ts'
-import { messageFields, RequestMessageReader, tenantName } from './messages.ts'
+import { RequestMessageReader } from './messages.ts'
 import { AdminProblem, checkedBy, malformed } from './problem.ts'
-
-/** A message to publish, with its topic. */
-export const publication = z.strictObject({
-  topic: z.string(),
-  tenant: tenantName.optional(),
-  retain: z.boolean().default(false),
-  ...messageFields,
-})
-
-/** Why a message of a request was not accepted. */
-export interface RefusedMessage {
-  /** Its position in the request. */
-  readonly index: number
-  readonly reason: string
-}
-
-export interface Accepted {
-  /** Messages that were published or queued. */
-  readonly accepted: number
-  /** Messages that had expired. */
-  readonly expired: number
-  readonly refused: RefusedMessage[]
-  /** The first message for which there was no room. Those behind it were not accepted either. */
-  readonly stopped?: RefusedMessage
-}
-
-export interface AcceptOptions {
-  /** Only check the messages. */
-  readonly dryRun: boolean
-  /** Accept the valid messages also when others are not valid. */
-  readonly skipInvalid: boolean
-}
 
 /** Publishes messages for operators. Permissions and rates of clients do not apply. */
 export class AdminPublishing {

@@ -1,70 +1,24 @@
-import { z } from 'zod'
 import { Slices } from '../access/steps.ts'
+import type { Accepted, AcceptOptions } from '../api/messages.ts'
+import {
+  type Purged,
+  type PurgeOptions,
+  queuedMessage,
+  type QueueItem,
+  type QueuePage,
+  type QueueSearch,
+} from '../api/queue.ts'
+import type { SessionName } from '../api/sessions.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../mqtt/message.ts'
-import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
+import { parseFilter, topicMatches } from '../mqtt/topic.ts'
 import type { Outbox } from '../sessions/outbox.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry, type Lsn } from '../store/port.ts'
-import { contentOf, messageFields, RequestMessageReader, type ShownContent } from './messages.ts'
+import { contentOf, RequestMessageReader } from './messages.ts'
 import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
-import { acceptAll, type Accepted, type AcceptOptions, storeFull } from './publishing.ts'
-import type { SessionAdmin, SessionName } from './sessions.ts'
-
-/** Ends the check of a list at its first invalid element; see `checkedBy`. */
-const abort = { abort: true }
-
-/** A message for the queue of a session. */
-export const queuedMessage = z.strictObject({
-  topic: z.string().describe('As the client sees it.'),
-  retain: z.boolean().default(false),
-  subscriptionIds: z.array(z.int(abort).min(1, abort).max(268_435_455, abort)).max(100).optional(),
-  ...messageFields,
-  qos: z.literal([1, 2]).default(1),
-})
-
-export interface QueueItem extends Partial<ShownContent> {
-  /** Grows with each message of the session. */
-  readonly position: number
-  /** `sent`: waits for PUBACK or PUBREC; `released`: waits for PUBCOMP. */
-  readonly state: 'queued' | 'sent' | 'released'
-  readonly qos: QoS
-  readonly retain: boolean
-  /** Absent when the message is damaged, or not kept after it was sent. The same applies to the fields below. */
-  readonly topic?: string
-  /** Size of the payload. */
-  readonly bytes?: number
-  /** Since it was written to disk. Absent for messages that are only in memory. */
-  readonly ageSeconds?: number
-  readonly expiresAt?: string
-  readonly subscriptionIds?: number[]
-}
-
-export interface QueuePage {
-  readonly items: QueueItem[]
-  readonly next?: number
-}
-
-export interface QueueSearch {
-  /** Topic filter. */
-  readonly filter?: string | undefined
-  readonly olderSeconds?: number | undefined
-  /** Only messages from this position on. */
-  readonly from: number
-}
-
-export interface PurgeOptions {
-  readonly inflight: boolean
-  readonly dryRun: boolean
-}
-
-export interface Purged {
-  readonly purged: number
-  /** Matching messages that are in flight, and stay. */
-  readonly inflight: number
-  /** Position at which the search continues. */
-  readonly next?: number
-}
+import { acceptAll, storeFull } from './publishing.ts'
+import type { SessionAdmin } from './sessions.ts'
 
 interface Queued {
   readonly position: number

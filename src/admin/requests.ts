@@ -1,12 +1,9 @@
+import { type ApiCall, httpRequestOf } from '../api/index.ts'
 import type { AdminApi } from './api.ts'
 import { AdminProblem } from './problem.ts'
 
 /** Answers requests in this process, without HTTP. */
 export type Api = () => Pick<AdminApi, 'call'>
-
-export function call<Answer>(api: Api, ...request: Parameters<ReturnType<Api>['call']>): Promise<Answer> {
-  return api().call(...request) as Promise<Answer>
-}
 
 /** Adds a query to a path. Undefined values are left out. */
 export function pathWith(path: string, query: object): string {
@@ -21,5 +18,12 @@ export async function unlessMissing<Answer>(answer: Promise<Answer>): Promise<An
   } catch (fault) {
     if (fault instanceof AdminProblem && fault.status === 404) return undefined
     throw fault
+  }
+}
+
+export function localCalls(server: Api): ApiCall {
+  return (route, input) => {
+    const { target, body } = httpRequestOf(route, input)
+    return server().call(route.method, target, body) as never
   }
 }

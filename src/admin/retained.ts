@@ -1,50 +1,21 @@
 import { Slices } from '../access/steps.ts'
+import type { MessageContent } from '../api/messages.ts'
+import type { RetainedItem, RetainedPage, RetainedSearch } from '../api/retained.ts'
 import type { Broker } from '../broker/broker.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { parseFilter, type QoS, type TopicFilter } from '../mqtt/topic.ts'
+import { parseFilter, type TopicFilter } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
 import type { PackedRetained } from '../store/records/packed-message.ts'
-import { contentOf, type MessageContent, RequestMessageReader, type ShownContent } from './messages.ts'
+import { contentOf, RequestMessageReader } from './messages.ts'
 import { AdminProblem, malformed, parseField } from './problem.ts'
 import { type AdminPublishing, untilDurable } from './publishing.ts'
-
-/** Selects retained messages. */
-export interface RetainedSearch {
-  readonly filter: string
-  readonly tenant?: string | undefined
-  /** Size of the payload. */
-  readonly bytesAbove?: number | undefined
-  readonly bytesBelow?: number | undefined
-  /** Set at least, or at most, so long ago. */
-  readonly olderSeconds?: number | undefined
-  readonly newerSeconds?: number | undefined
-}
 
 interface RetainedPageRequest {
   readonly limit: number
   /** `next` of the page before. */
   readonly cursor?: string | undefined
-}
-
-export interface RetainedItem extends Partial<ShownContent> {
-  readonly topic: string
-  readonly tenant?: string
-  readonly qos: QoS
-  /** Size of the payload. */
-  readonly bytes: number
-  readonly ageSeconds: number
-  readonly expiresAt?: string
-  /** Client id of the publisher, if it is known. */
-  readonly client?: string
-}
-
-export interface RetainedPage {
-  readonly items: RetainedItem[]
-  /** Messages on all pages. Only on the first one. */
-  readonly total?: number
-  readonly next?: string
 }
 
 /** A page ends after so many bytes of payload. */

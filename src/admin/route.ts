@@ -1,34 +1,10 @@
 import type { z } from 'zod'
+import type { Page } from '../api/pages.ts'
+import type { RouteAddress } from '../api/paths.ts'
+import type { DeepReadonly, RouteSpec } from '../api/route.ts'
+import type { Scope } from '../api/scopes.ts'
 import type { HttpAnswer, HttpRequest } from '../platform/http/server.ts'
 import type { Credential } from './dashboard/log-ins.ts'
-
-/** What a token allows. Each scope includes those before it. `public` needs no token. */
-export const tokenScopes = ['metrics', 'read', 'operate', 'admin'] as const
-const scopes = ['public', ...tokenScopes] as const
-export type Scope = (typeof scopes)[number]
-
-/**
- * Which nodes of a cluster answer a request that names none with `?node=`.
- *
- *   this    the node that got the request
- *   first   this node, or else the first other one that does not answer 404: for one session, one queue …
- *   pages   all; their pages are merged to one (`pages.ts`)
- *   all     all; the answer is { nodes: [{ node, … }] }
- */
-export type Nodes = 'this' | 'first' | 'pages' | 'all'
-
-type Shape = z.ZodObject
-type SchemaOutput<Schema> = Schema extends z.ZodType ? z.output<Schema> : Record<string, never>
-
-export interface RouteRequest<Path, Query, Body> {
-  readonly path: Path
-  readonly query: Query
-  readonly body: Body
-  /** Address and port of the operator's program. */
-  readonly remote: string
-  /** Only for `direct` routes. */
-  readonly exchange?: Exchange
-}
 
 /** Who has sent a request. */
 export interface Caller {
@@ -51,67 +27,51 @@ export interface Exchange {
   audited(change: string): void
 }
 
-export interface RouteOptions<Path, Query, Body, Answer extends z.ZodType> {
-  readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /** Parameters as `:name`, declared in `parameters`. */
-  readonly path: string
-  readonly summary: string
-  readonly scope: Scope
-  /** The parameter `payload` is accepted only from tokens with this scope. */
-  readonly payloadScope?: Scope
-  /** Default: `this`. */
-  readonly nodes?: Nodes
+type Checked<Spec, Part extends string> = Spec extends Record<Part, infer Schema> ? z.output<Schema> : unknown
+
+/** A request with values that the schemas of its route have checked. */
+interface RouteRequest<Spec> {
+  readonly path: Checked<Spec, 'parameters'>
+  readonly query: Checked<Spec, 'query'>
+  readonly body: Checked<Spec, 'body'>
+  /** Address and port of the operator's program. */
+  readonly remote: string
+  /** Only for `direct` routes. */
+  readonly exchange?: Exchange
+}
+
+/** What one node answers. */
+type NodeAnswer<Spec extends RouteSpec> = Spec extends { nodes: 'pages' }
+  ? Page<DeepReadonly<z.input<Spec['answer']>>>
+  : DeepReadonly<z.input<Spec['answer']>>
+
+interface Handling<Request, Answer> {
   /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
-  readonly hosts?: (
-    request: NoInfer<RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>>,
-  ) => readonly string[]
+  readonly hosts?: (request: Request) => readonly string[]
   /** Combines the answers of `hosts`. Default: the last one counts. */
-  readonly merge?: (a: never, b: never) => z.input<Answer>
-  /** With `all`: makes one answer from those of the nodes. */
-  readonly combine?: (
-    answers: readonly never[],
-    request: NoInfer<RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>>,
-  ) => object
-  /** Only over HTTP, with `exchange`. The request may contain secrets, so it is not forwarded, and its body is not audited. */
-  readonly direct?: true
-  readonly parameters?: Path
-  readonly query?: Query
-  readonly body?: Body
-  /** Largest body in bytes. Default: 64 KiB. */
-  readonly bodyBytes?: number
-  /** It may take longer than a few seconds. */
-  readonly slow?: true
-  /** Describes the answer; tests compare answers with it. */
-  readonly answer: Answer
-  /** Content type of an answer that is a string. Default: the answer is an object, sent as JSON. */
-  readonly type?: string
+  readonly merge?: (a: never, b: never) => Answer
+  /** For a `combined` route: makes one answer from those of the nodes. */
+  readonly combine?: (answers: readonly never[], request: Request) => object
   /** @throws AdminProblem, ControlError */
-  readonly handle: (
-    request: RouteRequest<SchemaOutput<Path>, SchemaOutput<Query>, SchemaOutput<Body>>,
-  ) => z.input<Answer> | Promise<z.input<Answer>>
+  readonly handle: (request: Request) => Answer | Promise<Answer>
 }
 
-/** A route without its type parameters, for lists of routes. */
-export type Route = Omit<
-  RouteOptions<Shape | undefined, Shape | undefined, z.ZodType | undefined, z.ZodType>,
-  'handle' | 'hosts' | 'combine'
-> & {
-  readonly combine?: (answers: readonly never[], request: RouteRequest<never, never, never>) => object
-  readonly hosts?: (request: RouteRequest<never, never, never>) => readonly string[]
-  readonly handle: (request: RouteRequest<never, never, never>) => unknown
+export type RouteHandling<Spec extends RouteSpec> = Handling<RouteRequest<Spec>, NodeAnswer<Spec>>
+
+/** A route with its handler, without its types. */
+export type Route = RouteAddress & RouteSpec & Handling<RouteRequest<never>, unknown>
+
+export type Handlers<Contract extends Record<string, RouteSpec>> = {
+  readonly [Name in keyof Contract]: RouteHandling<Contract[Name]> | RouteHandling<Contract[Name]>['handle']
 }
 
-/** Declares a route: `handle` gets values that the schemas have checked. */
-export function route<
-  Answer extends z.ZodType,
-  Path extends Shape | undefined = undefined,
-  Query extends Shape | undefined = undefined,
-  Body extends z.ZodType | undefined = undefined,
->(options: RouteOptions<Path, Query, Body, Answer>): Route {
-  return options
-}
-
-/** Whether a token with the scope `given` may use a route that needs `needed`. */
-export function includes(given: Scope, needed: Scope): boolean {
-  return scopes.indexOf(given) >= scopes.indexOf(needed)
+/** Gives each route of a contract its handler. */
+export function bind<Contract extends Record<string, RouteAddress & RouteSpec>>(
+  contract: Contract,
+  handlers: NoInfer<Handlers<Contract>>,
+): Route[] {
+  return Object.entries(contract).map(([name, route]) => {
+    const handler: unknown = handlers[name]
+    return { ...route, ...(typeof handler === 'function' ? { handle: handler } : (handler as object)) } as Route
+  })
 }

@@ -1,29 +1,10 @@
 import { AddressRange } from '../access/address-range.ts'
+import type { SessionFilter } from '../api/sessions.ts'
 import type { Session } from '../sessions/session.ts'
 import { malformed } from './problem.ts'
 import { type Expression, expression } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { TextPattern } from './text-pattern.ts'
-
-/** Selects sessions. Those that match all given fields are selected. */
-export interface SessionFilter {
-  /** Exact client id. */
-  readonly id?: string | undefined
-  /** Client id; `*` stands for any characters. */
-  readonly client?: string | undefined
-  /** User name; `*` stands for any characters. */
-  readonly user?: string | undefined
-  /** Address or network (`10.0.0.0/8`) of connected clients. */
-  readonly address?: string | undefined
-  readonly tenant?: string | undefined
-  readonly state?: 'online' | 'offline' | undefined
-  /** Offline for at least this time. */
-  readonly offlineSeconds?: number | undefined
-  /** More subscriptions than this. */
-  readonly subscriptionsAbove?: number | undefined
-  /** More queued messages than this. */
-  readonly queuedAbove?: number | undefined
-}
 
 /**
  * The conditions of a filter. They run for all sessions, so they allocate nothing.

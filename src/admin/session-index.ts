@@ -1,9 +1,10 @@
 import { inSlices, itemsPerStep, type Steps } from '../access/steps.ts'
+import type { Page } from '../api/pages.ts'
 import type { BrokerParts } from '../broker/parts.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Timed } from '../sessions/wheel.ts'
-import { type Page, scattered, shortKey } from './pages.ts'
+import { scattered, shortKey } from './pages.ts'
 import { countBelow, type Expression, SessionBlock } from './session-block.ts'
 
 export interface SessionQuery {

@@ -1,93 +1,30 @@
 import { Slices } from '../access/steps.ts'
+import type { Page, PageRequest } from '../api/pages.ts'
+import type {
+  DisconnectOptions,
+  SelectedSessions,
+  SessionDetails,
+  SessionFilter,
+  SessionName,
+  SessionOrder,
+  SessionSummary,
+  SubscriptionOptions,
+} from '../api/sessions.ts'
 import type { Broker } from '../broker/broker.ts'
 import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { Reason } from '../mqtt/reason.ts'
-import { parseFilter, type QoS } from '../mqtt/topic.ts'
+import { parseFilter } from '../mqtt/topic.ts'
 import { dateOf } from '../platform/host.ts'
-import { type Grant, unpackGrant } from '../routing/delivery.ts'
+import { unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf, sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
-import type { Page, PageRequest } from './pages.ts'
 import { AdminProblem } from './problem.ts'
 import { untilDurable } from './publishing.ts'
 import { columns } from './session-columns.ts'
-import { sessionConditions, type SessionFilter, sessionTest } from './session-filter.ts'
+import { sessionConditions, sessionTest } from './session-filter.ts'
 import { SessionIndex, type SessionQuery } from './session-index.ts'
-
-/** Names one session. `tenant` is needed for clients of a tenant, and `user` when each user has client ids of its own. */
-export interface SessionName {
-  readonly id: string
-  readonly tenant?: string | undefined
-  readonly user?: string | undefined
-}
-
-export interface SessionSummary {
-  readonly client: string
-  readonly node: string
-  readonly state: 'online' | 'offline'
-  /** When the client connected or, if it is offline, disconnected. */
-  readonly since: string
-  readonly user?: string | undefined
-  readonly tenant?: string | undefined
-  /** Address and port of a connected client. */
-  readonly address?: string | undefined
-  readonly subscriptions: number
-  /** Messages that were not sent yet. */
-  readonly queued: number
-  /** Messages that were sent and not acknowledged. */
-  readonly inflight: number
-  /** Of all these messages. */
-  readonly bytes: number
-}
-
-export interface SubscriptionOptions extends Omit<Grant, 'subscriptionId'> {
-  /** As the client has sent it. */
-  readonly filter: string
-  readonly subscriptionId?: number | undefined
-}
-
-export interface SessionDetails extends SessionSummary {
-  /** Null: it never expires. */
-  readonly expirySeconds: number | null
-  readonly connection?: {
-    readonly protocol: '3.1' | '3.1.1' | '5.0'
-    readonly transport: string
-    readonly tls: boolean
-    readonly keepAliveSeconds: number
-    readonly cleanStart: boolean
-  }
-  readonly will?: { readonly topic: string; readonly qos: QoS; readonly retain: boolean; readonly delaySeconds: number }
-  readonly filters: SubscriptionOptions[]
-  readonly limits: {
-    readonly queueMessages: number
-    readonly queueBytes: number
-    readonly inflight: number
-    readonly subscriptions: number
-    readonly messagesPerSecond?: number | undefined
-    readonly bytesPerSecond?: number | undefined
-  }
-  /** The last ones on this node, the latest first. */
-  readonly disconnects: { readonly at: string; readonly address: string; readonly reason: string }[]
-}
-
-/** What DISCONNECT tells the client. Only MQTT 5 has it. */
-export interface DisconnectOptions {
-  readonly reasonCode?: Reason | undefined
-  readonly reason?: string | undefined
-}
-
-export interface SelectedSessions {
-  readonly sessions: number
-  /** Of connected clients. */
-  readonly online: number
-  /** Their queued and in-flight messages. */
-  readonly messages: number
-}
-
-export const sessionOrders = ['client', 'since', 'queued', 'inflight', 'subscriptions', 'bytes'] as const
-export type SessionOrder = (typeof sessionOrders)[number]
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {

@@ -1,24 +1,9 @@
-import { z } from 'zod'
+import type { SlowClient, slowOrders } from '../api/diagnostics.ts'
+import type { Page, PageRequest } from '../api/pages.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import { clientFields } from './accounting.ts'
-import { type Page, type PageRequest, selectPage, shortKey } from './pages.ts'
-
-export const slowClient = z.object({
-  client: z.string(),
-  tenant: z.string().optional(),
-  remote: z.string(),
-  unacknowledgedSeconds: z.int().describe('Since the last acknowledgement, while messages wait for one.'),
-  inFlight: z.int().describe('Messages that were sent and not acknowledged.'),
-  window: z
-    .int()
-    .describe('Most messages in flight: the smaller of its receive maximum and `limits.inflightMessages`.'),
-  queued: z.int().describe('Messages that wait to be sent.'),
-  unsentBytes: z.int().describe('Data that its connection has not taken yet.'),
-})
-export type SlowClient = z.infer<typeof slowClient>
-
-export const slowOrders = ['unacknowledgedSeconds', 'queued', 'unsentBytes'] as const
+import { selectPage, shortKey } from './pages.ts'
 
 /** Connected clients that are behind with their messages, the slowest first. */
 export function slowClients(

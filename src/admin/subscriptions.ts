@@ -1,49 +1,19 @@
+import type { Page, PageRequest, SortKey } from '../api/pages.ts'
+import type { Recipient, SubscriberSummary, SubscriptionFilter, SubscriptionSummary } from '../api/subscriptions.ts'
 import type { Broker } from '../broker/broker.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { parseTopicName, Topic, topicMatches, type QoS } from '../mqtt/topic.ts'
+import { parseTopicName, Topic, topicMatches } from '../mqtt/topic.ts'
 import { isSourceKey } from '../destinations/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Page, type PageRequest, selectPageInSlices, shortKey, type SortKey } from './pages.ts'
+import { selectPageInSlices, shortKey } from './pages.ts'
 import { malformed, parseField } from './problem.ts'
-import { sessionConditions, type SessionFilter } from './session-filter.ts'
+import { sessionConditions } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
-import { subscriptionOptions, type SubscriptionOptions } from './sessions.ts'
-import { type SubscriptionSearch, subscriptionSearch } from './subscription-search.ts'
-
-/** The client of a subscription. */
-interface SubscriberSummary {
-  readonly client: string
-  readonly node: string
-  readonly tenant?: string | undefined
-}
-
-export interface SubscriptionSummary extends SubscriberSummary, SubscriptionOptions {}
-
-export interface SubscriptionFilter extends Pick<SessionFilter, 'client' | 'tenant'> {
-  /** Prefix of the filter, without the group. */
-  readonly filter?: string | undefined
-  /** Name of a shared group. */
-  readonly group?: string | undefined
-}
-
-/** A session that a message on a topic is for. */
-export interface Recipient extends SubscriberSummary {
-  /** A queue or stream is always online. */
-  readonly state: 'online' | 'offline'
-  /** Highest QoS with which it gets messages. */
-  readonly qos: QoS
-  readonly retainAsPublished: boolean
-  readonly subscriptionIds: number[]
-  /** The matching filters. */
-  readonly filters: string[]
-  /** False: the permissions do not allow the delivery. */
-  readonly allowed: boolean
-  /** Only for members of a shared group: whether it gets the next message that is published on its node. */
-  readonly next?: boolean | undefined
-}
+import { subscriptionOptions } from './sessions.ts'
+import { subscriptionSearch, type SubscriptionSearch } from './subscription-search.ts'
 
 const shared = '$share/'
 

@@ -1,50 +1,10 @@
 import { isUtf8 } from 'node:buffer'
-import { z } from 'zod'
 import { inSlices, type Steps } from '../access/steps.ts'
+import { previewBytes, type TopicItem, type TopicPage, type TopicQuery } from '../api/topics.ts'
 import type { Broker } from '../broker/broker.ts'
 import { maxListedLength } from '../services/monitoring/topic-activity.ts'
 import type { Message } from '../mqtt/message.ts'
 import { Topic } from '../mqtt/topic.ts'
-import { pageLimit, payloadFlag } from './fields.ts'
-
-const previewBytes = 256
-
-export const topicQuery = z.object({
-  parent: z.string().optional().describe('The topic whose next level is listed. Default: the first level.'),
-  limit: pageLimit.describe('Most items in the answer.'),
-  cursor: z
-    .string()
-    .regex(/^\/[^/]*$/, 'must be `next` of an earlier answer')
-    .optional()
-    .describe('`next` of the previous page.'),
-  payload: payloadFlag.describe(`Include the first ${previewBytes} bytes of retained messages.`),
-})
-type TopicQuery = z.output<typeof topicQuery>
-
-const preview = z.object({
-  qos: z.int(),
-  bytes: z.int(),
-  payload: z.string().optional(),
-  encoding: z.enum(['utf8', 'base64']).optional(),
-})
-const item = z.object({
-  level: z.string(),
-  topic: z.string(),
-  hasChildren: z.boolean(),
-  rate: z.number().describe('Messages per second on this topic and below it.'),
-  messages: z.int().describe('Messages on this topic and below it since counting began.'),
-  subscribers: z.int().describe('Sessions and members of shared groups with a filter that matches this topic.'),
-  retained: preview.optional(),
-})
-type TopicItem = z.infer<typeof item>
-
-export const topicPage = z.object({
-  items: z.array(item),
-  next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
-  incomplete: z.boolean().describe('Some topics count only in their parents, as they are too many or too long.'),
-  unreachable: z.array(z.string()).optional().describe('Nodes that did not answer.'),
-})
-export type TopicPage = z.infer<typeof topicPage>
 
 /** Lists one level of the topics that have retained messages or traffic. It skips the levels below. */
 export class TopicTree {
@@ -122,7 +82,7 @@ export class TopicTree {
   }
 }
 
-function previewOf(message: Message, withPayload: boolean): z.infer<typeof preview> {
+function previewOf(message: Message, withPayload: boolean): NonNullable<TopicItem['retained']> {
   const size = { qos: message.qos, bytes: message.payloadLength }
   if (!withPayload) return size
   const whole = message.payload()

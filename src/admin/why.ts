@@ -1,5 +1,6 @@
 import { explain } from '../access/explain.ts'
 import { ClientPermissions } from '../access/permissions.ts'
+import type { Check } from '../api/diagnostics.ts'
 import { addressed } from '../publish/admission/admission.ts'
 import type { Address } from '../publish/admission/address.ts'
 import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
@@ -21,7 +22,6 @@ import { anonymous, ownerText } from '../store/quotas.ts'
 import { missing, parseField } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
 import { consumerCheck } from './sources/why.ts'
-import type { Check } from './verdict.ts'
 
 /** A message that might be published. */
 export interface PossibleMessage {

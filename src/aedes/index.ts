@@ -1,4 +1,4 @@
-import { silentLog } from '../admin/log-level.ts'
+import { silentLog } from '../api/log-level.ts'
 import type { Log } from '../host.ts'
 import type { TopicTable } from '../mqtt/topic.ts'
 import { checksum } from '../platform/files/checksum.ts'

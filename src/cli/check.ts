@@ -1,9 +1,9 @@
 import { Command, Option } from 'commander'
-import { kindNames } from '../admin/alarms/kinds.ts'
+import { kindNames } from '../api/alarm-kinds.ts'
 import type { ConnectFlags, NodeFlags } from './check/measure.ts'
-import { printResult, type CheckMeasurement, performanceData, stateOf, type Thresholds } from './check/result.ts'
+import { type CheckMeasurement, performanceData, printResult, stateOf, type Thresholds } from './check/result.ts'
 import { adminCommand } from './admin/client.ts'
-import { byteSize, decimal, usageError, integer } from './flags.ts'
+import { byteSize, decimal, integer, usageError } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { bytesText } from './text.ts'
 

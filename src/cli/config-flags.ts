@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { logLevels } from '../admin/log-level.ts'
+import { logLevels } from '../api/log-level.ts'
 import { repeated } from './flags.ts'
 
 /** The flags that override the configuration. `start` uses them, and commands that show what it would do. */

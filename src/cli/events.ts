@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import { pathWith } from '../admin/requests.ts'
-import type { EventRecord } from '../admin/routes/events.ts'
+import type { EventRecord } from '../api/events.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, jsonLines, rowsText, type ShowFlags } from './output.ts'

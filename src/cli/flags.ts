@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from 'commander'
-import { parseDuration, parseSize } from '../admin/units.ts'
+import { parseDuration, parseSize } from '../api/units.ts'
 import { parseFilter, parseTopicName, type QoS } from '../mqtt/topic.ts'
 import { CliError, Exit, type Io } from './io.ts'
 

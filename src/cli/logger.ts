@@ -1,6 +1,6 @@
-import { pino, type Logger } from 'pino'
+import { type Logger, pino } from 'pino'
 import { LogLevels } from '../admin/log-levels.ts'
-import type { LogLevel } from '../admin/log-level.ts'
+import type { LogLevel } from '../api/log-level.ts'
 import { clock } from '../platform/host.ts'
 import type { OutputStream } from './io.ts'
 import { escapeControls } from './terminal.ts'

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { alarmsOf } from '../admin/alarms/kinds.ts'
-import type { BrokerStatus } from '../admin/methods.ts'
+import { alarmsOf } from '../api/alarm-kinds.ts'
+import type { BrokerStatus } from '../api/status.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'

@@ -1,6 +1,6 @@
-import { type Command, Argument } from 'commander'
+import { Argument, type Command } from 'commander'
 import { pathWith } from '../admin/requests.ts'
-import type { TraceStepRecord } from '../admin/routes/traces.ts'
+import type { TraceStepRecord } from '../api/traces.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { decimal, duration } from './flags.ts'
 import { follow, type LiveAnswer, LiveReader } from './follow.ts'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { certificateNames } from '../access/certificate.ts'
 import { isName } from '../access/identity.ts'
-import { wholeNumber } from '../admin/fields.ts'
+import { wholeNumber } from '../api/fields.ts'
 import { isLoopback } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { plainFilter, wholeNumber } from '../admin/fields.ts'
+import { plainFilter, wholeNumber } from '../api/fields.ts'
 import { type DeadLetterPolicy, defaultDeadLetterPolicy as defaults } from '../destinations/dead-letters.ts'
 import { object } from './schema-parts.ts'
 

@@ -1,4 +1,4 @@
-import { wholeNumber } from '../admin/fields.ts'
+import { wholeNumber } from '../api/fields.ts'
 import type { Limits } from '../services/limits.ts'
 import { object } from './schema-parts.ts'
 

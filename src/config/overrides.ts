@@ -1,10 +1,10 @@
 import type { z } from 'zod'
+import type { LogLevel } from '../api/log-level.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import type { DurabilityClass } from '../services/durability.ts'
 import { issueText } from './file.ts'
 import type { ListenAddress } from './listener.ts'
-import type { LogLevel } from '../admin/log-level.ts'
 import type { Problem } from './problem.ts'
 import {
   type ClusterKey,

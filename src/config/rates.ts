@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { type ConnectionRateLimits, defaultConnectionRates } from '../access/connection-rates.ts'
 import type { SendingRates } from '../access/message-rates.ts'
 import type { Rate } from '../access/token-bucket.ts'
-import { wholeNumber } from '../admin/fields.ts'
+import { wholeNumber } from '../api/fields.ts'
 import { object } from './schema-parts.ts'
 
 const messages = wholeNumber(1, 1_000_000_000)

@@ -1,4 +1,4 @@
-import type { ConfigChange, Setting } from '../admin/configuration.ts'
+import type { ConfigChange, Setting } from '../api/configuration.ts'
 import { durabilityClass } from '../services/durability.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { parseFile } from './file.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { definitionSchemas, type SourceKind } from '../admin/sources/settings.ts'
+import { definitionSchemas, type SourceKind } from '../api/source-settings.ts'
 import { isSourceName, sourceNameRule } from '../destinations/address.ts'
 
 /** The section `queues` or `streams`, as pairs of address and definition. */

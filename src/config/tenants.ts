@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { wholeNumber } from '../admin/fields.ts'
+import { wholeNumber } from '../api/fields.ts'
 import type { ConfiguredTenants, TenantSettings } from '../services/tenants.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { object } from './schema-parts.ts'

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { alarmsOf } from '../admin/alarms/kinds.ts'
+import { alarmsOf } from '../api/alarm-kinds.ts'
 import { loggedOut, request } from './api.ts'
 import { Actions } from './components/action.tsx'
 import { Empty, Problem } from './components/display.tsx'

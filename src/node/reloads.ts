@@ -1,6 +1,7 @@
 import type { Audit, ReloadEvent } from '../access/audit.ts'
-import type { ConfigurationControl, ReloadReport, Setting } from '../admin/configuration.ts'
+import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/problem.ts'
+import type { ReloadReport, Setting } from '../api/configuration.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
 import { ConfigError, firstProblems } from '../config/problem.ts'

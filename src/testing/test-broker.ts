@@ -1,5 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
-import { silentLog } from '../admin/log-level.ts'
+import { silentLog } from '../api/log-level.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Observer } from '../services/observer.ts'
 import type { Log } from '../host.ts'

@@ -3,11 +3,12 @@ import { z } from 'zod'
 import type { OtherNodes } from '../../src/admin/across-nodes.ts'
 import { AdminApi } from '../../src/admin/api.ts'
 import { openApi } from '../../src/admin/openapi.ts'
-import { listRoute, selectPage } from '../../src/admin/pages.ts'
+import { selectPage } from '../../src/admin/pages.ts'
 import { missing } from '../../src/admin/problem.ts'
-import { route, type Route } from '../../src/admin/route.ts'
+import type { Route } from '../../src/admin/route.ts'
 import { sameSecret } from '../../src/platform/http/server.ts'
 import { recordedLog } from './kit.ts'
+import { listRoute, route } from './routes/kit.ts'
 
 const token = 't'.repeat(43)
 

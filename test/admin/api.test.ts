@@ -5,10 +5,10 @@ import { singleNodeControl } from '../../src/admin/single-node-control.ts'
 import type { AdminEvent } from '../../src/access/audit.ts'
 import { AdminApi } from '../../src/admin/api.ts'
 import type { ClusterControl } from '../../src/admin/control.ts'
-import { route } from '../../src/admin/route.ts'
 import { sameSecret } from '../../src/platform/http/server.ts'
 import { FakeControl, fakeTenants } from './fake-control.ts'
 import { controlled, recordedLog } from './kit.ts'
+import { route } from './routes/kit.ts'
 
 const token = 'a'.repeat(43)
 const readToken = 'r'.repeat(43)

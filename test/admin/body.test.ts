@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { parseBody } from '../../src/admin/body.ts'
 import { checkedBy } from '../../src/admin/problem.ts'
-import { queuedMessage } from '../../src/admin/queue.ts'
+import { queuedMessage } from '../../src/api/queue.ts'
 import { operatedNode } from './operated.ts'
 
 const parse = (text: string): unknown => parseBody(Buffer.from(text))

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { clusterControl } from '../../src/admin/cluster-control.ts'
-import { type ClusterControl, ControlError, type Verified } from '../../src/admin/control.ts'
+import { type ClusterControl, ControlError } from '../../src/admin/control.ts'
+import type { Verified } from '../../src/api/cluster.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 
 // The cluster routes of the admin API, with simulated nodes.

@@ -1,14 +1,6 @@
+import type { ClusterStatus, DrainReport, Evicted, LeftBehind, TableReport, Verified } from '../../src/api/cluster.ts'
 import type { TenantReport } from '../../src/broker/monitoring/tenant-figures.ts'
-import {
-  type ClusterControl,
-  type ClusterStatus,
-  type DrainReport,
-  type Evicted,
-  type LeftBehind,
-  ControlError,
-  type TableReport,
-  type Verified,
-} from '../../src/admin/control.ts'
+import { type ClusterControl, ControlError } from '../../src/admin/control.ts'
 
 /** Two tenants: one with all figures, the other with only a name. */
 export function fakeTenants(): TenantReport {

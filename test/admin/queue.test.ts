@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
-import { QueueAdmin, type QueueItem, type QueueSearch } from '../../src/admin/queue.ts'
+import { QueueAdmin } from '../../src/admin/queue.ts'
 import { SessionAdmin } from '../../src/admin/sessions.ts'
+import type { QueueItem, QueueSearch } from '../../src/api/queue.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { AdminPublishing } from '../../src/admin/publishing.ts'
-import { RetainedAdmin, type RetainedItem, type RetainedSearch } from '../../src/admin/retained.ts'
+import { RetainedAdmin } from '../../src/admin/retained.ts'
+import type { RetainedItem, RetainedSearch } from '../../src/api/retained.ts'
 import { startBroker } from '../support/broker.ts'
 
 const content = { payload: 'x', encoding: 'utf8', qos: 0 } as const

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { pathWith } from '../../src/admin/requests.ts'
-import type { TopicPage } from '../../src/admin/topic-tree.ts'
+import type { TopicPage } from '../../src/api/topics.ts'
 import { startBroker } from '../support/broker.ts'
 import { SeededRandom } from '../support/random.ts'
 import { RawClient } from '../support/raw.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { explainDelivery, explainPublish, type PossibleMessage } from '../../src/admin/why.ts'
-import { type Verdict, verdictOf } from '../../src/admin/verdict.ts'
 import { compileRules, type Rule } from '../../src/access/rules.ts'
+import { type Verdict, verdictOf } from '../../src/api/verdict.ts'
 import { DurabilityRules } from '../../src/services/durability.ts'
 import type { Limits } from '../../src/services/limits.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ClusterStatus, Verified } from '../../src/admin/control.ts'
+import type { ClusterStatus, Verified } from '../../src/api/cluster.ts'
 import { readToken, tokenFileOf } from '../../src/platform/files/admin-files.ts'
 import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { freePort, main, Program, readListeners, temporary } from './program.ts'

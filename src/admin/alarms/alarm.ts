@@ -1,28 +1,6 @@
-import { z } from 'zod'
+import type { AlarmKind } from '../../api/alarm-kinds.ts'
+import type { AlarmNames } from '../../api/status.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
-import { type AlarmKind, kindNames } from './kinds.ts'
-
-const names = z.object({
-  client: z.string().optional(),
-  tenant: z.string().optional(),
-  source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
-  group: z.string().optional().describe('A consumer group of the stream.'),
-  node: z.string().optional(),
-  owner: z.string().optional().describe('Whose share of a limit it is.'),
-})
-export type AlarmNames = z.infer<typeof names>
-
-/** Nodes of older releases send only `alarm` and `text`. */
-export const alarm = z.object({
-  alarm: z.enum(kindNames),
-  text: z.string().describe('What has happened, with names.'),
-  severity: z.enum(['warning', 'critical']).optional(),
-  reason: z.string().optional().describe('The reason of a loss, or the key of a limit.'),
-  names: names.optional().describe('Only this field and `text` contain names.'),
-  remedy: z.string().optional(),
-  since: z.iso.datetime().optional(),
-})
-export type Alarm = z.infer<typeof alarm>
 
 /** What a check has found. While kind, reason and names stay the same, it is the same alarm. */
 export interface AlarmCause {

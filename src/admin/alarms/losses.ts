@@ -1,9 +1,10 @@
+import type { AlarmNames } from '../../api/status.ts'
 import { internalSessionText, outPrefix } from '../../cluster/internal-names.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { isSourceKey } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
-import { type AlarmNames, clientNames, counted, namesText, type AlarmCause, shortened } from './alarm.ts'
+import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Increases, RecentEvents } from './recent.ts'
 

@@ -1,3 +1,4 @@
+import type { AlarmNames } from '../../api/status.ts'
 import type { Sources } from '../../destinations/sources.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
@@ -6,7 +7,7 @@ import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
 import { isUnreachable } from '../control.ts'
-import { type AlarmNames, clientNames, counted, namesText, type AlarmCause, shortened } from './alarm.ts'
+import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'
 

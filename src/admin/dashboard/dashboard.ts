@@ -1,10 +1,11 @@
+import { api } from '../../api/index.ts'
 import { readPageFiles } from '../../platform/http/page-files.ts'
 import type { OtherNodes } from '../across-nodes.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
-import { type Api, call, pathWith } from '../requests.ts'
+import { type Api, localCalls } from '../requests.ts'
 import { DashboardFiles } from './files.ts'
 import { LiveFeed } from './live-feed.ts'
-import { type LiveSample, LiveSampler } from './live-sample.ts'
+import { LiveSampler } from './live-sample.ts'
 import { DashboardLogIns } from './log-ins.ts'
 
 interface DashboardNode extends ScrapedNode {
@@ -25,16 +26,14 @@ export interface Dashboard extends Pick<DashboardNode, 'listeners'> {
 }
 
 export function createDashboard(node: DashboardNode): Dashboard {
-  const { broker, nodes, api, listeners } = node
+  const { broker, nodes, listeners } = node
   const { host } = broker.parts
   const sampler = new LiveSampler(node)
+  const call = localCalls(node.api)
   const feed = new LiveFeed({
     clock: host.clock,
     nodes: () => [nodes.self, ...nodes.names()],
-    async sampleOf(name) {
-      const path = pathWith('/v1/live/sample', { node: name })
-      return (await call<{ readonly nodes: readonly LiveSample[] }>(api, 'GET', path)).nodes[0]
-    },
+    sampleOf: async (name) => (await call(api.live.sample, { node: name })).nodes[0],
   })
   return {
     ...{ listeners, sampler, feed },

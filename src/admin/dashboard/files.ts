@@ -1,3 +1,4 @@
+import { apiPrefix } from '../../api/paths.ts'
 import type { PageFile } from '../../platform/http/page-files.ts'
 import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
 
@@ -17,7 +18,7 @@ export class DashboardFiles {
   answer({ method, target, header }: HttpRequest): HttpAnswer | undefined {
     const path = target.split('?', 1)[0]!
     // A node whose dashboard nobody opens does not keep the files in memory.
-    const mayBeFile = path === '/' || (path.includes('.') && !path.startsWith('/v1/'))
+    const mayBeFile = path === '/' || (path.includes('.') && !path.startsWith(apiPrefix))
     if (!mayBeFile || (method !== 'GET' && method !== 'HEAD')) return undefined
     const file = (this.#files ??= this.#read()).get(path)
     if (file === undefined) return undefined

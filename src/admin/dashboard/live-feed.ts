@@ -1,7 +1,7 @@
+import type { LiveSample } from '../../api/live.ts'
 import type { Clock } from '../../host.ts'
 import { dateOf } from '../../platform/host.ts'
 import type { EventStream } from '../../platform/http/event-stream.ts'
-import type { LiveSample } from './live-sample.ts'
 
 interface FeedParts {
   readonly clock: Pick<Clock, 'every' | 'wall'>

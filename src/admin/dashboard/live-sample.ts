@@ -1,33 +1,9 @@
-import { z } from 'zod'
+import type { LiveSample } from '../../api/live.ts'
 import { ratesBetween, type TrafficTotals } from '../../broker/monitoring/traffic-rates.ts'
 import { type ProcessFigures, ProcessMeter } from '../../platform/process-figures.ts'
 import { durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
-import { nodeOverview, overviewOf } from '../status.ts'
-
-const link = z.object({
-  node: z.string(),
-  state: z.string(),
-  up: z.boolean(),
-  messagesIn: z.number().describe('Messages per second that were published on that node and forwarded to this one.'),
-  queueMessages: z.int().describe('Messages that wait here for that node.'),
-  queueBytes: z.int(),
-})
-
-export const liveSample = nodeOverview.extend({
-  rates: nodeOverview.shape.rates.describe('Per second, since the previous sample.'),
-  state: z.string(),
-  connections: z.int(),
-  queuedBytes: z.int(),
-  residentBytes: z.int(),
-  commits: z
-    .object({ perSecond: z.number(), meanMs: z.number(), p99Ms: z.number().describe('Upper bound of its bucket.') })
-    .optional()
-    .describe('Absent if nothing is stored.'),
-  eventLoop: z.object({ utilization: z.number(), delayP99Ms: z.number(), delayMaxMs: z.number() }),
-  links: z.array(link),
-})
-export type LiveSample = z.infer<typeof liveSample>
+import { overviewOf } from '../status.ts'
 
 interface Commits {
   readonly counts: readonly number[]

@@ -1,6 +1,6 @@
+import type { Scope } from '../../api/scopes.ts'
 import type { Clock, Random } from '../../host.ts'
 import { sameSecret } from '../../platform/http/server.ts'
-import type { Scope } from '../route.ts'
 
 /** A log-in code, or the value of a cookie. */
 export interface Credential {

@@ -1,5 +1,5 @@
+import { kindNames } from '../../api/alarm-kinds.ts'
 import type { TenantFigures } from '../../broker/monitoring/tenant-figures.ts'
-import { kindNames } from '../alarms/kinds.ts'
 import { type Metric, metricsFrom, type NodeFigures } from './metric.ts'
 
 const { counter, gauge } = metricsFrom<NodeFigures>()

@@ -1,5 +1,5 @@
+import { replicaState } from '../../api/status.ts'
 import type { ReplicaFigures } from '../../replica/replicator.ts'
-import { replicaState } from '../status.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
 type Figures = ReplicaFigures & { readonly standIns: number }

@@ -1,6 +1,7 @@
+import type { SourceSummary } from '../../api/sources.ts'
 import type { HostedSource } from '../../destinations/hosted-source.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import { groupsOf, groupSummaryOf, type SourceSummary, summaryOf } from '../sources/figures.ts'
+import { groupsOf, groupSummaryOf, summaryOf } from '../sources/figures.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
 /** Clients can create queues, streams and groups, so the number and the length of labels are limited. */

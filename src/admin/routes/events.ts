@@ -1,52 +1,18 @@
-import { z } from 'zod'
-import { eventTypes, type EventLog } from '../../services/monitoring/events.ts'
+import { eventContract } from '../../api/events.ts'
+import { positionOf } from '../../api/positions.ts'
+import type { EventLog } from '../../services/monitoring/events.ts'
 import { dateOf } from '../../platform/host.ts'
-import { pageLimit } from '../fields.ts'
-import { positionOf, positions } from '../positions.ts'
-import { route, type Route } from '../route.ts'
-
-const event = z.object({
-  number: z.int(),
-  at: z.string().describe('Time in UTC.'),
-  type: z.enum(eventTypes),
-  client: z.string().describe('Empty: no client is known.'),
-  tenant: z.string().optional(),
-  remote: z.string().optional().describe('Address and port of the client.'),
-  by: z.string().optional().describe('For `taken-over`: the address that has the client id now, or `node NAME`.'),
-  packet: z.enum(['CONNECT', 'SUBSCRIBE', 'PUBLISH']).optional().describe('For `refused`: what the client has sent.'),
-  topic: z.string().optional(),
-  reason: z.string().optional(),
-  count: z.int().describe('Repetitions within a second are counted in one event.'),
-})
-export type EventRecord = z.infer<typeof event>
+import { bind, type Route } from '../route.ts'
 
 /** Recent events of all nodes. @param node the name of this one */
 export function eventRoutes(events: EventLog, node: string): readonly Route[] {
-  return [
-    route({
-      method: 'GET',
-      path: '/v1/events',
-      summary: 'Recent connections, refusals, takeovers, dropped messages and reached limits',
-      scope: 'read',
-      nodes: 'all',
-      query: z.object({
-        after: positions,
-        type: z.enum(eventTypes).optional(),
-        client: z.string().optional().describe('Client id.'),
-        limit: pageLimit.describe('Most events of each node.'),
-      }),
-      answer: z.object({
-        events: z.array(event).describe('Oldest first.'),
-        next: z.int().describe('Position for `after`.'),
-        missed: z.boolean().describe('Later events than `after` are no longer in memory.'),
-      }),
-      handle: ({ query: { after, ...query } }) => {
-        const { events: found, ...page } = events.read({ ...query, after: positionOf(after, node) })
-        return {
-          ...page,
-          events: found.map(({ wallMs, ...rest }) => ({ at: dateOf(wallMs).toISOString(), ...rest })),
-        }
-      },
-    }),
-  ]
+  return bind(eventContract, {
+    list: ({ query: { after, ...query } }) => {
+      const { events: found, ...page } = events.read({ ...query, after: positionOf(after, node) })
+      return {
+        ...page,
+        events: found.map(({ wallMs, ...rest }) => ({ at: dateOf(wallMs).toISOString(), ...rest })),
+      }
+    },
+  })
 }

@@ -1,20 +1,24 @@
+import { messageContract } from '../../api/messages.ts'
+import { metricsContract } from '../../api/stats.ts'
+import { subscriptionContract } from '../../api/subscriptions.ts'
+import { topicContract } from '../../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { Alarms } from '../alarms/alarms.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { ClusterControl } from '../control.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
-import type { MetricSources } from '../metrics/scrape.ts'
-import { openApiRoute } from '../openapi.ts'
+import { type MetricSources, scrape } from '../metrics/scrape.ts'
+import { openApiRoutes } from '../openapi.ts'
 import { AdminPublishing } from '../publishing.ts'
 import { QueueAdmin } from '../queue.ts'
 import { RetainedAdmin } from '../retained.ts'
-import type { Route } from '../route.ts'
+import { bind, type Route } from '../route.ts'
 import { SessionDrain } from '../session-drain.ts'
 import { SessionAdmin } from '../sessions.ts'
 import { SourceAdmin } from '../sources/source-admin.ts'
 import { SubscriptionAdmin } from '../subscriptions.ts'
-import { TopicTree } from '../topic-tree.ts'
+import { combineTopics, TopicTree } from '../topic-tree.ts'
 import { type AccessInUse, accessRoutes } from './access.ts'
 import { clusterRoutes } from './cluster.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
@@ -26,15 +30,12 @@ import { healthRoutes } from './health.ts'
 import { liveRoutes } from './live.ts'
 import { logInRoutes } from './log-in.ts'
 import { messageRoutes } from './messages.ts'
-import { metricsRoute } from './metrics.ts'
 import { queueRoutes } from './queue.ts'
 import { type ReplicaControl, replicaRoutes } from './replica.ts'
 import { retainedRoutes } from './retained.ts'
 import { sessionRoutes } from './sessions.ts'
 import { workQueueRoutes } from './sources.ts'
 import { streamRoutes } from './streams.ts'
-import { subscriptionRoutes } from './subscriptions.ts'
-import { topicRoute } from './topics.ts'
 import { traceRoutes } from './traces.ts'
 import type { OverviewParts } from '../status.ts'
 
@@ -64,6 +65,8 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
   const { broker, control, refusals, version } = node
   const sessions = new SessionAdmin(broker, node.name)
   const publishing = new AdminPublishing(broker)
+  const subscriptions = new SubscriptionAdmin(broker, node.name, sessions.index)
+  const topics = new TopicTree(broker)
   const routes = [
     ...healthRoutes(control),
     ...clusterRoutes(control, () => [...broker.sources.hosted.keys()]),
@@ -72,21 +75,30 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
     ...traceRoutes(broker.parts.packetTrace, node.name),
     ...figureRoutes(() => broker.tenantFigures(), refusals),
-    metricsRoute(node),
+    ...bind(metricsContract, { read: () => scrape(node) }),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
     ...sessionRoutes(sessions, new SessionDrain(broker, control)),
     ...queueRoutes(new QueueAdmin(broker, sessions)),
-    ...retainedRoutes(new RetainedAdmin(broker, publishing), publishing),
+    ...retainedRoutes(new RetainedAdmin(broker, publishing)),
+    ...bind(messageContract, { publish: ({ body }) => publishing.publishAll(body.messages, body) }),
     ...deadLetterRoutes(broker.parts.deadLetters, node.name),
     ...delayedRoutes(broker.parts.delayed, node.name),
-    ...subscriptionRoutes(new SubscriptionAdmin(broker, node.name, sessions.index)),
+    ...bind(subscriptionContract, {
+      list: ({ query }) => subscriptions.list(query),
+      match: ({ query }) => subscriptions.match(query),
+    }),
     ...workQueueRoutes(new SourceAdmin('queue', broker, node.name)),
     ...streamRoutes(new SourceAdmin('stream', broker, node.name), sessions),
-    topicRoute(new TopicTree(broker)),
+    ...bind(topicContract, {
+      list: {
+        handle: ({ query }) => topics.list(query),
+        combine: (pages, { query }) => combineTopics(pages, query.limit),
+      },
+    }),
     ...accessRoutes(node.access, broker.parts.clock),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock: broker.parts.clock, name: node.name, version }),
   ]
-  return [...routes, openApiRoute(routes, version)]
+  return [...routes, ...openApiRoutes(routes, version)]
 }

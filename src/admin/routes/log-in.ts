@@ -1,4 +1,6 @@
-import { z } from 'zod'
+import type { z } from 'zod'
+import { type credentials, type logIn, logInContract } from '../../api/log-in.ts'
+import { includes } from '../../api/scopes.ts'
 import type { Clock } from '../../host.ts'
 import { dateOf } from '../../platform/host.ts'
 import { checkOrigin, cookieText } from '../dashboard/cookie.ts'
@@ -6,19 +8,7 @@ import { webSocketUrls } from '../dashboard/files.ts'
 import type { LiveFeed } from '../dashboard/live-feed.ts'
 import type { DashboardLogIns } from '../dashboard/log-ins.ts'
 import { AdminProblem } from '../problem.ts'
-import { type Caller, type Exchange, includes, route, type Route } from '../route.ts'
-
-const logIn = z.object({
-  scope: z.string(),
-  expiresAt: z.iso.datetime().optional().describe('Absent for a request with a token.'),
-  node: z.string(),
-  version: z.string(),
-  webSockets: z.array(z.string()).describe('URLs of the WebSocket listeners.'),
-})
-const credentials = z.union(
-  [z.strictObject({ code: z.string() }), z.strictObject({ token: z.string() })],
-  'the body must have either code or token',
-)
+import { bind, type Caller, type Exchange, type Route } from '../route.ts'
 
 interface LogInParts {
   readonly logIns: DashboardLogIns
@@ -31,46 +21,18 @@ interface LogInParts {
 
 /** Log-in to the dashboard. */
 export function logInRoutes(parts: LogInParts): readonly Route[] {
-  const own = { path: '/v1/login', scope: 'read', direct: true } as const
-  return [
-    route({
-      ...own,
-      method: 'POST',
-      summary: 'Logs a browser in with a code or a token, and sets a cookie with the same scope',
-      scope: 'public',
-      body: credentials,
-      answer: logIn,
-      handle: ({ body, exchange }) => shown(parts, exchange!, begin(parts, exchange!, body)),
-    }),
-    route({
-      ...own,
-      method: 'GET',
-      summary: 'The scope of the cookie or token, and the WebSocket listeners',
-      answer: logIn,
-      handle: ({ exchange }) => shown(parts, exchange!, exchange!.caller),
-    }),
-    route({
-      ...own,
-      method: 'DELETE',
-      summary: 'Logs the browser out, and ends its event streams',
-      answer: z.object({}),
-      handle: ({ exchange }) => end(parts, exchange!),
-    }),
-    route({
-      ...own,
-      method: 'POST',
-      path: '/v1/login/codes',
-      summary: 'Creates a code for one log-in within 10 minutes, with the scope of the token',
-      answer: z.object({ code: z.string(), expiresAt: z.iso.datetime() }),
-      handle: ({ exchange }) => {
-        const { scope, cookie } = exchange!.caller
-        // Otherwise a log-in could be renewed for ever.
-        if (cookie) throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie')
-        const { secret, expiresMs } = parts.logIns.codes.create(scope)
-        return { code: secret, expiresAt: dateOf(expiresMs).toISOString() }
-      },
-    }),
-  ]
+  return bind(logInContract, {
+    create: ({ body, exchange }) => shown(parts, exchange!, begin(parts, exchange!, body)),
+    show: ({ exchange }) => shown(parts, exchange!, exchange!.caller),
+    delete: ({ exchange }) => end(parts, exchange!),
+    code: ({ exchange }) => {
+      const { scope, cookie } = exchange!.caller
+      // Otherwise a log-in could be renewed for ever.
+      if (cookie) throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie')
+      const { secret, expiresMs } = parts.logIns.codes.create(scope)
+      return { code: secret, expiresAt: dateOf(expiresMs).toISOString() }
+    },
+  })
 }
 
 function begin({ logIns, clock }: LogInParts, exchange: Exchange, body: z.output<typeof credentials>): Caller {

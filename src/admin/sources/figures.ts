@@ -1,4 +1,5 @@
-import { z } from 'zod'
+import { settingsOf } from '../../api/source-settings.ts'
+import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/sources.ts'
 import type { HostedSource } from '../../destinations/hosted-source.ts'
 import { dateOf } from '../../platform/host.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
@@ -7,59 +8,6 @@ import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import { settingsOf } from './settings.ts'
-
-// Queues, streams and consumer groups as the admin API shows them.
-
-const maxConsumers = 1000
-
-const deliveryFields = {
-  consumers: z.int(),
-  inFlight: z.int().describe('Messages that were sent and are not acknowledged.'),
-  acknowledged: z.int().describe('Since the start of the node. For a stream: by its consumer groups.'),
-  redelivered: z.int().describe('Since the start of the node.'),
-}
-
-export const sourceSummary = z.object({
-  name: z.string(),
-  node: z.string(),
-  origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
-  state: z.enum(['active', 'full', 'moved']).describe('`full` refuses messages. `moved`: another node takes them.'),
-  filter: z.string().optional(),
-  messages: z.int().describe('Including those in flight.'),
-  bytes: z.int().describe('Of topics, properties and payloads, before compression.'),
-  received: z.int().describe('Messages since it was created. For a stream, this is the next offset.'),
-  ...deliveryFields,
-})
-
-export const sourceDetails = sourceSummary.extend({
-  createdAt: z.iso.datetime(),
-  storedBytes: z.int().describe('After compression.'),
-  firstOffset: z.int().optional().describe('Of a stream.'),
-  settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean()]).optional()),
-  clients: z
-    .array(
-      z.object({
-        client: z.string(),
-        node: z.string(),
-        group: z.string().optional(),
-        inFlight: z.int(),
-        prefetch: z.int(),
-      }),
-    )
-    .describe(`The first ${maxConsumers} consumers.`),
-})
-
-export const groupSummary = z.object({
-  group: z.string(),
-  offset: z.int().describe('Of the oldest message that is not acknowledged.'),
-  lag: z.int().describe('Messages from the offset on. In a compacted stream there can be fewer.'),
-  ...deliveryFields,
-})
-
-export type SourceSummary = z.output<typeof sourceSummary>
-export type SourceDetails = z.output<typeof sourceDetails>
-export type GroupSummary = z.output<typeof groupSummary>
 
 export function summaryOf({ source, state }: HostedSource, node: string): SourceSummary {
   const { address, definition, messages, bytes, received } = source

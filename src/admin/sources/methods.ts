@@ -1,8 +1,9 @@
-import type { ListPage, PageOptions } from '../methods.ts'
-import { type Api, call, pathWith, unlessMissing } from '../requests.ts'
-import type { GroupSummary, SourceDetails, SourceSummary } from './figures.ts'
-import type { SourceItem } from './peek.ts'
-import type { Settings, SourceKind } from './settings.ts'
+import { api, type ApiCall } from '../../api/index.ts'
+import type { ListPage } from '../../api/pages.ts'
+import type { Settings, SourceKind } from '../../api/source-settings.ts'
+import type { GroupSummary, SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
+import type { PageOptions } from '../methods.ts'
+import { unlessMissing } from '../requests.ts'
 
 /** `earliest`, `latest`, an offset, a Unix time in milliseconds, or a time in ISO 8601. */
 type Position = string | number
@@ -50,36 +51,38 @@ export function sourcePath(kind: SourceKind, name: string): string {
   return `/v1/${kind}s/${encodeURIComponent(name)}`
 }
 
-export function workQueueMethods(api: Api): WorkQueueMethods {
+export function workQueueMethods(call: ApiCall): WorkQueueMethods {
   return {
-    ...sourceMethods(api, 'queue'),
-    purge: (name) => call(api, 'DELETE', `${sourcePath('queue', name)}/messages`),
+    ...sourceMethods(call, api.queues),
+    set: (name, settings) => call(api.queues.set, { ...settings, name }),
+    purge: (name) => call(api.queues.purge, { name }),
   }
 }
 
-export function streamMethods(api: Api): StreamMethods {
-  const post = <Answer>(name: string, action: string, body: object): Promise<Answer> =>
-    call(api, 'POST', `${sourcePath('stream', name)}/${action}`, body)
+export function streamMethods(call: ApiCall): StreamMethods {
+  const { streams } = api
   return {
-    ...sourceMethods(api, 'stream'),
-    trim: (name, before) => post(name, 'trim', { before }),
-    offsets: (name, options = {}) => call(api, 'GET', pathWith(`${sourcePath('stream', name)}/groups`, options)),
-    reset: (name, group, to) => post(name, 'groups/reset', { group, to }),
-    rewind: (name, group, by) => post(name, 'groups/rewind', { ...by, group }),
-    deleteGroup: (name, group) => post(name, 'groups/delete', { group }),
-    replay: (name, client, options) => post(name, 'replay', { ...options, client }),
+    ...sourceMethods(call, streams),
+    set: (name, settings) => call(streams.set, { ...settings, name }),
+    trim: (name, before) => call(streams.trim, { name, before }),
+    offsets: (name, options) => call(streams.groups, { ...options, name }),
+    reset: (name, group, to) => call(streams.resetGroup, { name, group, to }),
+    rewind: (name, group, by) => call(streams.rewindGroup, { ...by, name, group }),
+    deleteGroup: (name, group) => call(streams.deleteGroup, { name, group }),
+    replay: (name, client, options) => call(streams.replay, { ...options, name, client }),
   }
 }
 
-function sourceMethods<Kind extends SourceKind>(api: Api, kind: Kind): SourceMethods<Kind> {
+function sourceMethods(
+  call: ApiCall,
+  routes: typeof api.queues | typeof api.streams,
+): Omit<SourceMethods<SourceKind>, 'set'> {
   return {
-    list: (options = {}) => call(api, 'GET', pathWith(`/v1/${kind}s`, options)),
-    get: (name) => unlessMissing(call(api, 'GET', sourcePath(kind, name))),
-    set: (name, settings) => call(api, 'PUT', sourcePath(kind, name), settings),
-    delete: (name) => call(api, 'DELETE', sourcePath(kind, name)),
+    list: (options = {}) => call(routes.list, options),
+    get: (name) => unlessMissing(call(routes.show, { name })),
+    delete: (name) => call(routes.delete, { name }),
     async peek(name, options) {
-      const path = pathWith(`${sourcePath(kind, name)}/messages`, { ...options, payload: true })
-      const page = await call<ListPage<SourceItem>>(api, 'GET', path)
+      const page = await call(routes.peek, { ...options, name, payload: true })
       return { ...page, items: page.items.map(withBytes) }
     },
   }

@@ -1,5 +1,6 @@
-import { z } from 'zod'
+import type { z } from 'zod'
 import { Slices } from '../../access/steps.ts'
+import type { peekPage, peekQuery, SourceItem } from '../../api/sources.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { dateOf } from '../../platform/host.ts'
 import type { OpenMessage } from '../../destinations/dispatch/lane.ts'
@@ -7,37 +8,10 @@ import type { MessageLog } from '../../destinations/log/message-log.ts'
 import type { Source } from '../../destinations/source.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { payloadFlag } from '../fields.ts'
-import { contentOf, RequestMessageReader, shownContent } from '../messages.ts'
-import { pageQuery, pageSchema } from '../pages.ts'
+import { contentOf, RequestMessageReader } from '../messages.ts'
 
 /** A page ends when messages of this size were read. */
 const pageBytes = 512 * 1024
-
-export const peekQuery = z.object({
-  limit: pageQuery.shape.limit,
-  cursor: z
-    .string()
-    .regex(/^[0-9]-[0-9]{1,15}$/, 'must be `next` of an earlier answer')
-    .optional()
-    .describe('`next` of the previous page.'),
-  payload: payloadFlag.describe('Include payloads and properties.'),
-})
-
-const item = z.object({
-  offset: z.int().describe('Each priority of a queue has its own offsets.'),
-  at: z.iso.datetime().describe('When it arrived.'),
-  topic: z.string(),
-  qos: z.int(),
-  bytes: z.int().describe('Size of the payload.'),
-  expiresAt: z.iso.datetime().optional(),
-  priority: z.int().optional().describe('In a queue.'),
-  failures: z.int().optional().describe('In a queue: failed deliveries.'),
-  consumer: z.string().optional().describe('In a queue: the client that has it now.'),
-  ...shownContent,
-})
-export const peekPage = pageSchema(item)
-export type SourceItem = z.output<typeof item>
 
 /** Reads messages without changing anything: the highest priority first, then the oldest. @param first offset in a stream */
 export async function peek(

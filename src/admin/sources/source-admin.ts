@@ -1,13 +1,16 @@
+import type { MessageContent } from '../../api/messages.ts'
+import type { Page, PageRequest } from '../../api/pages.ts'
+import type { SourceDetails, SourceSummary } from '../../api/sources.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { HostedSource } from '../../destinations/hosted-source.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import type { Definition } from '../../destinations/definition.ts'
 import type { Source } from '../../destinations/source.ts'
-import { type MessageContent, RequestMessageReader } from '../messages.ts'
-import { type Page, type PageRequest, selectPage } from '../pages.ts'
+import { RequestMessageReader } from '../messages.ts'
+import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
-import { detailsOf, type SourceDetails, type SourceSummary, summaryOf } from './figures.ts'
+import { detailsOf, summaryOf } from './figures.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class SourceAdmin<Kind extends Source = Source> {

@@ -1,7 +1,7 @@
+import type { Check } from '../../api/diagnostics.ts'
 import type { Sources } from '../../destinations/sources.ts'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
 import { parseSourceFilter } from '../../destinations/address.ts'
-import type { Check } from '../verdict.ts'
 
 /** Whether a message reaches a client through a queue or stream. Undefined: not with this subscription. */
 export function consumerCheck(sources: Sources, subscription: string, topic: string): Check | undefined {

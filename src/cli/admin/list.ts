@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { ListPage } from '../../admin/methods.ts'
 import { pathWith } from '../../admin/requests.ts'
+import type { ListPage } from '../../api/pages.ts'
 import { integer } from '../flags.ts'
 import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
 import { countText } from '../text.ts'

@@ -1,4 +1,4 @@
-import type { ClusterStatus } from '../../admin/control.ts'
+import type { ClusterStatus } from '../../api/cluster.ts'
 import { usageError } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { AdminClient, type AdminFlags } from './client.ts'

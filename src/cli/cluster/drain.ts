@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ClusterStatus, DrainReport } from '../../admin/control.ts'
+import type { ClusterStatus, DrainReport } from '../../api/cluster.ts'
 import { decimal } from '../flags.ts'
 import { CliError, Exit, interruptible, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ClusterStatus, Evicted } from '../../admin/control.ts'
+import type { ClusterStatus, Evicted } from '../../api/cluster.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'

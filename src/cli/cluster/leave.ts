@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { LeftBehind } from '../../admin/control.ts'
 import { pathWith } from '../../admin/requests.ts'
+import type { LeftBehind } from '../../api/cluster.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'

@@ -1,11 +1,11 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
-import type { TableReport, Verified } from '../../admin/control.ts'
+import type { TableReport, Verified } from '../../api/cluster.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { type Column, numbers, rowsText, type ShowFlags, showFlags } from '../output.ts'
+import { type Column, numbers, rowsText, showFlags, type ShowFlags } from '../output.ts'
 
 const help = `
 verify compares hashes of the tables with every node that this one has a link to. The exit code is 1 when tables

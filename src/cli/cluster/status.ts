@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ClusterStatus } from '../../admin/control.ts'
+import type { ClusterStatus } from '../../api/cluster.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Io } from '../io.ts'
 import { bytesText, plural } from '../text.ts'

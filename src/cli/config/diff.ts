@@ -1,4 +1,4 @@
-import type { ConfigChange, Setting } from '../../admin/configuration.ts'
+import type { ConfigChange, Setting } from '../../api/configuration.ts'
 import { changesOf, needsRestart, settingsWithSecrets, withoutSecret } from '../../config/settings.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'

@@ -1,5 +1,5 @@
-import type { ReloadReport } from '../../admin/configuration.ts'
 import { pathWith } from '../../admin/requests.ts'
+import type { ReloadReport } from '../../api/configuration.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { printJson, rowsText, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'

@@ -1,4 +1,4 @@
-import type { Setting } from '../../admin/configuration.ts'
+import type { Setting } from '../../api/configuration.ts'
 import type { Flags } from '../../config/overrides.ts'
 import { settingsOf } from '../../config/settings.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'

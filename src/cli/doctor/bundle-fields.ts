@@ -1,4 +1,4 @@
-import type { Setting } from '../../admin/configuration.ts'
+import type { Setting } from '../../api/configuration.ts'
 import { keysOf } from '../../config/keys.ts'
 import { isLoopback, parseAddress } from '../../config/listener.ts'
 import type { Finding } from './finding.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Accepted, AcceptOptions, RefusedMessage } from '../../admin/publishing.ts'
+import type { Accepted, AcceptOptions, RefusedMessage } from '../../api/messages.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { countText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'

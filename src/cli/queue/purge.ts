@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Purged } from '../../admin/queue.ts'
+import type { Purged } from '../../api/queue.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { usageError } from '../flags.ts'

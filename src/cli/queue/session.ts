@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { QueuePage, QueueSearch } from '../../admin/queue.ts'
-import type { SessionName } from '../../admin/sessions.ts'
+import type { QueuePage, QueueSearch } from '../../api/queue.ts'
+import type { SessionName } from '../../api/sessions.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { duration, topicFilter } from '../flags.ts'
 

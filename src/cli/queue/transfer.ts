@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { Accepted, AcceptOptions } from '../../admin/publishing.ts'
-import type { SessionName } from '../../admin/sessions.ts'
+import type { Accepted, AcceptOptions } from '../../api/messages.ts'
+import type { SessionName } from '../../api/sessions.ts'
 import { AdminClient } from '../admin/client.ts'
 import { topicName, usageError } from '../flags.ts'
 import { type Io, note, silenced } from '../io.ts'

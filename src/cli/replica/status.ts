@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ReplicaReport } from '../../admin/routes/replica.ts'
+import type { ReplicaReport } from '../../api/replica.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, rowsText, showFlags, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'

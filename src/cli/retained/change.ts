@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
 import { pathWith } from '../../admin/requests.ts'
-import type { RetainedItem, RetainedPage } from '../../admin/retained.ts'
+import type { RetainedItem, RetainedPage } from '../../api/retained.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'

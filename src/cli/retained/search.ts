@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { RetainedSearch } from '../../admin/retained.ts'
+import type { RetainedSearch } from '../../api/retained.ts'
 import { duration, integer } from '../flags.ts'
 
 /** Flags that select retained messages. */

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { pathWith } from '../../admin/requests.ts'
-import type { RetainedItem } from '../../admin/retained.ts'
+import type { RetainedItem } from '../../api/retained.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
 import { topicFilter } from '../flags.ts'
@@ -8,7 +8,7 @@ import { type Column, numbers, printJson, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
 import { ageText, bytesText } from '../text.ts'
 import { escapeControlsInLines } from '../terminal.ts'
-import { type SearchFlags, searchFlags, searchOf } from './search.ts'
+import { searchFlags, type SearchFlags, searchOf } from './search.ts'
 
 const listHelp = `
 Examples:

@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
-import type { Accepted } from '../../admin/publishing.ts'
 import { pathWith } from '../../admin/requests.ts'
-import type { RetainedPage } from '../../admin/retained.ts'
+import type { Accepted } from '../../api/messages.ts'
+import type { RetainedPage } from '../../api/retained.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { topicFilter } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { exportMessages } from '../messages/export.ts'
 import { importFlags, type ImportFlags, importMessages } from '../messages/import.ts'
-import { type SearchFlags, searchFlags, searchOf } from './search.ts'
+import { searchFlags, type SearchFlags, searchOf } from './search.ts'
 
 const exportHelp = `
 Each message is a line of JSON. A payload that is not text is in base64.

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { SelectedSessions, SessionSummary } from '../../admin/sessions.ts'
+import type { SelectedSessions, SessionSummary } from '../../api/sessions.ts'
 import { disconnectReasons, reasonName } from '../../mqtt/reason.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { SessionFilter } from '../../admin/session-filter.ts'
+import type { SessionFilter } from '../../api/sessions.ts'
 import { duration, integer } from '../flags.ts'
 
 /** Flags that select sessions. */

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { SessionOwner } from '../../admin/methods.ts'
-import type { SessionDetails, SubscriptionOptions } from '../../admin/sessions.ts'
+import type { SessionDetails, SubscriptionOptions } from '../../api/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { printJson, rowsText } from '../output.ts'
 import type { Io } from '../io.ts'

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { pathWith } from '../../admin/requests.ts'
 import { sourcePath } from '../../admin/sources/methods.ts'
-import type { SourceKind } from '../../admin/sources/settings.ts'
+import type { SourceKind } from '../../api/source-settings.ts'
 import { isSourceName, sourceNameRule } from '../../destinations/address.ts'
 import { adminCommand, type AdminFlags } from '../admin/client.ts'
 import { flagParser } from '../flags.ts'

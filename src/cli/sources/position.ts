@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from 'commander'
-import { parseDuration } from '../../admin/units.ts'
+import { parseDuration } from '../../api/units.ts'
 import { parseStart } from '../../destinations/stream/start.ts'
 
 export const positionRule =

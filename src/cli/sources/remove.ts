@@ -1,4 +1,4 @@
-import type { SourceKind } from '../../admin/sources/settings.ts'
+import type { SourceKind } from '../../api/source-settings.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'

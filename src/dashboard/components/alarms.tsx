@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import type { NodeAlarm } from '../../admin/alarms/kinds.ts'
+import type { NodeAlarm } from '../../api/alarm-kinds.ts'
 import { time, visible } from '../format.ts'
 import { Card, ClientLink } from './display.tsx'
 

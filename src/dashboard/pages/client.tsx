@@ -1,5 +1,6 @@
 import type { VNode } from 'preact'
-import { type Check, verdictOf } from '../../admin/verdict.ts'
+import type { Check } from '../../api/diagnostics.ts'
+import { verdictOf } from '../../api/verdict.ts'
 import { get, post } from '../api.ts'
 import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { alarmsOf } from '../../admin/alarms/kinds.ts'
+import { alarmsOf } from '../../api/alarm-kinds.ts'
 import { AlarmList } from '../components/alarms.tsx'
 import { Chart } from '../components/chart.tsx'
 import { Card, Facts, Loaded } from '../components/display.tsx'

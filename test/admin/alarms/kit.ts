@@ -1,7 +1,6 @@
 import { join } from 'node:path'
 import { onTestFinished, vi } from 'vitest'
-import type { Alarm } from '../../../src/admin/alarms/alarm.ts'
-import type { BrokerStatus } from '../../../src/admin/methods.ts'
+import type { Alarm, BrokerStatus } from '../../../src/api/status.ts'
 import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { Config } from '../../../src/config/config.ts'
 import { clock } from '../../../src/platform/host.ts'

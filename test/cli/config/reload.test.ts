@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import type { ReloadReport } from '../../../src/admin/configuration.ts'
+import type { ReloadReport } from '../../../src/api/configuration.ts'
 import { started } from '../started.ts'
 
 describe('config reload', () => {

@@ -1,19 +1,9 @@
+import type { Check } from './diagnostics.ts'
+
 export const checkNames = [
   ...(['publisher', 'publish', 'room', 'retain', 'durability'] as const),
   ...(['session', 'subscriptions', 'shared', 'receive', 'size', 'window', 'queue'] as const),
 ] as const
-
-/** One step of a delivery, and what was found there. */
-export interface Check {
-  readonly check: (typeof checkNames)[number]
-  /** `no`: the message ends here. `waits`: it is queued. `note`: it makes no difference to this message. */
-  readonly result: 'ok' | 'waits' | 'no' | 'note'
-  readonly found: string
-  /** What to change for a better result. */
-  readonly change?: string | undefined
-  /** `ok` holds only then. */
-  readonly condition?: string | undefined
-}
 
 export interface Verdict {
   readonly answer: 'yes' | 'queued' | 'no'

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { isTenantTopic } from '../../mqtt/tenant-name.ts'
-import { type Definition, overflows, queueDefaults, strategies, streamDefaults } from '../../destinations/definition.ts'
-import { nodeName, plainFilter, wholeNumber } from '../fields.ts'
-import { formatDuration, parseDuration, parseSize } from '../units.ts'
+import { isTenantTopic } from '../mqtt/tenant-name.ts'
+import { type Definition, overflows, queueDefaults, strategies, streamDefaults } from '../destinations/definition.ts'
+import { nodeName, plainFilter, wholeNumber } from './fields.ts'
+import { formatDuration, parseDuration, parseSize } from './units.ts'
 
 // The settings of queues and streams, in the configuration and in the admin API.
 

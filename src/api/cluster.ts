@@ -1,0 +1,105 @@
+import { z } from 'zod'
+import { paths } from './paths.ts'
+import { contractOf, type DeepReadonly, type Infer } from './route.ts'
+
+const queue = z.object({ node: z.string(), messages: z.int() }).describe('Messages queued for another node.')
+const sources = z.array(z.string()).optional().describe('Queues and streams that stay on the node.')
+const nodeStatus = z.object({
+  node: z.string(),
+  address: z.string(),
+  state: z.enum(['self', 'alive', 'suspect', 'dead', 'left', 'evicted']),
+  incarnation: z.number(),
+  version: z.int().describe('Version of the link; 0 without a link.'),
+  queueMessages: z.int().describe('Messages that wait here for the node.'),
+  queueBytes: z.int(),
+  handoff: z.boolean().describe('They are stored on disk.'),
+  draining: z.boolean(),
+  droppedQos0: z.int(),
+  refused: z.int(),
+})
+const volume = z.object({ sessions: z.int(), messages: z.int() })
+
+const status = z.object({
+  clusterId: z.string().optional(),
+  state: z.enum(['serving', 'draining', 'left', 'evicted']),
+  clients: z.int(),
+  sessions: z.int(),
+  evicted: z.int().describe('Messages that were dropped with removed nodes.'),
+  unserved: z.int().describe('Dropped messages for shared subscriptions without a member.'),
+  lost: z.record(z.string(), z.int()),
+  merged: volume,
+  nodes: z.array(nodeStatus).describe('This node first, the others by name.'),
+})
+const table = z.object({
+  node: z.string(),
+  incarnation: z.int(),
+  version: z.int(),
+  entries: z.int(),
+  hash: z.string(),
+})
+
+const difference = z.object({
+  owner: z.string().describe('The node of the table.'),
+  peer: z.string().describe('The node with the different copy.'),
+  behind: z.boolean().describe('The versions differ, so gossip will correct it. Otherwise the difference is an error.'),
+})
+
+const verified = z.object({
+  asked: z.array(z.string()).describe('Nodes that answered.'),
+  silent: z.array(z.string()).describe('Running nodes that did not answer.'),
+  differences: z.array(difference),
+})
+
+const leftBehind = volume.extend({ waiting: z.array(queue) }).describe('What is stored only on the node.')
+const evicted = z.object({ messages: z.int(), bytes: z.int() })
+
+const drained = z.object({
+  moved: z.int().describe('Sessions that were moved.'),
+  remaining: z.int().describe('Sessions that could not be moved: the node has not left the cluster.'),
+  waiting: z.array(queue),
+  sources: sources.describe('Queues and streams on the node: it has not left the cluster.'),
+})
+
+export const clusterContract = contractOf(paths.cluster, {
+  status: {
+    summary: 'The nodes of the cluster, and the messages queued for each',
+    scope: 'read',
+    answer: status,
+  },
+  routes: {
+    summary: 'The subscription tables that this node has of each node',
+    scope: 'read',
+    query: z.object({ verify: z.string().optional().describe('Compares them with those of the other nodes.') }),
+    answer: z.looseObject({ tables: z.array(table), verified: verified.optional() }),
+  },
+  leave: {
+    summary: 'Removes the node from the cluster, and stops it',
+    scope: 'admin',
+    body: z.strictObject({
+      force: z.boolean().default(false).describe('Also when sessions, messages, queues or streams remain on the node.'),
+    }),
+    answer: z.looseObject({ left: z.boolean(), lost: leftBehind, sources }),
+  },
+  drain: {
+    summary: 'Moves all clients and sessions to other nodes; answers at the end',
+    scope: 'admin',
+    slow: true,
+    body: z.strictObject({ clientsPerSecond: z.number().min(0.1).max(1_000_000).default(100) }),
+    answer: drained,
+  },
+  evict: {
+    summary: 'Removes a lost node from the cluster, and drops the messages queued for it',
+    scope: 'admin',
+    body: z.strictObject({ node: z.string().min(1).max(255) }),
+    answer: z.object({ node: z.string(), lost: evicted }),
+  },
+})
+
+export type ClusterStatus = DeepReadonly<Infer<typeof status>>
+export type QueueVolume = Infer<typeof volume>
+export type LeftBehind = DeepReadonly<Infer<typeof leftBehind>>
+export type DrainReport = DeepReadonly<Infer<typeof drained>>
+export type Evicted = Infer<typeof evicted>
+export type TableReport = Infer<typeof table>
+export type Verified = DeepReadonly<Infer<typeof verified>>
+export type Difference = Infer<typeof difference>

@@ -1,0 +1,81 @@
+import { z } from 'zod'
+import { logComponents, logLevels } from './log-level.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+export const settingSchema = z.object({
+  key: z.string().describe('Its key in the configuration file; entries of lists have numbers.'),
+  value: z.unknown(),
+  source: z.string().describe('`default`, a line of a file, a variable or a flag.'),
+})
+/** A setting, and where its value comes from. */
+export type Setting = Readonly<z.output<typeof settingSchema>>
+
+export const changeSchema = z.object({
+  key: z.string(),
+  before: z.unknown().optional(),
+  after: z.unknown().optional(),
+})
+/** A setting that differs between two configurations. */
+export type ConfigChange = Readonly<z.output<typeof changeSchema>>
+
+export const reloadSchema = z.object({
+  changes: z.array(changeSchema).describe('Settings that the reload changes.'),
+  restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
+  disconnected: z.int().describe('Connected clients that must log in again.'),
+  clients: z.array(z.string()).describe('The client ids of some of them.'),
+  subscriptions: z.int().describe('Subscriptions that are no longer allowed.'),
+})
+/** What a reload of the configuration changes. */
+export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
+
+const levels = z.object({
+  levels: z.array(
+    z.object({
+      component: z.enum(['all', ...logComponents]),
+      level: z.enum(logLevels),
+      until: z.string().optional().describe('When the configured level returns.'),
+    }),
+  ),
+})
+
+const maxSeconds = 7 * 86_400
+
+export const configContract = contractOf(paths.config, {
+  show: {
+    summary: 'All settings in use, and where each comes from; secrets are hidden',
+    scope: 'admin',
+    answer: z.object({ settings: z.array(settingSchema) }),
+  },
+  reload: {
+    summary: 'Reads the configuration again, as SIGHUP does; an invalid one changes nothing',
+    scope: 'admin',
+    slow: true,
+    body: z.strictObject({
+      dryRun: z.boolean().default(false).describe('Only tell what would change, also for connected clients.'),
+    }),
+    answer: reloadSchema,
+  },
+})
+
+export const logLevelContract = contractOf(paths.logLevel, {
+  show: {
+    summary: 'Log levels of the node and its components',
+    scope: 'read',
+    nodes: 'all',
+    answer: levels,
+  },
+  set: {
+    summary: 'Changes the log level of the node or of a component, until a restart or for some time',
+    scope: 'admin',
+    nodes: 'all',
+    body: z.strictObject({
+      level: z.enum([...logLevels, 'configured']).describe('`configured` returns to the level of the configuration.'),
+      component: z.enum(['all', ...logComponents]).default('all'),
+      seconds: z.int().min(1).max(maxSeconds).optional().describe('Time after which the configured level returns.'),
+    }),
+    answer: levels,
+  },
+})
+
+export type LevelReport = Infer<typeof levels>['levels'][number]

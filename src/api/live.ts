@@ -1,0 +1,44 @@
+import { z } from 'zod'
+import { paths } from './paths.ts'
+import { contractOf } from './route.ts'
+import { nodeOverview } from './status.ts'
+
+const link = z.object({
+  node: z.string(),
+  state: z.string(),
+  up: z.boolean(),
+  messagesIn: z.number().describe('Messages per second that were published on that node and forwarded to this one.'),
+  queueMessages: z.int().describe('Messages that wait here for that node.'),
+  queueBytes: z.int(),
+})
+
+export const liveSample = nodeOverview.extend({
+  rates: nodeOverview.shape.rates.describe('Per second, since the previous sample.'),
+  state: z.string(),
+  connections: z.int(),
+  queuedBytes: z.int(),
+  residentBytes: z.int(),
+  commits: z
+    .object({ perSecond: z.number(), meanMs: z.number(), p99Ms: z.number().describe('Upper bound of its bucket.') })
+    .optional()
+    .describe('Absent if nothing is stored.'),
+  eventLoop: z.object({ utilization: z.number(), delayP99Ms: z.number(), delayMaxMs: z.number() }),
+  links: z.array(link),
+})
+export type LiveSample = z.infer<typeof liveSample>
+
+export const liveContract = contractOf(paths.live, {
+  feed: {
+    summary: 'Server-sent events, one per second: as /v1/live/sample, with `at`, and `messagesOut` for each link',
+    scope: 'read',
+    direct: true,
+    type: 'text/event-stream',
+    answer: z.string(),
+  },
+  sample: {
+    summary: 'The status of each node, with its rates, commits, event loop and links since the previous sample',
+    scope: 'read',
+    nodes: 'all',
+    answer: liveSample,
+  },
+})

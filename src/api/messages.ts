@@ -1,0 +1,88 @@
+import { z } from 'zod'
+import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+// Messages as JSON. `godwit sub --json` prints the same fields, so its output can be imported.
+
+/** The name of a tenant, in queries and bodies. */
+export const tenantName = z.string().refine(isTenantName, { error: `must be ${tenantNameRule}` })
+
+const properties = z.strictObject({
+  payloadFormatIndicator: z.boolean().optional().describe('The payload is text in UTF-8.'),
+  contentType: z.string().optional(),
+  responseTopic: z.string().optional(),
+  correlationData: z.base64().max(87_380).optional(),
+  userProperties: z.array(z.tuple([z.string(), z.string()])).optional(),
+  messageExpiryInterval: z.int().min(0).max(0xffff_ffff).optional().describe('In seconds from now.'),
+})
+
+/** What a message has besides its topic. */
+export const messageFields = {
+  payload: z.string(),
+  encoding: z.enum(['utf8', 'base64']).default('utf8').describe('Encoding of the payload.'),
+  qos: z.literal([0, 1, 2]).default(0),
+  properties: properties.optional().describe('Properties of MQTT 5.'),
+  expiresAt: z.iso.datetime({ offset: true }).optional().describe('When the message expires.'),
+}
+
+export const messageContent = z.strictObject(messageFields)
+export type MessageContent = z.output<typeof messageContent>
+
+/** The content of a message in answers. */
+export const shownContent = {
+  payload: z.string().optional().describe('Only with `payload=true`.'),
+  encoding: z.enum(['utf8', 'base64']).optional(),
+  properties: properties.omit({ messageExpiryInterval: true }).optional(),
+}
+
+export interface ShownContent extends Pick<MessageContent, 'properties'> {
+  readonly payload: string
+  readonly encoding: 'utf8' | 'base64'
+}
+
+/** A message to publish, with its topic. */
+export const publication = z.strictObject({
+  topic: z.string(),
+  tenant: tenantName.optional(),
+  retain: z.boolean().default(false),
+  ...messageFields,
+})
+
+// Requests that contain many messages, and their answer.
+
+/** For the largest packet of the default limits as text that JSON has to escape. */
+export const bodyBytes = 16 * 1024 * 1024
+
+/** @param message described, but not checked: the handler checks each one, to name all mistakes at once */
+export function messagesOf(message: z.ZodType) {
+  const { $schema: _, ...json } = z.toJSONSchema(message, { io: 'input', unrepresentable: 'any' })
+  return {
+    messages: z.array(z.unknown().meta(json as Record<string, unknown>)).max(1000),
+    dryRun: z.boolean().default(false).describe('Only check the messages.'),
+    skipInvalid: z.boolean().default(false).describe('Accept the valid messages also when others are not valid.'),
+  }
+}
+
+const refused = z.object({ index: z.int().describe('Position in `messages`.'), reason: z.string() })
+export const accepted = z.object({
+  accepted: z.int(),
+  expired: z.int().describe('Messages that had expired, and were left out.'),
+  refused: z.array(refused).describe('Messages that are not valid.'),
+  stopped: refused.optional().describe('The first message for which there was no room. No later one was accepted.'),
+})
+
+export type RefusedMessage = Infer<typeof refused>
+export type Accepted = Infer<typeof accepted>
+export type AcceptOptions = Omit<Infer<ReturnType<typeof messagesOf>>, 'messages'>
+
+export const messageContract = contractOf(paths.messages, {
+  publish: {
+    summary: 'Publishes messages. If one is not valid, none is published, unless `skipInvalid` is set',
+    scope: 'operate',
+    slow: true,
+    bodyBytes,
+    body: z.strictObject(messagesOf(publication)),
+    answer: accepted,
+  },
+})

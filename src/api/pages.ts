@@ -1,0 +1,80 @@
+import { z } from 'zod'
+import { pageLimit } from './fields.ts'
+import type { Scope } from './scopes.ts'
+
+/** Position in a sorted list: the value that it is sorted by, and an id for items with the same value. */
+export type SortKey = readonly [value: string | number, id: string]
+
+/** Query parameters of a list. Add them to the schema of the query: `pageQuery.extend({ … })`. */
+export const pageQuery = z.object({
+  limit: pageLimit.describe('Most items in the answer.'),
+  cursor: z
+    .string()
+    .optional()
+    .transform((text, context) => {
+      if (text === undefined) return undefined
+      const key = parseCursor(text)
+      if (key) return key
+      context.addIssue('must be `next` of an earlier answer')
+      return z.NEVER
+    })
+    .describe('`next` of the previous page.'),
+})
+
+export type PageRequest = z.output<typeof pageQuery>
+
+/** The part of a sorted list that one node has. */
+export interface Page<Item> {
+  readonly items: readonly Item[]
+  /** For each item. */
+  readonly keys: readonly SortKey[]
+  /** Items on all pages. */
+  readonly total: number
+  readonly descending: boolean
+}
+
+export function pageSchema<Item extends z.ZodType>(item: Item) {
+  return z.object({
+    items: z.array(item),
+    total: z.int().describe('Items on all pages.'),
+    next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
+    unreachable: z.array(z.string()).optional().describe('Nodes that did not answer: their items are missing.'),
+  })
+}
+
+export function cursorOf(key: SortKey): string {
+  return Buffer.from(JSON.stringify(key)).toString('base64url')
+}
+
+function parseCursor(text: string): SortKey | undefined {
+  try {
+    return keySchema.parse(JSON.parse(Buffer.from(text, 'base64url').toString()))
+  } catch {
+    return undefined
+  }
+}
+export const keySchema = z.tuple([z.union([z.string(), z.number()]), z.string()])
+
+// The routes of the admin API as methods of `createBroker`.
+
+/** One page of a list. */
+export interface ListPage<Item> {
+  readonly items: readonly Item[]
+  /** Items on all pages. */
+  readonly total: number
+  /** `cursor` of the next page; absent on the last one. */
+  readonly next?: string
+  /** Nodes of the cluster that did not answer: their items are missing. */
+  readonly unreachable?: readonly string[]
+}
+
+/** Declares a list of which each node has a part. `query` adds parameters to `pageQuery`. */
+export function listOf<Item extends z.ZodType, Query extends z.ZodRawShape>(list: {
+  readonly summary: string
+  readonly scope: Scope
+  readonly query: Query
+  readonly item: Item
+}) {
+  const { summary, scope, query, item } = list
+  return { summary, scope, nodes: 'pages', query: pageQuery.extend(query), answer: item } as const
+}

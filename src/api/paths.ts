@@ -1,0 +1,109 @@
+// The method and path of each route. The commands and the dashboard load this table without the schemas, so it imports nothing.
+
+export interface RouteAddress {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
+  /** Parameters as `:name`. */
+  readonly path: string
+  /** Only for a request with a body: the fields that are sent in the query instead. */
+  readonly inQuery?: readonly string[]
+}
+
+export const apiPrefix = '/v1/'
+
+const get = (path: string): RouteAddress => ({ method: 'GET', path })
+const remove = (path: string): RouteAddress => ({ method: 'DELETE', path })
+const post = (path: string, inQuery = ['node']): RouteAddress => ({ method: 'POST', path, inQuery })
+const put = (path: string, inQuery = ['node']): RouteAddress => ({ method: 'PUT', path, inQuery })
+
+function sourcePaths(all: string) {
+  return {
+    list: get(all),
+    show: get(`${all}/:name`),
+    set: put(`${all}/:name`, []),
+    delete: remove(`${all}/:name`),
+    add: post(`${all}/:name/messages`),
+    peek: get(`${all}/:name/messages`),
+  }
+}
+
+export const paths = {
+  health: { ready: get('/ready'), readyz: get('/readyz'), live: get('/livez') },
+  openApi: { read: get('/v1/openapi.json') },
+  access: { users: get('/v1/users'), rules: get('/v1/permissions'), test: get('/v1/permissions/test') },
+  cluster: {
+    status: get('/v1/cluster'),
+    routes: get('/v1/cluster/routes'),
+    leave: post('/v1/cluster/leave'),
+    drain: post('/v1/cluster/drain'),
+    evict: post('/v1/cluster/evict', []),
+  },
+  config: { show: get('/v1/config'), reload: post('/v1/config/reload') },
+  logLevel: { show: get('/v1/log-level'), set: put('/v1/log-level') },
+  deadLetters: {
+    list: get('/v1/dead-letters'),
+    show: get('/v1/dead-letters/:id'),
+    delete: remove('/v1/dead-letters/:id'),
+  },
+  delayed: { list: get('/v1/delayed'), delete: remove('/v1/delayed/:id') },
+  events: { list: get('/v1/events') },
+  stats: { tenants: get('/v1/tenants'), refusals: get('/v1/refusals') },
+  live: { feed: get('/v1/live'), sample: get('/v1/live/sample') },
+  logIn: {
+    create: post('/v1/login'),
+    show: get('/v1/login'),
+    delete: remove('/v1/login'),
+    code: post('/v1/login/codes'),
+  },
+  diagnostics: {
+    why: get('/v1/why'),
+    whyPublisher: get('/v1/why/publisher'),
+    accounting: get('/v1/accounting'),
+    clientAccounting: get('/v1/accounting/clients'),
+    slow: get('/v1/slow'),
+    status: get('/v1/status'),
+    top: get('/v1/top'),
+  },
+  metrics: { read: get('/metrics') },
+  topics: { list: get('/v1/topics') },
+  sessionQueue: {
+    showByPath: get('/v1/sessions/:id/queue'),
+    addByPath: post('/v1/sessions/:id/queue', ['node', 'tenant', 'user']),
+    purgeByPath: remove('/v1/sessions/:id/queue'),
+    show: post('/v1/session/queue/show', ['node', 'payload']),
+    add: post('/v1/session/queue/add'),
+    purge: post('/v1/session/queue/purge'),
+  },
+  replica: { status: get('/v1/replica'), rebuild: post('/v1/replica/rebuild') },
+  retained: {
+    get: get('/v1/retained/message'),
+    set: put('/v1/retained/message', ['node', 'topic', 'tenant']),
+    delete: remove('/v1/retained/message'),
+    list: get('/v1/retained'),
+    deleteAll: remove('/v1/retained'),
+  },
+  messages: { publish: post('/v1/messages') },
+  sessions: {
+    list: get('/v1/sessions'),
+    showByPath: get('/v1/sessions/:id'),
+    disconnectByPath: post('/v1/sessions/:id/disconnect', ['node', 'tenant', 'user']),
+    deleteByPath: remove('/v1/sessions/:id'),
+    show: post('/v1/session/show'),
+    disconnect: post('/v1/session/disconnect'),
+    delete: post('/v1/session/delete'),
+    disconnectAll: post('/v1/sessions/disconnect'),
+    deleteAll: post('/v1/sessions/delete'),
+    drain: post('/v1/sessions/drain'),
+  },
+  subscriptions: { list: get('/v1/subscriptions'), match: get('/v1/subscriptions/match') },
+  traces: { start: post('/v1/trace'), read: get('/v1/trace') },
+  queues: { ...sourcePaths('/v1/queues'), purge: remove('/v1/queues/:name/messages') },
+  streams: {
+    ...sourcePaths('/v1/streams'),
+    groups: get('/v1/streams/:name/groups'),
+    resetGroup: post('/v1/streams/:name/groups/reset'),
+    rewindGroup: post('/v1/streams/:name/groups/rewind'),
+    deleteGroup: post('/v1/streams/:name/groups/delete'),
+    trim: post('/v1/streams/:name/trim'),
+    replay: post('/v1/streams/:name/replay'),
+  },
+}

@@ -1,0 +1,116 @@
+import { z } from 'zod'
+import { pageLimit, payloadFlag } from './fields.ts'
+import { accepted, bodyBytes, messageFields, messagesOf, shownContent } from './messages.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+/** Ends the check of a list at its first invalid element; see `checkedBy`. */
+const abort = { abort: true }
+
+/** A message for the queue of a session. */
+export const queuedMessage = z.strictObject({
+  topic: z.string().describe('As the client sees it.'),
+  retain: z.boolean().default(false),
+  subscriptionIds: z.array(z.int(abort).min(1, abort).max(268_435_455, abort)).max(100).optional(),
+  ...messageFields,
+  qos: z.literal([1, 2]).default(1),
+})
+
+const owner = { tenant: z.string().optional(), user: z.string().optional() }
+const search = (count: z.ZodType<number>) => ({
+  filter: z.string().optional().describe('Topic filter.'),
+  olderSeconds: count.optional().describe('Written to disk at least so long ago.'),
+  from: count.default(0).describe('First position; `next` of the previous answer.'),
+})
+const inQuery = z.coerce.number().int().min(0)
+const inBody = z.int().min(0)
+
+const payload = payloadFlag.describe('Include payloads and properties.')
+const inflight = 'Also delete QoS 1 messages that were sent, if the client is offline.'
+
+const item = z.object({
+  position: z.int(),
+  state: z.enum(['queued', 'sent', 'released']),
+  qos: z.literal([0, 1, 2]),
+  retain: z.boolean(),
+  topic: z.string().exactOptional().describe('Absent if the message is damaged, or was not kept after it was sent.'),
+  bytes: z.int().exactOptional().describe('Size of the payload.'),
+  ageSeconds: z.int().exactOptional().describe('Time since it was written to disk.'),
+  expiresAt: z.iso.datetime().exactOptional(),
+  subscriptionIds: z.array(z.int()).exactOptional(),
+  ...shownContent,
+})
+const next = z.int().exactOptional().describe('The position at which the next request continues; absent at the end.')
+const page = z.object({ items: z.array(item), next })
+const purged = z.object({
+  purged: z.int(),
+  inflight: z.int().describe('Matching messages that stay, as the client may have received them.'),
+  next,
+})
+
+const path = { parameters: z.object({ id: z.string() }), nodes: 'first' } as const
+const named = z.strictObject({ id: z.string().describe('Client id.'), ...owner })
+const body = { nodes: 'first', bodyBytes: 400_000 } as const
+const add = { scope: 'operate', slow: true, bodyBytes, answer: accepted } as const
+
+export const sessionQueueContract = contractOf(paths.sessionQueue, {
+  showByPath: {
+    ...path,
+    summary: 'Queued and in-flight messages of a session. A page may be short, or empty, and others follow',
+    scope: 'read',
+    payloadScope: 'operate',
+    query: z.object({ ...owner, ...search(inQuery), limit: pageLimit, payload }),
+    answer: page,
+  },
+  addByPath: {
+    ...path,
+    ...add,
+    summary: 'Adds messages to the queue of a session. If one is not valid, none is added, unless `skipInvalid` is set',
+    query: z.object(owner),
+    body: z.strictObject(messagesOf(queuedMessage)),
+  },
+  purgeByPath: {
+    ...path,
+    summary: 'Deletes messages from the queue of a session',
+    scope: 'operate',
+    query: z.object({
+      ...owner,
+      ...search(inQuery),
+      inflight: z.stringbool().default(false).describe(inflight),
+      dryRun: z.stringbool().default(false),
+    }),
+    answer: purged,
+  },
+  show: {
+    ...body,
+    summary: 'As GET /v1/sessions/{id}/queue, with a client id of any length',
+    scope: 'read',
+    payloadScope: 'operate',
+    query: z.object({ payload }),
+    body: named.extend({ ...search(inBody), limit: z.int().min(1).max(1000).default(100) }),
+    answer: page,
+  },
+  add: {
+    ...body,
+    ...add,
+    summary: 'As POST /v1/sessions/{id}/queue, with a client id of any length',
+    body: named.extend(messagesOf(queuedMessage)),
+  },
+  purge: {
+    ...body,
+    summary: 'As DELETE /v1/sessions/{id}/queue, with a client id of any length',
+    scope: 'operate',
+    body: named.extend({
+      ...search(inBody),
+      inflight: z.boolean().default(false).describe(inflight),
+      dryRun: z.boolean().default(false),
+    }),
+    answer: purged,
+  },
+})
+
+export type QueueItem = Infer<typeof item>
+export type QueuePage = Infer<typeof page>
+export type QueueSearch = Infer<ReturnType<typeof search>>
+export type PurgeOptions = Pick<Infer<typeof sessionQueueContract.purge.body>, 'inflight' | 'dryRun'>
+export type Purged = Infer<typeof purged>

@@ -1,0 +1,44 @@
+import { z } from 'zod'
+import { paths } from './paths.ts'
+import { contractOf } from './route.ts'
+import { replicaState } from './status.ts'
+
+const copy = z.object({
+  node: z.string(),
+  epoch: z.int(),
+  current: z.boolean().describe('It has all messages that were acknowledged as `replicated`.'),
+  leaseSeconds: z.number().describe('Until another node may take it over; negative when that time has passed.'),
+  standIn: z.string().optional().describe('The node that has taken it over.'),
+})
+const replica = z.object({
+  copy: z.string().describe('The name of the copy of this node.'),
+  state: replicaState,
+  epoch: z.int(),
+  missingBytes: z.int().describe('What the copy lacks.'),
+  commits: z.int(),
+  commitSeconds: z.number().describe('Of all commits together.'),
+  copiedBytes: z.int(),
+  faults: z.int(),
+  lastFault: z.string().optional(),
+  standIns: z.array(z.string()).describe('Failed nodes that this one has taken over.'),
+  copies: z.array(copy).optional().describe('All copies in the database, if it answers.'),
+  warnings: z
+    .array(z.object({ message: z.string(), advice: z.string() }))
+    .optional()
+    .describe('Settings with which the database can lose commits, if it answers.'),
+})
+export type ReplicaReport = z.infer<typeof replica>
+
+export const replicaContract = contractOf(paths.replica, {
+  status: {
+    summary: 'The state of the replica of each node, and the copies in the database',
+    scope: 'read',
+    nodes: 'all',
+    answer: z.object({ replica: replica.optional().describe('Missing for a node without a replica.') }),
+  },
+  rebuild: {
+    summary: 'Starts to copy the whole store of the node to the database again',
+    scope: 'admin',
+    answer: z.object({ copy: z.string() }),
+  },
+})

@@ -1,0 +1,199 @@
+import { z } from 'zod'
+import { isSourceName, sourceNameRule } from '../destinations/address.ts'
+import { parseStart, startRule } from '../destinations/stream/start.ts'
+import { payloadFlag } from './fields.ts'
+import { bodyBytes, messageContent, shownContent } from './messages.ts'
+import { listOf, pageQuery, pageSchema } from './pages.ts'
+import { paths } from './paths.ts'
+import { contractOf } from './route.ts'
+import { definitionSchemas, type SourceKind } from './source-settings.ts'
+
+// Queues, streams and consumer groups as the admin API shows them.
+
+export const maxConsumers = 1000
+
+const deliveryFields = {
+  consumers: z.int(),
+  inFlight: z.int().describe('Messages that were sent and are not acknowledged.'),
+  acknowledged: z.int().describe('Since the start of the node. For a stream: by its consumer groups.'),
+  redelivered: z.int().describe('Since the start of the node.'),
+}
+
+export const sourceSummary = z.object({
+  name: z.string(),
+  node: z.string(),
+  origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
+  state: z.enum(['active', 'full', 'moved']).describe('`full` refuses messages. `moved`: another node takes them.'),
+  filter: z.string().optional(),
+  messages: z.int().describe('Including those in flight.'),
+  bytes: z.int().describe('Of topics, properties and payloads, before compression.'),
+  received: z.int().describe('Messages since it was created. For a stream, this is the next offset.'),
+  ...deliveryFields,
+})
+
+export const sourceDetails = sourceSummary.extend({
+  createdAt: z.iso.datetime(),
+  storedBytes: z.int().describe('After compression.'),
+  firstOffset: z.int().optional().describe('Of a stream.'),
+  settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean()]).optional()),
+  clients: z
+    .array(
+      z.object({
+        client: z.string(),
+        node: z.string(),
+        group: z.string().optional(),
+        inFlight: z.int(),
+        prefetch: z.int(),
+      }),
+    )
+    .describe(`The first ${maxConsumers} consumers.`),
+})
+
+export const groupSummary = z.object({
+  group: z.string(),
+  offset: z.int().describe('Of the oldest message that is not acknowledged.'),
+  lag: z.int().describe('Messages from the offset on. In a compacted stream there can be fewer.'),
+  ...deliveryFields,
+})
+
+export type SourceSummary = z.output<typeof sourceSummary>
+export type SourceDetails = z.output<typeof sourceDetails>
+export type GroupSummary = z.output<typeof groupSummary>
+
+export const peekQuery = z.object({
+  limit: pageQuery.shape.limit,
+  cursor: z
+    .string()
+    .regex(/^[0-9]-[0-9]{1,15}$/, 'must be `next` of an earlier answer')
+    .optional()
+    .describe('`next` of the previous page.'),
+  payload: payloadFlag.describe('Include payloads and properties.'),
+})
+
+const item = z.object({
+  offset: z.int().describe('Each priority of a queue has its own offsets.'),
+  at: z.iso.datetime().describe('When it arrived.'),
+  topic: z.string(),
+  qos: z.int(),
+  bytes: z.int().describe('Size of the payload.'),
+  expiresAt: z.iso.datetime().optional(),
+  priority: z.int().optional().describe('In a queue.'),
+  failures: z.int().optional().describe('In a queue: failed deliveries.'),
+  consumer: z.string().optional().describe('In a queue: the client that has it now.'),
+  ...shownContent,
+})
+export const peekPage = pageSchema(item)
+export type SourceItem = z.output<typeof item>
+
+const parameters = z.object({ name: z.string().refine(isSourceName, `must be ${sourceNameRule}`) })
+export const removed = z.object({ messages: z.int().describe('Messages that were deleted.') })
+
+export type Removed = z.output<typeof removed>
+
+const position = z
+  .union([z.string(), z.int()], `must be ${startRule}`)
+  .transform((given, context) => {
+    const start = parseStart(String(given))
+    if (start === undefined) context.addIssue(`must be ${startRule}`)
+    return start ?? z.NEVER
+  })
+  .describe(`A position: ${startRule}.`)
+
+const group = z
+  .string()
+  .refine((name) => /^[^/+#\p{Cc}\p{Cs}]{1,1024}$/u.test(name), 'must be 1 to 1024 characters without "/", "+" and "#"')
+
+export const rewind = z
+  .strictObject({
+    group: z.string(),
+    messages: z.int().min(1).optional(),
+    seconds: z.int().min(1).optional().describe('Before the arrival of its next message; without one, before now.'),
+  })
+  .refine(({ messages, seconds }) => (messages === undefined) !== (seconds === undefined), 'give messages or seconds')
+
+const read = { parameters, nodes: 'first', scope: 'read' } as const
+const change = { parameters, nodes: 'first', scope: 'operate' } as const
+const peek = { ...read, payloadScope: 'operate', answer: peekPage } as const
+
+/** The routes that queues and streams have in common. */
+function commonSpecs<Kind extends SourceKind>(kind: Kind) {
+  return {
+    list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: {}, item: sourceSummary }),
+    show: { ...read, summary: `A ${kind} with its settings and consumers`, answer: sourceDetails },
+    set: {
+      ...change,
+      summary: `Creates a ${kind}, or replaces all its settings`,
+      body: definitionSchemas[kind],
+      answer: sourceDetails,
+    },
+    delete: { ...change, summary: `Deletes a ${kind} with its messages`, answer: removed },
+    add: {
+      ...change,
+      summary: `Adds a message to a ${kind} without publishing it`,
+      body: messageContent.extend({ topic: z.string() }),
+      bodyBytes,
+      answer: z.object({}),
+    },
+  }
+}
+
+export type CommonSourceSpecs = ReturnType<typeof commonSpecs<SourceKind>>
+
+export const workQueueContract = contractOf(paths.queues, {
+  ...commonSpecs('queue'),
+  peek: { ...peek, summary: 'The messages of a queue, by priority and age', query: peekQuery },
+  purge: { ...change, summary: 'Deletes all messages of a queue, also those in flight', answer: removed },
+})
+
+export const streamContract = contractOf(paths.streams, {
+  ...commonSpecs('stream'),
+  groups: {
+    ...read,
+    summary: 'The consumer groups of a stream with offset and lag',
+    query: pageQuery,
+    answer: pageSchema(groupSummary),
+  },
+  resetGroup: {
+    ...change,
+    summary: 'Sets the offset of a consumer group, or creates the group',
+    body: z.strictObject({ group, to: position }),
+    answer: groupSummary,
+  },
+  rewindGroup: {
+    ...change,
+    summary: 'Moves a consumer group back by a number of messages, or by a time',
+    body: rewind,
+    answer: groupSummary,
+  },
+  deleteGroup: {
+    ...change,
+    summary: 'Deletes a consumer group that has no members',
+    body: z.strictObject({ group: z.string() }),
+    answer: groupSummary,
+  },
+  peek: {
+    ...peek,
+    summary: 'The messages of a stream, the oldest first',
+    query: peekQuery.extend({ from: position.optional() }),
+  },
+  trim: {
+    ...change,
+    summary: 'Deletes the messages before a position',
+    body: z.strictObject({ before: position }),
+    answer: removed,
+  },
+  replay: {
+    ...change,
+    summary: 'Sends a session the messages again that match its subscriptions; answers at the end',
+    slow: true,
+    body: z.strictObject({
+      client: z.string(),
+      user: z.string().optional().describe('Needed only when each user has client ids of its own.'),
+      since: position,
+    }),
+    answer: z.object({
+      messages: z.int().describe('Messages that were sent or queued.'),
+      problem: z.string().optional().describe('Why it has ended early.'),
+    }),
+  },
+})

@@ -1,0 +1,101 @@
+import { z } from 'zod'
+import { losses } from '../sessions/losses.ts'
+import { kindNames } from './alarm-kinds.ts'
+import type { OfNodes } from './route.ts'
+
+// Where all messages have gone. These sums hold:
+//
+//   published = unmatched + matched + refused
+//   copies    = delivered + queued + Σ dropped         a message has a copy for each subscriber
+
+const dropped = z
+  .partialRecord(z.enum(losses), z.int())
+  .describe('Copies that did not reach their subscriber, by reason.')
+
+export const nodeAccount = z.object({
+  published: z.int().describe('Messages from clients, wills and the broker itself.'),
+  refused: z.int(),
+  unmatched: z.int().describe('Messages without a subscriber.'),
+  matched: z.int(),
+  copies: z.int().describe('One for each subscriber of each message, and retained messages for new subscriptions.'),
+  delivered: z.int().describe('Sent with QoS 0, or acknowledged.'),
+  queued: z.int().describe('Queued, or sent and not acknowledged yet.'),
+  dropped,
+})
+export type NodeAccount = z.infer<typeof nodeAccount>
+
+export const topicAccount = z.object({
+  filter: z.string().describe('`#`: all topics that are counted in no other entry.'),
+  published: z.int(),
+  refused: z.int(),
+  unmatched: z.int(),
+  copies: z.int(),
+  passedOn: z.int().describe('Copies that were delivered or are queued.'),
+  dropped,
+})
+export type TopicAccountRecord = z.infer<typeof topicAccount>
+
+export const clientAccount = z.object({
+  client: z.string(),
+  tenant: z.string().optional(),
+  published: z.int().describe('Messages from the client, with refused ones.'),
+  refused: z.int(),
+  copies: z.int().describe('Messages for the client, since its session is on this node.'),
+  delivered: z.int(),
+  queued: z.int(),
+  dropped,
+})
+export type ClientAccount = z.infer<typeof clientAccount>
+
+export const clientOrders = ['published', 'copies', 'dropped'] as const
+
+const names = z.object({
+  client: z.string().optional(),
+  tenant: z.string().optional(),
+  source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
+  group: z.string().optional().describe('A consumer group of the stream.'),
+  node: z.string().optional(),
+  owner: z.string().optional().describe('Whose share of a limit it is.'),
+})
+export type AlarmNames = z.infer<typeof names>
+
+/** Nodes of older releases send only `alarm` and `text`. */
+export const alarm = z.object({
+  alarm: z.enum(kindNames),
+  text: z.string().describe('What has happened, with names.'),
+  severity: z.enum(['warning', 'critical']).optional(),
+  reason: z.string().optional().describe('The reason of a loss, or the key of a limit.'),
+  names: names.optional().describe('Only this field and `text` contain names.'),
+  remedy: z.string().optional(),
+  since: z.iso.datetime().optional(),
+})
+export type Alarm = z.infer<typeof alarm>
+
+const rates = z.object({
+  messagesIn: z.number(),
+  messagesOut: z.number(),
+  bytesIn: z.number(),
+  bytesOut: z.number(),
+})
+
+const listener = z.object({ url: z.string(), engine: z.enum(['epoll', 'node']).describe('What serves its sockets.') })
+
+export const replicaState = z.enum(['replicating', 'copying', 'unreachable', 'fenced'])
+
+export const nodeOverview = z.object({
+  version: z.string(),
+  uptimeSeconds: z.number(),
+  clients: z.int().describe('Connected clients.'),
+  sessions: z.int(),
+  subscriptions: z.int(),
+  retainedMessages: z.int(),
+  rates: rates.describe('Per second, over the last minute.'),
+  messages: nodeAccount,
+  listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),
+  threads: z.int().optional().describe('I/O threads that run. Absent for nodes of earlier releases.'),
+  replica: replicaState.optional(),
+  alarms: z.array(alarm),
+})
+export type NodeOverview = z.infer<typeof nodeOverview>
+
+export type BrokerStatus = OfNodes<NodeOverview>
