@@ -1,74 +1,55 @@
+import { readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { bySize } from './test/support/size.ts'
 
-/** CI sets SLOW=1. */
-const runsSlow = process.env.SLOW === '1' || process.env.SEARCH === '1'
+/** The parts of a path that put a file into a suite. All other files are in `core`. docs/contributing.md describes the suites. */
+const suites: Record<string, readonly string[]> = {
+  peers: ['test/peers', 'test/faults'],
+  ui: ['test/ui'],
+  net: ['test/net'],
+  replica: ['test/postgres'],
+  long: ['.long.test', 'mutants.test'],
+}
 
-/** Files with searches, large loads or many processes. Single tests of this kind have the tag `slow`. */
-const slow = [
-  'test/abuse/15-fail-open.test.ts',
-  'test/abuse/21-takeover.test.ts',
-  'test/abuse/23-slow.test.ts',
-  'test/admin/dashboard/live-feed.test.ts',
-  'test/admin/openapi-fuzz.test.ts',
-  'test/aedes/aedes.test.ts',
-  'test/aedes/crash.test.ts',
-  'test/cli/bench.test.ts',
-  'test/cli/cluster/rotate-key.test.ts',
-  'test/cli/messages-cluster.test.ts',
-  'test/cli/three-nodes.test.ts',
-  'test/clients/matrix.test.ts',
-  'test/cluster/forwarding/faults.test.ts',
-  'test/cluster/forwarding/forwarding.test.ts',
-  'test/cluster/handover/handover.test.ts',
-  'test/cluster/handover/kill.test.ts',
-  'test/cluster/retained/replication.test.ts',
-  'test/docs-programs.test.ts',
-  'test/fuzz/found.test.ts',
-  'test/process/admin.test.ts',
-  'test/process/cluster-commands.test.ts',
-  'test/process/cluster-messages.test.ts',
-  'test/process/read-only.test.ts',
-  'test/process/start.test.ts',
-  'test/retain/retained-memory.test.ts',
-  'test/sim/cluster/cluster.test.ts',
-  'test/sim/replica/failover.test.ts',
-  'test/sim/replica/seeds.test.ts',
-  'test/sim/sources/sources.test.ts',
-  'test/store/inspect/verify.test.ts',
-  'test/store/index/index.test.ts',
-  'test/store/inspect/offline.test.ts',
-  'test/store/wal/wal-crash.test.ts',
-]
+const suiteNames = ['core', ...Object.keys(suites)]
+const selectedSuites = (process.env.TEST_SUITE ?? 'core').split(',')
+for (const name of selectedSuites)
+  if (!suiteNames.includes(name))
+    throw new Error(`TEST_SUITE must list some of ${suiteNames.join(', ')}, not "${name}"`)
 
-// PEERS=1: tests that need Debian packages. SEARCH=1: long tests, such as mutation tests, fuzzing, large simulations and package
-// installations. `npm run test:all` installs the packages and sets both.
-// NET=1: tests in network namespaces, which need root (`npm run test:net`).
-// test/postgres needs PostgreSQL, Patroni and etcd (`npm run test:replica`).
-// test/ui needs Chromium (`npm run test:ui`, also part of `test:all`).
-// A file that is named on the command line always runs.
+const runsSlow = bySize(false, true, true)
+
+const files = readdirSync(new URL('test', import.meta.url), { recursive: true, encoding: 'utf8' })
+  .filter((name) => name.endsWith('.test.ts'))
+  .map((name) => `test/${name.replaceAll('\\', '/')}`)
+
+/** The files with a word in their line `// @run …`. */
+function marked(word: 'slow' | 'alone' | 'first'): string[] {
+  const mark = new RegExp(`^// @run .*\\b${word}\\b`, 'm')
+  return files.filter((file) => mark.test(readFileSync(new URL(file, import.meta.url), 'utf8')))
+}
+
 const isNamed = (part: string): boolean => process.argv.some((word) => word.includes(part))
+
+/** Whether the suite of a file is selected, or the command line names the part of the path that decides the suite. */
+function isInSelectedSuite(file: string): boolean {
+  for (const [name, parts] of Object.entries(suites)) {
+    const part = parts.find((one) => file.includes(one))
+    if (part !== undefined) return selectedSuites.includes(name) || isNamed(part)
+  }
+  return selectedSuites.includes('core')
+}
+
 const isSelected = (file: string): boolean => isNamed(file) || process.argv.some((word) => file.includes(word))
 const excluded = [
-  ...(runsSlow ? [] : slow.filter((file) => !isSelected(file))),
-  ...(process.env.PEERS === '1' ? [] : ['test/peers/**', 'test/faults/**']),
-  ...(process.env.SEARCH === '1' || isNamed('mutants.test') ? [] : ['test/**/*mutants.test.ts']),
-  ...(process.env.SEARCH === '1' || isNamed('.long.test') ? [] : ['test/**/*.long.test.ts']),
-  ...(process.env.NET === '1' ? [] : ['test/net/**']),
-  ...(process.env.PEERS === '1' || isNamed('test/ui') ? [] : ['test/ui/**']),
-  ...(isNamed('test/postgres') ? [] : ['test/postgres/**']),
+  ...files.filter((file) => !isInSelectedSuite(file)),
+  ...(runsSlow ? [] : marked('slow').filter((file) => !isSelected(file))),
 ]
+
 /** Vitest starts with the largest files. These are small but slow, so start them first to keep all cores busy until the end. */
-const longest = [
-  'test/faults/kill.test.ts',
-  'test/faults/failing-disk.test.ts',
-  'test/peers/paho.test.ts',
-  'test/ui/appearance.test.ts',
-  '.long.test.ts',
-  'test/sim/cluster/cluster.test.ts',
-  'test/sim/cluster/mutants.test.ts',
-]
+const longest = ['.long.test.ts', ...marked('first')]
 
 /**
  * Files that run in their own process, because they measure its memory, modify classes that other tests use, or start programs.
@@ -79,29 +60,11 @@ const alone = [
   'test/**/*.long.test.ts',
   'test/**/*mutants.test.ts',
   'test/{faults,net,peers,postgres,process,ui}/**/*.test.ts',
-  'test/abuse/23-slow.test.ts',
-  'test/broker/idle-memory.test.ts',
-  'test/cluster/transport/random-faults.test.ts',
-  'test/mqtt/{connection,frame-decoder}.test.ts',
-  'test/retain/retained-memory.test.ts',
+  ...marked('alone'),
 ]
 
 /** Simulations all modify the same classes, so they share processes only with each other. */
 const simulations = ['test/sim/**/*.test.ts']
-
-/** Sizes of the searches without SEARCH=1, unless the environment has others. The tests have the full sizes as defaults. */
-const shortSearches = {
-  BROKER_SEEDS: runsSlow ? '200' : '50',
-  GOSSIP_SEEDS: '300',
-  MATRIX_CASES: runsSlow ? '100000' : '30000',
-  MEMBERS_SEEDS: '3',
-  RETAINED_SEEDS: '24',
-  RIGHTS_CASES: runsSlow ? '50000' : '20000',
-  STORE_SEEDS: runsSlow ? '48' : '24',
-  TENANT_WORLDS: '8',
-  TREE_RUNS: runsSlow ? '100' : '30',
-}
-if (process.env.SEARCH !== '1') for (const [name, size] of Object.entries(shortSearches)) process.env[name] ??= size
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # npm run test:all [-- VITEST ARGUMENTS]: runs all tests except test/net and test/postgres, including long ones and those that need Debian packages.
+# TEST_SUITE and TEST_SIZE select fewer tests.
 # TEST_REPORT: file for the JSON report of Vitest; by default the report is deleted.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,6 +13,7 @@ npm run -s build
 bash scripts/install-peers.sh
 bash scripts/install-peers.sh ui
 status=0
-PEERS=1 SEARCH=1 npx vitest run --reporter=default --reporter=json --outputFile.json="$report" "$@" || status=$?
+export TEST_SUITE=${TEST_SUITE:-core,long,peers,ui} TEST_SIZE=${TEST_SIZE:-full}
+npx vitest run --reporter=default --reporter=json --outputFile.json="$report" "$@" || status=$?
 node scripts/counts.mjs "$report" || status=1
 exit "$status"

@@ -19,7 +19,7 @@ for version in "${versions[@]}"; do
   full=$("$bin/node" --version)
   echo "── Node $full"
   # Some tests start `node` from PATH.
-  SLOW=1 PATH=$bin:$PATH "$bin/node" node_modules/vitest/vitest.mjs run \
+  TEST_SIZE=medium PATH=$bin:$PATH "$bin/node" node_modules/vitest/vitest.mjs run \
     --reporter=default --reporter=json --outputFile.json="$folder/$version.json" || status=1
   summaries+=("Node $full: $(node scripts/counts.mjs "$folder/$version.json")") || status=1
   rm -rf "${folder:?}/$version"

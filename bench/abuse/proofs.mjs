@@ -6,13 +6,13 @@ import { runToEnd } from '../processes.mjs'
  * @param options.variable environment variable for the number of cases: `short`, or `full` with --full
  * @param options.told pattern of additional figures in the output of the test
  */
-function proof(row, name, file, unit, { variable, short, full, env = {}, told }) {
+function proof(row, name, file, unit, { variable = 'TEST_CASES', short, full, told }) {
   return {
     row,
     name,
     async run(asked) {
       const size = asked.full ? full : short
-      const given = { ...env, ...(variable !== undefined && { [variable]: String(size) }) }
+      const given = size === undefined ? { TEST_SIZE: 'full' } : { [variable]: String(size) }
       const words = Object.entries(given).map(([key, value]) => `${key}=${value}`)
       const command = ['npx', 'vitest', 'run', '--maxWorkers=1', ...file.split(' ')]
       const { code, stdout, stderr } = await runToEnd(1, command, asked.full ? 3600 : 60, given)
@@ -55,7 +55,6 @@ const kills = {
 export default [
   kills,
   proof('power', 'power loss: unsynced writes dropped, torn, reordered', 'test/sim/sim.test.ts', 'seeds', {
-    variable: 'SIM_SEEDS',
     short: 150,
     full: 100_000,
   }),
@@ -67,17 +66,14 @@ export default [
     {},
   ),
   proof('mutated', 'mutated frames, compared with a second decoder', 'test/mqtt/mutations.long.test.ts', 'frames', {
-    variable: 'FUZZ_FRAMES',
     short: 90_000,
     full: 10_000_000,
   }),
   proof('matrix', 'permissions, compared with a simple model', 'test/access/matrix.test.ts', 'decisions', {
-    variable: 'MATRIX_CASES',
     short: 300_000,
     full: 10_000_000,
   }),
   proof('24', 'retained messages for a subscription to #', 'test/abuse/24-retained.test.ts', 'messages', {
-    variable: 'ABUSE_RETAINED',
     short: 50_000,
     full: 500_000,
   }),
@@ -94,28 +90,23 @@ export default [
   ),
   proof('descriptors', 'no free file descriptors', 'test/node/descriptors.test.ts', 'tests', {}),
   proof('fuzz', 'mutated packet sequences, sent to brokers', 'test/fuzz/cores.long.test.ts', 'frames', {
-    variable: 'FUZZ_FRAMES',
     short: 200_000,
     full: 10_000_000,
     told: /RSS .*/,
   }),
   proof('fuzz sockets', 'mutated packet sequences over TCP and WebSocket', 'test/fuzz/live.long.test.ts', 'frames', {
-    variable: 'FUZZ_LIVE_FRAMES',
     short: 20_000,
     full: 500_000,
   }),
   proof('cluster', 'simulated clusters: partitions, crashes, loss', 'test/sim/cluster/cluster.test.ts', 'seeds', {
-    variable: 'SIM_SEEDS',
     short: 100,
     full: 10_000,
   }),
   {
     // Requires root.
     ...proof('partition', 'partitions of three real nodes', 'test/net/partitions.test.ts', 'partitions', {
-      variable: 'PARTITIONS',
       short: 2,
       full: 100,
-      env: { NET: '1' },
       told: /healed after.*/,
     }),
     heavy: true,
@@ -128,7 +119,7 @@ export default [
     ['room', 'full disk: what is refused and what still works', 'room', true],
     ['system call', 'SIGKILL at each write, fsync and rename', 'kill', true],
   ].map(([row, name, file, heavy]) => ({
-    ...proof(row, name, `test/faults/${file}.test.ts`, 'tests', { env: { PEERS: '1' } }),
+    ...proof(row, name, `test/faults/${file}.test.ts`, 'tests', {}),
     heavy,
   })),
 ]

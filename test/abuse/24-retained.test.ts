@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { defaultLimits } from '../../src/services/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
+import { caseCount } from '../support/size.ts'
 
-/** ABUSE_RETAINED sets the number of retained messages (docs/security.md: 500,000). */
-const many = Number(process.env['ABUSE_RETAINED'] ?? 50_000)
+/** TEST_CASES sets the number of retained messages (docs/security.md: 500,000). */
+const many = caseCount(50_000, 50_000, 50_000)
 
 describe('abuse 24: very many retained messages', () => {
   function filled(): InProcessBroker {

@@ -3,8 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { patternOf } from '../../src/access/placeholders.ts'
 import { RequestedTopic, RuleTree } from '../../src/access/rule-tree.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'
+import { caseCount } from '../support/size.ts'
 
-const runs = { numRuns: Number(process.env.COVERAGE_RUNS ?? 3000) }
+const runs = { numRuns: caseCount(3000, 3000, 3000) }
 const anonymous = { user: undefined, groups: [], clientId: '' }
 
 function treeOf(...texts: readonly string[]): RuleTree<string> {

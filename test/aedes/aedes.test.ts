@@ -1,3 +1,4 @@
+// @run slow
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { Aedes } from 'aedes'

@@ -1,24 +1,22 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import type { AedesPacket } from '../../src/aedes/packet.ts'
 import { PersistenceSimulation } from './simulation.ts'
-
-const seeds = Number(process.env.AEDES_SEEDS ?? 40)
-const only = process.env.AEDES_SEED
+import { searchSeeds } from '../support/search.ts'
 
 describe('random calls with crashes', () => {
-  for (let seed = Number(only ?? 0); seed < (only === undefined ? seeds : Number(only) + 1); seed++)
-    test(`completed changes are stored, and nothing else (AEDES_SEED=${seed})`, async () => {
-      const simulation = new PersistenceSimulation(seed)
-      await simulation.open()
-      for (let life = 0; life < 4; life++) {
-        for (let deeds = simulation.random.below(120); deeds > 0; deeds--) {
-          simulation.act()
-          await simulation.goOn(simulation.random.below(simulation.random.chance(0.02) ? 200 : 8))
-        }
-        await simulation.crash(simulation.random.pick(['kill', 'crash', 'crash', 'close']))
+  searchSeeds('completed changes are stored, and nothing else', [40, 40, 40], async (seed) => {
+    const simulation = new PersistenceSimulation(seed)
+    await simulation.open()
+    for (let life = 0; life < 4; life++) {
+      for (let deeds = simulation.random.below(120); deeds > 0; deeds--) {
+        simulation.act()
+        await simulation.goOn(simulation.random.below(simulation.random.chance(0.02) ? 200 : 8))
       }
-      expect(simulation.persistence.broker).toEqual({ id: 'broker 4' })
-    })
+      await simulation.crash(simulation.random.pick(['kill', 'crash', 'crash', 'close']))
+    }
+    expect(simulation.persistence.broker).toEqual({ id: 'broker 4' })
+  })
 })
 
 test('old messages are found after a compaction has copied them', async () => {

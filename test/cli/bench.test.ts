@@ -1,3 +1,4 @@
+// @run slow
 import { spawn } from 'node:child_process'
 import net from 'node:net'
 import { Writable } from 'node:stream'

@@ -17,6 +17,7 @@ import type { Finding } from '../prove/checker.ts'
 import { startGodwit } from '../support/program.ts'
 import { Script } from './script.ts'
 import { type Fault, TracedBroker } from './traced.ts'
+import { bySize } from '../support/size.ts'
 
 const config = `
 logLevel: warn
@@ -168,8 +169,8 @@ function forget({ path, inode, from, to }: Cached): void {
   closeSync(file)
 }
 
-/** FAULT_STRIDE=5: after the first few calls of a kind, only every fifth one fails. */
-const stride = Number(process.env['FAULT_STRIDE'] ?? 1)
+/** After the first few calls of a kind, only one in this many fails. */
+const stride = bySize(17, 17, 1)
 const callsBeforeStride = 3
 
 /** Runs attempts in parallel, each with its own folder. Two of them use one core. */

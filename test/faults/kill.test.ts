@@ -1,3 +1,4 @@
+// @run first
 import { afterAll, describe, expect, test } from 'vitest'
 import { ParallelAttempts } from './attempt.ts'
 import { noStrace } from './machine.ts'

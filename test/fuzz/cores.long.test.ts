@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest'
 import { campaign } from './campaign.ts'
 import { printScript } from './script.ts'
+import { caseCount, givenSeed } from '../support/size.ts'
 
-// FUZZ_FRAMES=10000000 FUZZ_SEED=7 npx vitest run test/fuzz/cores.long.test.ts; or `npm run fuzz`.
+// TEST_CASES=10000000 TEST_SEED=7 npx vitest run test/fuzz/cores.long.test.ts; or `npm run fuzz`.
 
-const frames = Number(process.env.FUZZ_FRAMES ?? 2_000_000)
-const seed = Number(process.env.FUZZ_SEED ?? 1)
+const frames = caseCount(150_000, 150_000, 2_000_000)
+const seed = givenSeed ?? 1
 
 test(`${frames} mutated frames from seed ${seed} cause no exception, endless loop or leak`, async () => {
   const { found, features, heapGrowthBytes } = await campaign({ frames, seed })

@@ -1,3 +1,4 @@
+// @run slow
 import { test } from 'vitest'
 import { replay } from './campaign.ts'
 import { brokerSetups } from './broker-setups.ts'

@@ -5,11 +5,12 @@ import type { TestBroker } from '../support/broker.ts'
 import { startGodwit, temporary } from '../support/program.ts'
 import { RawClient } from '../support/raw.ts'
 import { sendScripts } from './live.ts'
+import { caseCount, givenSeed } from '../support/size.ts'
 
-// FUZZ_LIVE_FRAMES=1000000 npx vitest run test/fuzz/live.long.test.ts
+// TEST_CASES=1000000 npx vitest run test/fuzz/live.long.test.ts
 
-const wanted = Number(process.env.FUZZ_LIVE_FRAMES ?? 20_000)
-const seed = Number(process.env.FUZZ_SEED ?? 1)
+const wanted = caseCount(20_000, 20_000, 20_000)
+const seed = givenSeed ?? 1
 
 test(`a broker process survives ${wanted} mutated frames from seed ${seed} over TCP and WebSocket`, async () => {
   const file = join(temporary(), 'godwit.yaml')

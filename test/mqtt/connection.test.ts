@@ -1,3 +1,4 @@
+// @run alone
 import { describe, expect, test } from 'vitest'
 import type { MqttError } from '../../src/mqtt/reason.ts'
 import { SeededRandom } from '../support/random.ts'

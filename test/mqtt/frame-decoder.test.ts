@@ -1,3 +1,4 @@
+// @run alone
 import { describe, expect, test } from 'vitest'
 import { bodyOfSinglePacket, FrameDecoder, type FrameSink } from '../../src/mqtt/frame-decoder.ts'
 import { SeededRandom } from '../support/random.ts'

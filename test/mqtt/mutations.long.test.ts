@@ -7,12 +7,13 @@ import { smallVectors } from './corpus.ts'
 import { TestContext } from './test-connection.ts'
 import { mutate } from './mutate.ts'
 import { stricter } from './stricter.ts'
+import { caseCount, givenSeed } from '../support/size.ts'
 
-// FUZZ_FRAMES=3000000 FUZZ_SEED=1 npx vitest run test/mqtt/mutations.long.test.ts
-// A failure prints the seed of the packet. With this seed and FUZZ_FRAMES=1, only that packet is tested.
+// TEST_CASES=3000000 TEST_SEED=1 npx vitest run test/mqtt/mutations.long.test.ts
+// A failure prints the seed of the packet. With this seed and TEST_CASES=1, only that packet is tested.
 
-const frames = Number(process.env.FUZZ_FRAMES ?? 300_000)
-const seed = Number(process.env.FUZZ_SEED ?? 1)
+const frames = caseCount(150_000, 150_000, 300_000)
+const seed = givenSeed ?? 1
 const corpus = smallVectors()
 
 test(`${frames} mutated frames from seed ${seed}: both codecs agree, without exceptions or leaks`, () => {
@@ -63,7 +64,7 @@ function explain(ownSeed: number): never {
     cause = fault
   }
   const hex = Buffer.from(vector.bytes).toString('hex')
-  const what = `FUZZ_SEED=${ownSeed} FUZZ_FRAMES=1: ${vector.name}\nversion ${vector.version}, cut at [${cuts.join(' ')}], ${hex}`
+  const what = `TEST_SEED=${ownSeed} TEST_CASES=1: ${vector.name}\nversion ${vector.version}, cut at [${cuts.join(' ')}], ${hex}`
   throw new Error(`${what}\n${(cause as Error).message}`, { cause })
 }
 

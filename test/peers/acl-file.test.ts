@@ -10,6 +10,7 @@ import { aclCases, type Asked, badAclFiles } from '../access/acl-cases.ts'
 import { startBroker } from '../support/broker.ts'
 import { freePort, Program, temporary } from '../support/program.ts'
 import { SeededRandom } from '../support/random.ts'
+import { caseCount, givenSeed } from '../support/size.ts'
 
 // Compares the expected results of test/access/acl-cases.ts with Debian's mosquitto.
 
@@ -117,8 +118,8 @@ function anyFile(random: SeededRandom): string {
   return Array.from({ length: 2 + random.below(8) }, line).join('\n')
 }
 
-const seed = Number(process.env.ACL_SEED ?? 1)
-const files = Number(process.env.ACL_FILES ?? 25)
+const seed = givenSeed ?? 1
+const files = caseCount(25, 25, 25)
 test(`Mosquitto and godwit agree on ${files} random files from seed ${seed}`, { timeout: 300_000 }, async () => {
   const random = new SeededRandom(seed)
   for (let at = 0; at < files; at++) {

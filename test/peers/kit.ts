@@ -2,15 +2,16 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { makeCertificates } from '../support/certificates.ts'
 import { type Program, run } from '../support/program.ts'
+import { bySize } from '../support/size.ts'
 
 /** The version names of the mosquitto clients, which godwit accepts too. */
 export const versions = ['mqttv31', 'mqttv311', 'mqttv5'] as const
 
 export const levels = [0, 1, 2] as const
 
-/** The cases for one of the three versions. With PEER_MATRIX=short each case runs with one version only, the first with MQTT 5. */
+/** The cases for one of the three versions. Below the full size, each case runs with one version only, the first with MQTT 5. */
 export function casesOf<T>(versionIndex: number, cases: readonly T[]): readonly T[] {
-  return process.env.PEER_MATRIX === 'short' ? cases.filter((_, at) => (at + 2) % 3 === versionIndex) : cases
+  return bySize(true, true, false) ? cases.filter((_, at) => (at + 2) % 3 === versionIndex) : cases
 }
 
 /** The command of a client, without options. */

@@ -1,4 +1,4 @@
-// Three brokers and three PostgreSQL servers under load. REPLICA_SEED selects the failures, REPLICA_ROUNDS their number.
+// Three brokers and three PostgreSQL servers under load. TEST_SEED selects the failures, TEST_CASES their number.
 import { randomInt } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -9,9 +9,10 @@ import { Broker } from './broker.ts'
 import { Link } from './link.ts'
 import { Load, patience } from './load.ts'
 import { Patroni } from './patroni.ts'
+import { caseCount, givenSeed } from '../support/size.ts'
 
-const rounds = Number(process.env.REPLICA_ROUNDS ?? 200)
-const seed = Number(process.env.REPLICA_SEED ?? randomInt(1_000_000))
+const rounds = caseCount(8, 8, 200)
+const seed = givenSeed ?? randomInt(1_000_000)
 
 interface Node {
   readonly broker: Broker
@@ -128,7 +129,7 @@ function print(line: string): void {
   process.stdout.write(`${line}\n`)
 }
 
-const title = `${rounds} failures lose no acknowledged message, and repeat none with QoS 2 (REPLICA_SEED=${seed})`
+const title = `${rounds} failures lose no acknowledged message, and repeat none with QoS 2 (TEST_SEED=${seed})`
 
 test(title, { timeout: 300_000 + rounds * 30_000 }, async () => {
   const patroni = new Patroni()

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { Cluster } from '../support/cluster.ts'
 import { godwit } from '../cli/godwit.ts'

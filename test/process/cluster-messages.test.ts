@@ -1,3 +1,4 @@
+// @run slow
 import { connectAsync, type MqttClient } from 'mqtt'
 import { afterEach, expect, test } from 'vitest'
 import { Cluster } from '../support/cluster.ts'

@@ -2,6 +2,7 @@ import mqttPacket, { type IPublishPacket, type Packet } from 'mqtt-packet'
 import type { StreamEvents } from '../../src/host.ts'
 import type { TestCluster } from '../cluster/support/test-cluster.ts'
 import type { InProcessClient } from '../support/in-process-broker.ts'
+import { caseCount } from '../support/size.ts'
 
 type Options = Partial<IPublishPacket>
 
@@ -102,7 +103,7 @@ export class Producer {
   }
 }
 
-/** `SIM_SEEDS=500` runs more. */
-export const seeds = Array.from({ length: Number(process.env.SIM_SEEDS ?? 4) }, (_, at) => at + 1)
+/** `TEST_CASES=500` runs more. */
+export const seeds = Array.from({ length: caseCount(4, 4, 4) }, (_, at) => at + 1)
 /** Small files, so that checkpoints and compactions happen. */
 export const smallStore = { segmentBytes: 16_384, checkpointBytes: 4096 }

@@ -6,6 +6,7 @@ import type { Delivery, Grant, Subscriber } from '../../src/routing/delivery.ts'
 import { SubscriberTable } from '../../src/routing/subscriber-table.ts'
 import { SubscriptionTree } from '../../src/routing/tree.ts'
 import { filters, naiveMatches, topicNames } from './naive.ts'
+import { caseCount } from '../support/size.ts'
 
 interface Session extends Subscriber {
   readonly name: string
@@ -164,7 +165,7 @@ test('any sequence of subscribe, unsubscribe and match agrees with a list of sub
       for (const { session, text } of [...naive.held.values()]) remove(session, text)
       expect([tree.size, tree.nodes, tree.levels, interests.size]).toEqual([0, 0, 0, 0])
     }),
-    { numRuns: Number(process.env.TREE_RUNS ?? 250) },
+    { numRuns: caseCount(30, 100, 250) },
   )
 })
 

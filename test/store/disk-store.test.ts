@@ -2,30 +2,27 @@ import { describe, expect, test } from 'vitest'
 import { Message } from '../../src/mqtt/message.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
 import { StoreSimulation } from './model.ts'
-
-const seeds = Number(process.env.STORE_SEEDS ?? 150)
-const first = Number(process.env.STORE_SEED ?? 0)
+import { searchSeeds } from '../support/search.ts'
 
 const tiny = { segmentBytes: 8192, checkpointBytes: 4096, cacheBytes: 16_384, collectBytesPerSecond: 1e6 }
 
 describe('random changes with crashes', () => {
-  for (let seed = first; seed < first + (process.env.STORE_SEED === undefined ? seeds : 1); seed++)
-    test(`durable changes are there, and nothing else (STORE_SEED=${seed})`, () => {
-      const simulation = new StoreSimulation(seed, {
-        ...tiny,
-        segmentBytes: 2048 << (seed % 3),
-        checkpointBytes: 1 << (10 + (seed % 8)),
-      })
-      for (let life = 0; life < 4; life++) {
-        for (let actions = simulation.random.below(300); actions > 0; actions--) simulation.act()
-        simulation.crash(simulation.random.pick(['kill', 'failed sync', 'crash']))
-      }
+  searchSeeds('durable changes are there, and nothing else', [24, 48, 150], (seed) => {
+    const simulation = new StoreSimulation(seed, {
+      ...tiny,
+      segmentBytes: 2048 << (seed % 3),
+      checkpointBytes: 1 << (10 + (seed % 8)),
     })
+    for (let life = 0; life < 4; life++) {
+      for (let actions = simulation.random.below(300); actions > 0; actions--) simulation.act()
+      simulation.crash(simulation.random.pick(['kill', 'failed sync', 'crash']))
+    }
+  })
 })
 
 describe('after a regular close', () => {
-  for (let seed = first; seed < first + 20; seed++)
-    test(`everything is there, and settled messages are not (STORE_SEED=${seed})`, async () => {
+  for (let seed = 0; seed < 20; seed++)
+    test(`everything is there, and settled messages are not: seed ${seed}`, async () => {
       const simulation = new StoreSimulation(seed, tiny)
       for (let life = 0; life < 3; life++) {
         for (let actions = 0; actions < 60; actions++) simulation.act()
@@ -36,8 +33,8 @@ describe('after a regular close', () => {
       expect(simulation.store.figures.quarantined).toBe(0)
     })
 
-  for (let seed = first; seed < first + 40; seed++)
-    test(`if the last checkpoint takes too long, the log is replayed (STORE_SEED=${seed})`, async () => {
+  for (let seed = 0; seed < 40; seed++)
+    test(`if the last checkpoint takes too long, the log is replayed: seed ${seed}`, async () => {
       const simulation = new StoreSimulation(seed, tiny)
       let cut = 0
       for (let life = 0; life < 3; life++) {

@@ -1,3 +1,4 @@
+// @run slow
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { LiveFeed, maxViewers } from '../../../src/admin/dashboard/live-feed.ts'

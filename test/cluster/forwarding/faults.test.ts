@@ -1,7 +1,9 @@
-import { expect, test } from 'vitest'
+// @run slow
+import { expect } from 'vitest'
 import { SimulationRandom } from '../../sim/random.ts'
 import { TestCluster } from '../support/test-cluster.ts'
 import type { TestClient } from '../support/client.ts'
+import { searchSeeds } from '../../support/search.ts'
 
 // Links break, nodes crash and networks are partitioned while clients publish. In the end, all acknowledged messages must have arrived:
 // exactly once with QoS 2, and in the order of each publisher.
@@ -12,7 +14,7 @@ interface Publisher {
   readonly sent: { readonly id: number; readonly text: string; readonly qos: 1 | 2; readonly topic: string }[]
 }
 
-function runFaults(seed: number): void {
+function runFaults(seed: number, print?: (line: string) => void): void {
   const random = new SimulationRandom(seed)
   const names = ['a', 'b', 'c'].slice(0, 2 + random.below(2))
   const cluster = new TestCluster(names, { settings: { handoffAfterMs: 300 } }, seed)
@@ -39,9 +41,7 @@ function runFaults(seed: number): void {
       publisher.sent.push({ id: publisher.client.publish(topic, text, qos), text, qos, topic })
     }
   }
-  const tell = (line: string) => {
-    if (process.env['SIM_SEED'] !== undefined) process.stdout.write(`${cluster.time.now().toFixed(1)} ${line}\n`)
-  }
+  const tell = (line: string) => print?.(`${cluster.time.now().toFixed(1)} ${line}`)
   for (let step = 0; step < 40; step++) {
     const [one, other] = [names[random.below(names.length)]!, names[random.below(names.length)]!]
     const action = random.below(12)
@@ -119,7 +119,4 @@ function runFaults(seed: number): void {
   cluster.audit()
 }
 
-const first = Number(process.env['SIM_SEED'] ?? 1)
-const count = process.env['SIM_SEED'] === undefined ? Number(process.env['SIM_SEEDS'] ?? 40) : 1
-
-test.each(Array.from({ length: count }, (_, i) => first + i))('seed %i', (seed) => runFaults(seed))
+searchSeeds('forwarding loses and repeats nothing', [40, 40, 40], runFaults, 1)

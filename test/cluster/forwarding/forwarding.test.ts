@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
 import { type ForwardingOptions, ForwardingNetwork } from './network.ts'

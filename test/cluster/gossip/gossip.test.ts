@@ -2,19 +2,11 @@ import { expect, test } from 'vitest'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
 import { Mesh } from './mesh.ts'
 import { type Outcome, runModel } from './model.ts'
+import { searchSeeds } from '../../support/search.ts'
 
-const seeds = Number(process.env.GOSSIP_SEEDS ?? 1000)
-const perTest = 100
-
-for (let from = 0; from < seeds; from += perTest)
-  test(`seeds from ${from}: each replica is a state that its owner had, and the last one in the end`, () => {
-    for (let seed = from; seed < Math.min(seeds, from + perTest); seed++)
-      try {
-        runModel(seed)
-      } catch (fault) {
-        throw new Error(`seed ${seed}: ${(fault as Error).message}`, { cause: fault })
-      }
-  })
+searchSeeds('each replica is a state that its owner had, and the last one in the end', [300, 300, 1000], (seed) =>
+  runModel(seed),
+)
 
 test('the seeds cover snapshots, requests and dropped frames', () => {
   const outcomes = Array.from({ length: 100 }, (_, seed) => runModel(seed))

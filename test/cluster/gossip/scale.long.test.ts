@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import { Mesh, type MeshNode } from './mesh.ts'
+import { bySize } from '../../support/size.ts'
 
-// Measures large clusters in simulated time, so the results are exact. SIM_SHOW=1 prints them.
+// Measures large clusters in simulated time, so the results are exact. TEST_SHOW=1 prints them.
 
 function show(what: string, figure: string): void {
-  if (process.env.SIM_SHOW) process.stdout.write(`  ${what}: ${figure}\n`)
+  if (process.env.TEST_SHOW) process.stdout.write(`  ${what}: ${figure}\n`)
 }
 
 /** 100 nodes get a thousand new filters per second. @returns the delays until all other nodes have each of them, sorted */
@@ -90,7 +91,7 @@ function heal(count: number): number {
 for (const [count, mostMs] of [
   [10, 2000],
   [100, 10_000],
-  [Number(process.env.GOSSIP_NODES ?? 1000), 10_000],
+  [bySize(300, 300, 1000), 10_000],
 ] as const)
   test(`${count} nodes have equal tables after a partition: within ${mostMs / 1000} s`, { timeout: 600_000 }, () => {
     expect(heal(count)).toBeLessThan(mostMs)

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 

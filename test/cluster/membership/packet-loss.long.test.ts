@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import { MembershipSimulation } from './simulation.ts'
+import { bySize, caseCount } from '../../support/size.ts'
 
-const seeds = Number(process.env.MEMBERS_SEEDS ?? 5)
+const seeds = caseCount(1, 1, 5)
 const hourMs = 3_600_000
 /** 1,000 nodes also work, but take ten times as long. */
-const many = Number(process.env.MEMBERS_NODES ?? 300)
+const many = bySize(100, 100, 300)
 
 for (let seed = 0; seed < seeds; seed++)
   test(`seed ${seed}: an hour of 5% loss, with ten nodes that pause for 2 s now and then: no false detection`, () => {

@@ -1,12 +1,12 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { BucketAgreements } from '../../../src/cluster/retained/agreements.ts'
 import { RetainedBuckets } from '../../../src/cluster/retained/buckets.ts'
 import { RetainedStore } from '../../../src/retain/retained.ts'
 import { patch } from '../../sim/patch.ts'
 import { RetainedCluster } from './retained-cluster.ts'
+import { searchSeeds } from '../../support/search.ts'
 
-const seeds = Number(process.env.RETAINED_SEEDS ?? 60)
-const first = Number(process.env.RETAINED_SEED ?? 0)
 const topicCount = 12
 const tombstoneSeconds = 60
 
@@ -78,8 +78,7 @@ function startOne(cluster: RetainedCluster): void {
 }
 
 describe('after any faults, all nodes retain the latest message', () => {
-  for (let seed = first; seed < first + (process.env.RETAINED_SEED === undefined ? seeds : 1); seed++)
-    test(`RETAINED_SEED=${seed}`, () => expect(live(seed)).toEqual([]))
+  searchSeeds('random faults', [24, 24, 60], (seed) => expect(live(seed)).toEqual([]))
 })
 
 describe('planted bugs are found', () => {

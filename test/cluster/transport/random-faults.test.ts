@@ -1,3 +1,4 @@
+// @run alone
 import { describe, expect, test } from 'vitest'
 import { LinkFrameDecoder } from '../../../src/cluster/transport/frame-decoder.ts'
 import { LinkFrameEncoder, FramePagePool } from '../../../src/cluster/transport/frame-encoder.ts'
@@ -6,6 +7,7 @@ import type { ByteStream } from '../../../src/host.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { Node, VirtualNet } from './virtual-net.ts'
 import { randomFaults } from './random-faults.ts'
+import { searchSeeds } from '../../support/search.ts'
 
 const seeds = (count: number) => Array.from({ length: count }, (_, seed) => seed)
 
@@ -146,9 +148,13 @@ test('a link that breaks at any byte delivers a prefix of what was sent, and bot
   }
 })
 
-test('after random dials, failures and restarts there is one link for each pair of nodes', { tags: 'slow' }, () => {
-  for (const seed of seeds(Number(process.env.LINK_SEEDS ?? 40))) expect(randomFaults(seed), `seed ${seed}`).toEqual([])
-})
+searchSeeds(
+  'after random dials, failures and restarts there is one link for each pair of nodes',
+  [1, 40, 40],
+  (seed) => {
+    expect(randomFaults(seed)).toEqual([])
+  },
+)
 
 test('a seed gives the same result in each run', () => {
   const trace = (seed: number): string => {

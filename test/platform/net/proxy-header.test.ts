@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import type { PeerAddress } from '../../../src/platform/net/proxy-header.ts'
 import { ProxyHeader, type ProxyReading } from '../../../src/platform/net/proxy-header.ts'
 import { SeededRandom } from '../../support/random.ts'
+import { givenSeed } from '../../support/size.ts'
 
 const signature = '0d0a0d0a000d0a515549540a'
 /** A PROXY protocol header of version 2. `rest`: the bytes after the length. */
@@ -154,7 +155,7 @@ test('an error is final, and no more data is requested', () => {
 })
 
 test('a header with a changed byte gives the same result for all chunks, and no exception', { tags: 'slow' }, () => {
-  const random = new SeededRandom(Number(process.env.PROXY_SEED ?? 1))
+  const random = new SeededRandom(givenSeed ?? 1)
   const small = good.map(([, text]) => bytesOf(text)).filter(({ length }) => length < 300)
   for (let times = 0; times < 20_000; times++) {
     const bytes = Buffer.concat([random.pick(small), client])

@@ -9,7 +9,7 @@ import { runSeed } from './seeds.ts'
 // Checks that the simulation detects bugs. Each bug replaces a method of a port at run time. Many seeds reveal each of
 // them, so a change of timing does not hide it.
 
-const mostSeeds = 300
+const mostSeeds = 1000
 
 const mutants: readonly (readonly [
   what: string,

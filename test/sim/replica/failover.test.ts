@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { Deployment } from './deployment.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { DamagedIndexError, type DiskFault } from '../../../src/host.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { lmdbEntries } from '../../../src/platform/files/lmdb.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { DamagedIndexError } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'

@@ -1,0 +1,131 @@
+// npm run soak -- --minutes N [--workers N] [FILTER …]: runs new seeds of all simulations. A filter is a part of the path of a test file.
+// Prints each failing seed with the command that replays it. The exit code is 1 after a failure, and 2 for wrong arguments.
+import { spawn } from 'node:child_process'
+import { randomInt } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { availableParallelism, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+
+const root = fileURLToPath(new URL('..', import.meta.url))
+/** The longest time of one search in one process. */
+const longestTurnMs = 60_000
+/** A process that exceeds its time by this much hangs. */
+const graceMs = 300_000
+
+function readArguments() {
+  const options = { minutes: { type: 'string', default: '30' }, workers: { type: 'string' } }
+  const { values, positionals } = parseArgs({ options, allowPositionals: true })
+  const minutes = Number(values.minutes)
+  const workers = Number(values.workers ?? availableParallelism())
+  if (!(minutes > 0 && minutes < Infinity))
+    throw new Error(`--minutes must be a positive number, not "${values.minutes}"`)
+  if (!(Number.isInteger(workers) && workers > 0))
+    throw new Error(`--workers must be a positive integer, not "${values.workers}"`)
+  const all = simulationFiles()
+  const unused = positionals.find((part) => !all.some(({ file }) => file.includes(part)))
+  if (unused !== undefined) throw new Error(`no simulation has "${unused}" in its path`)
+  const files = all.filter(({ file }) => positionals.length === 0 || positionals.some((part) => file.includes(part)))
+  return { minutes, workers: Math.min(workers, 256), files }
+}
+
+/** The test files that call `searchSeeds`, with the number of calls. */
+function simulationFiles() {
+  return readdirSync(join(root, 'test'), { recursive: true })
+    .filter((name) => name.endsWith('.test.ts'))
+    .sort()
+    .map((name) => `test/${name.replaceAll('\\', '/')}`)
+    .map((file) => ({
+      file,
+      searches: readFileSync(join(root, file), 'utf8').match(/^\s*searchSeeds\(/gm)?.length ?? 0,
+    }))
+    .filter(({ searches }) => searches > 0)
+}
+
+const running = new Set()
+let isInterrupted = false
+
+/** Ends Vitest together with its workers. */
+function kill(child) {
+  try {
+    process.kill(-child.pid, 'SIGKILL')
+  } catch {
+    // It has ended already.
+  }
+}
+
+/** Runs each search of a file for `ms`, from a random seed on. */
+async function runTurn({ file, searches }, ms, results) {
+  // The ordinary tests use the seeds below a million.
+  const seed = randomInt(1_000_000, 2_000_000_000)
+  const child = spawn(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', file, '-t', ': soak$'], {
+    cwd: root,
+    env: { ...process.env, TEST_SEED: String(seed), TEST_SOAK: JSON.stringify({ ms, results }) },
+    stdio: ['ignore', 'pipe', 'pipe'],
+    detached: true,
+  })
+  let output = ''
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (chunk) => (output = (output + chunk).slice(-4000)))
+  running.add(child)
+  const timer = setTimeout(() => kill(child), ms * searches + graceMs)
+  const [code] = await once(child, 'close')
+  clearTimeout(timer)
+  running.delete(child)
+  const lines = existsSync(results) ? readFileSync(results, 'utf8').split('\n').slice(0, -1) : []
+  rmSync(results, { force: true })
+  const records = lines.map((line) => JSON.parse(line))
+  const failures = records.filter(({ failure }) => failure !== undefined)
+  if (!isInterrupted && (code !== 0 || records.length === 0))
+    failures.push({ title: file, seed, ...records.at(-1), failure: `the process failed or did not end\n${output}` })
+  return { seeds: records.filter(({ ended }) => ended).length, failures }
+}
+
+async function soak({ minutes, workers, files }) {
+  const folder = mkdtempSync(join(tmpdir(), 'godwit-soak-'))
+  const endMs = performance.now() + minutes * 60_000
+  const searches = files.reduce((sum, one) => sum + one.searches, 0)
+  const turnMs = Math.min(longestTurnMs, (minutes * 60_000 * Math.min(workers, files.length)) / searches / 2)
+  const totals = new Map(files.map(({ file }) => [file, { seeds: 0, failed: 0 }]))
+  let turns = 0
+
+  async function work(worker) {
+    // Each file runs at least once, also when that takes longer than the given time.
+    while (!isInterrupted && (turns < files.length || performance.now() < endMs)) {
+      const next = files[turns++ % files.length]
+      const ms = Math.max(0, Math.min(turnMs, (endMs - performance.now()) / next.searches))
+      const { seeds, failures } = await runTurn(next, ms, join(folder, `${worker}.jsonl`))
+      const total = totals.get(next.file)
+      total.seeds += seeds
+      total.failed += failures.length
+      for (const { title, seed, failure } of failures)
+        console.log(`FAILED ${title}: ${failure.slice(0, 4100)}\n  TEST_SEED=${seed} npx vitest run ${next.file}`)
+    }
+  }
+
+  console.log(`Running the simulations of ${files.length} files for ${minutes} min, in ${workers} processes`)
+  try {
+    await Promise.all(Array.from({ length: workers }, (_, worker) => work(worker)))
+  } finally {
+    rmSync(folder, { recursive: true, force: true })
+  }
+  for (const [file, { seeds, failed }] of totals) console.log(`${file}: ${seeds} seeds, ${failed} failed`)
+  if ([...totals.values()].some(({ failed }) => failed > 0)) return 1
+  return isInterrupted ? 130 : 0
+}
+
+let settings
+try {
+  settings = readArguments()
+} catch (fault) {
+  console.error(`${fault.message}\nUsage: npm run soak -- [--minutes N] [--workers N] [FILTER …]`)
+  process.exit(2)
+}
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+  process.on(signal, () => {
+    isInterrupted = true
+    for (const child of running) kill(child)
+  })
+process.exitCode = await soak(settings)

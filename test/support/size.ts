@@ -1,0 +1,33 @@
+// The size of randomized tests. docs/contributing.md describes the variables.
+
+const sizes = ['short', 'medium', 'full'] as const
+
+/** A value for each size. */
+export type BySize<T> = readonly [short: T, medium: T, full: T]
+
+function integerOf(variable: string): number | undefined {
+  const text = process.env[variable]
+  if (text === undefined) return undefined
+  if (!/^\d{1,15}$/.test(text)) throw new Error(`${variable} must be a whole number, not "${text}"`)
+  return Number(text)
+}
+
+const size = process.env.TEST_SIZE ?? 'short'
+const sizeIndex = sizes.findIndex((name) => name === size)
+if (sizeIndex < 0) throw new Error(`TEST_SIZE must be one of ${sizes.join(', ')}, not "${size}"`)
+
+/** The value of TEST_SEED. */
+export const givenSeed = integerOf('TEST_SEED')
+
+/** The value of TEST_CASES. */
+export const givenCases = integerOf('TEST_CASES')
+
+/** Selects the value for TEST_SIZE. */
+export function bySize<T>(...values: BySize<T>): T {
+  return values[sizeIndex]!
+}
+
+/** The number of cases of a search: TEST_CASES, or the number for TEST_SIZE. */
+export function caseCount(...counts: BySize<number>): number {
+  return givenCases ?? bySize(...counts)
+}
