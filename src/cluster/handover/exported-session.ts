@@ -4,6 +4,7 @@ import type { Session } from '../../sessions/session.ts'
 import { Entry, type Lsn, type Store } from '../../store/port.ts'
 import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
 import type { ExportWindow } from './export-window.ts'
+import { ExportStatus } from './states.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -36,8 +37,6 @@ export interface ExportProgress {
 /**
  * The queue of a session that is sent to another node, with what is added meanwhile. It stays here until the other node has all of it
  * on disk.
- *
- *   entry … ─▶ all messages that were sent to this node have arrived (`isFenced`) ─▶ entry … ─▶ complete
  */
 export class ExportedSession {
   readonly to: NodeId
@@ -45,12 +44,9 @@ export class ExportedSession {
   readonly session: Session
   /** Only the queue is sent: the receiver merges it into a newer session. */
   readonly isOffer: boolean
+  readonly state = new ExportStatus()
   /** The receiver has all entries before this one; -1 until `complete` is sent. */
   completedTo = -1
-  /** New messages go to the receiver directly, except from the nodes below. */
-  isFenced = false
-  /** There is one fence only: the result of a later one would hide nodes whose messages arrived after `complete`. */
-  hasBegunFence = false
   progressMs: number
   /** Nodes that this node could not reach: messages that they had sent may still arrive here. */
   unreachable: readonly NodeId[] = []
@@ -64,7 +60,6 @@ export class ExportedSession {
   #receivedEntries = 0
   #receivedBytes = 0
   #isFetching = false
-  #isStopped = false
   readonly #entries: EntryWriter
   readonly #context: ExportedSessionContext
 
@@ -82,6 +77,7 @@ export class ExportedSession {
     this.progressMs = context.now()
   }
 
+  /** `complete` was sent. This stays true after the export has ended. */
   get isComplete(): boolean {
     return this.completedTo >= 0
   }
@@ -96,12 +92,12 @@ export class ExportedSession {
   fenced(unreachable: readonly NodeId[], uninformed: readonly NodeId[]): void {
     this.unreachable = unreachable
     this.uninformed = uninformed
-    this.isFenced = true
+    this.state.advance('fenced')
     this.pump()
   }
 
   stop(): void {
-    this.#isStopped = true
+    this.state.advance('end')
     this.#setReceivedBytes(this.#sentBytes)
     this.#context.window.waiting.delete(this)
   }
@@ -113,7 +109,7 @@ export class ExportedSession {
 
   /** Sends entries up to the window, and `complete` after the last one. */
   pump(): void {
-    if (this.#isStopped || this.isComplete) return
+    if (this.state.is('ended') || this.isComplete) return
     const { outbox } = this.session
     const { window } = this.#context
     while (outbox !== undefined && this.#next < outbox.next) {
@@ -123,7 +119,7 @@ export class ExportedSession {
       else if (!this.#send(this.#next)) return
       else this.#next++
     }
-    if (this.isFenced) this.#complete()
+    if (this.state.is('fenced')) this.#complete()
   }
 
   get #isWindowFull(): boolean {
@@ -134,6 +130,7 @@ export class ExportedSession {
   #complete(): void {
     const writer = this.#context.peers.begin(this.to, FrameType.complete)
     if (writer === undefined) return
+    this.state.advance('sentAll')
     this.unreachable = [...new Set([...this.unreachable, ...this.#context.unreachable()])]
     writer.varint(this.id)
     writer.u8(this.unreachable.length > 0 ? 1 : 0)
@@ -181,7 +178,7 @@ export class ExportedSession {
     store.fetch(lsn, (found) => {
       this.#isFetching = false
       const { outbox, number } = this.session
-      if (this.#isStopped || outbox === undefined) return
+      if (this.state.is('ended') || outbox === undefined) return
       if (outbox.lsnOf(seq) === lsn && !(found && store.readNow(lsn, number, seq))) outbox.drop(seq, 'damaged')
       this.pump()
     })

@@ -1,3 +1,4 @@
+import { assert } from '../../mqtt/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting } from '../../store/port.ts'
 import { resumedEpoch } from './epochs.ts'
@@ -218,6 +219,7 @@ export class SessionExporter {
   }
 
   add(exported: ExportedSession): void {
+    assert(!this.#bySession.has(exported.session), 'a session has two exports')
     this.#exports.set(transferKey(exported.to, exported.id), exported)
     this.#bySession.set(exported.session, exported)
     exported.pump()
@@ -227,7 +229,7 @@ export class SessionExporter {
     this.progressMs = this.#context.now
     exported.progress(entries, bytes)
     this.#window.resume()
-    if (confirmed && !exported.hasBegunFence) this.fence(exported, 'sent', uninformed)
+    if (confirmed && !exported.isOffer && exported.state.is('sending')) this.fence(exported, 'sent', uninformed)
   }
 
   /**
@@ -235,7 +237,7 @@ export class SessionExporter {
    * @param uninformed nodes that may not do so yet
    */
   fence(exported: ExportedSession, extent: FenceExtent, uninformed: readonly NodeId[]): void {
-    exported.hasBegunFence = true
+    exported.state.advance('fence')
     const unreachable = this.#context.unreachable()
     this.#context.fenceAll(extent, (fenced) => {
       if (this.find(exported.to, exported.id) !== exported) return

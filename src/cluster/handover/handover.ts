@@ -40,48 +40,18 @@ import { FrameType } from '../transport/wire.ts'
 //   6. A node that has missed a move sends to the old owner, and refuses the client, until it knows the new claim (`MissedMoves`).
 //   7. A session whose will is due is neither moved nor merged before its node has published the will.
 //
-// Importing node (`SessionImporter`), one import for each client id
+// Frames. `states.ts` has the states and transitions of both sides.
 //
-//   state      event                            action                                                        next state
-//   ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
-//   none       CONNECT, session on a live node  send `sessionRequest`                                                   requested
-//   none       `invite` from the owner          send `sessionRequest`; if draining, full or in use here: `refused`      requested, none
-//   requested  `snapshot`                          store the session, buffer new messages, inform all nodes      receiving
-//   requested  `complete`                       the client starts a new session                               none
-//   receiving  all nodes informed               send `progress` (confirmed)                                   receiving
-//   receiving  `entry`                          store the message; `progress` once a turn                     receiving
-//   receiving  `complete`                       fence all live nodes                                          receiving
-//   receiving  all nodes fenced                 append the buffer to the queue, raise the epoch               adopted
-//   receiving  informing or fencing fails,      send `refused`, delete the copy, the client tries again       none
-//              buffer full
-//   adopted    session durable                  claim it; when all nodes know the claim, send `committed`         adopted
-//   adopted    `released`, `refused`, link      admit the client as soon as the session is durable            none
-//              lost, or timeout
-//   adopted    session ended                    the client tries again                                        none
-//   others     `refused` or link lost           delete the copy; the client is refused or tries again         none
-//   others     timeout                          send `refused`, delete the copy, the client tries again       none
+//   importing node (`SessionImporter`)              exporting node (`SessionExporter`)
+//                                   ◀── invite ──   only in a drain
+//   CONNECT ─────────────── sessionRequest ─────▶   disconnects the client; a clean start ends the session and gets `complete`
+//   informs all nodes          ◀── snapshot, entry …
+//   all nodes informed ──────────── progress ───▶   fences all live nodes
+//   fences all live nodes      ◀── entry …, complete
+//   session durable, claim known ── committed ──▶   deletes the session, relays late messages
+//   CONNACK                       ◀── released ──
 //
-// Exporting node (`SessionExporter`), one export for each session
-//
-//   state      event                            action                                                        next state
-//   ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
-//   none       drain                            send `invite`                                                 invited
-//   invited    `refused`, link lost, timeout    the drain tries again                                         none
-//   none,      `sessionRequest`                           disconnect the client, send `snapshot` and the queue             sending
-//   invited    `sessionRequest` for a clean start         end the session, send `complete`                              none
-//              `sessionRequest` of another user, busy,    send `refused`                                                unchanged
-//              or no such session
-//   sending    `sessionRequest` for another connection    send `refused` for the earlier one, then as in none           sending
-//   sending    CONNECT here                     send `refused`, continue the session                          none
-//   sending    `progress`                       send more entries                                             sending
-//   sending    `progress` (confirmed)           fence all live nodes                                          sending
-//   sending    all nodes fenced                 send the rest of the queue and `complete`                     completed
-//   completed  `sessionRequest` or CONNECT here           send `refused`; the client waits                              completed
-//   completed  `committed`, or a claim of the       delete the session, relay late messages, send `released`      none
-//              importing node
-//   others     `refused` or link lost           keep the session                                              none
-//   others     timeout, or fencing fails        send `refused`, keep the session                              none
-//   others     session ended                    send `refused`                                                none
+// Either node can send `refused`: the exporting one also for another user, for a busy session, and when the client connects again.
 //
 // Merge (`SessionMerger`): two nodes have different sessions of a client, after a partition or two connections at once. The node with the
 // lower claim exports only its queue. It sends `offer` instead of `snapshot`, and continues as in sending. The other node appends each
@@ -362,6 +332,7 @@ export class Handover implements ClusterModule {
     const exported = this.#exporter.find(from, id)
     // The claim of the new owner has arrived before this frame.
     if (exported === undefined) return isKnown ? this.#exporter.onClaimKnown(from, id) : undefined
+    exported.state.receive('committed')
     const { session, completedTo } = exported
     if (isKnown) this.#exporter.onCommitted(exported)
     else this.#exporter.onClaimed(session, from)

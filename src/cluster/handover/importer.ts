@@ -1,3 +1,4 @@
+import { assert } from '../../mqtt/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, type RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
@@ -17,16 +18,17 @@ import {
   type WaitingClient,
 } from './context.ts'
 import { writeOwner } from './owner-field.ts'
+import { ImportStatus } from './states.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import { arrivingPrefix } from '../internal-names.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { FrameType, WireError } from '../transport/wire.ts'
+import { FrameType } from '../transport/wire.ts'
 
 /** An import waits for about six commits, one after the other. Imports that run at the same time share them. */
 const maxImports = 512
 
-/** States, see `handover.ts`: requested, until `imported` is set; receiving, until `session` is set; then adopted. */
 interface PendingImport {
+  readonly state: ImportStatus
   readonly from: NodeId
   readonly id: number
   readonly clientId: string
@@ -34,7 +36,9 @@ interface PendingImport {
   readonly epoch: number
   /** Undefined: the client has not connected here. */
   waiting: WaitingClient | undefined
+  /** Set from the state `receiving` on. */
   imported: ImportedSession | undefined
+  /** Set from the state `adopted` on. */
   session: Session | undefined
   /** The client waits for `released`. Earlier releases do not send it. */
   awaitsRelease: boolean
@@ -43,7 +47,6 @@ interface PendingImport {
   /** The last message that was published on each node before it knew the new subscriptions. Later ones come directly. */
   readonly directSince: Map<NodeId, number>
   readonly progress: TransferProgress
-  isConfirmed: boolean
 }
 
 interface ImporterEffects {
@@ -117,12 +120,14 @@ export class SessionImporter {
     this.#undurable.delete(session)
     const pending = this.#imports.get(session.clientId)
     if (pending?.session !== session) return
+    pending.state.advance('sessionEnded')
     this.#remove(pending)
     if (pending.waiting) this.#effects.retryLater(pending.waiting)
   }
 
   /** Asks the owner for a session. False if that is not possible now. */
   request(clientId: string, { node, epoch }: SessionClaim, waiting: WaitingClient | undefined): boolean {
+    assert(!this.#imports.has(clientId), 'a client id has two imports')
     if (this.full) return false
     const id = this.#context.nextId(node)
     const isSent = this.#context.send(node, FrameType.sessionRequest, id, (writer) => {
@@ -134,13 +139,13 @@ export class SessionImporter {
     if (!isSent) return false
     const pending: PendingImport = {
       ...{ from: node, id, clientId, epoch, waiting },
+      state: new ImportStatus(),
       imported: undefined,
       session: undefined,
       awaitsRelease: false,
       informedNodes: [],
       directSince: new Map<NodeId, number>(),
       progress: new TransferProgress(this.#context.parts, () => this.#sendProgress(pending)),
-      isConfirmed: false,
     }
     this.#imports.set(clientId, pending)
     this.#transfers.set(transferKey(node, id), pending)
@@ -152,6 +157,7 @@ export class SessionImporter {
   }
 
   onSnapshot(pending: PendingImport, snapshot: SessionSnapshot): void {
+    pending.state.receive('snapshot')
     const { store, internalSessions, topics } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
     const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
@@ -172,9 +178,9 @@ export class SessionImporter {
     directSince.set(peers.self, published())
     const nodes = (pending.informedNodes = [...live()])
     confirm(nodes, confirmTimeoutMs, (confirmed) => {
-      if (!this.#isPending(pending)) return
+      if (pending.state.is('ended')) return
       if (!confirmed) return this.fail(pending)
-      pending.isConfirmed = true
+      pending.state.advance('informed')
       pending.progress.report()
       for (const node of nodes) fence(node, 'sent', (_, serial) => void (serial > 0 && directSince.set(node, serial)))
     })
@@ -182,9 +188,9 @@ export class SessionImporter {
 
   onEntry(pending: PendingImport, reader: RecordReader): void {
     const { peers, topics } = this.#context.parts
-    if (pending.imported === undefined) throw new WireError('a message of a session that was not given')
+    pending.state.receive('entry')
     const entry = readEntry(reader, peers.self, topics, this.#context.now)
-    pending.imported.add(entry)
+    pending.imported!.add(entry)
     pending.progress.received(entry.message)
   }
 
@@ -193,9 +199,10 @@ export class SessionImporter {
    * @param awaitsRelease the owner will send `released`
    */
   onComplete(pending: PendingImport, unreachable: readonly NodeId[], awaitsRelease: boolean): void {
+    pending.state.receive('complete')
     pending.awaitsRelease = awaitsRelease
     // The owner had no session to continue, or has ended it for a clean start.
-    if (pending.imported === undefined) {
+    if (pending.state.is('ended')) {
       this.#remove(pending)
       return pending.waiting?.decide({ epoch: this.#context.parts.epochs.clean(pending.epoch) })
     }
@@ -204,7 +211,7 @@ export class SessionImporter {
     // After the fence, no message of the queue comes directly as well, except from nodes that cannot be reached now.
     const unfenced = this.#context.unreachable()
     this.#context.fenceAll('sent', (fenced) => {
-      if (!this.#isPending(pending)) return
+      if (pending.state.is('ended')) return
       if (!fenced || pending.imported!.overflowed) this.fail(pending)
       else this.#adopt(pending, pending.imported!, unreachable, unfenced)
     })
@@ -216,6 +223,7 @@ export class SessionImporter {
     unreachable: readonly NodeId[],
     unfenced: readonly NodeId[],
   ): void {
+    pending.state.advance('fenced')
     const session = (pending.session = imported.merge())
     pending.progress.changedMs = this.#context.now
     this.#context.parts.internalSessions.remove(imported.partial)
@@ -250,6 +258,7 @@ export class SessionImporter {
 
   #onDurable(pending: PendingImport, session: Session): void {
     const { confirm, live } = this.#context.parts
+    pending.state.advance('synced')
     this.#undurable.delete(session)
     // Otherwise it has ended meanwhile.
     if (this.#context.sessions.get(pending.clientId) === session) this.#effects.durable(session)
@@ -268,11 +277,12 @@ export class SessionImporter {
    */
   onReleased(pending: PendingImport): void {
     pending.awaitsRelease = false
-    if (pending.session && !this.#undurable.has(pending.session)) this.#finish(pending)
+    if (pending.state.is('durable')) this.#finish(pending)
   }
 
   #finish(pending: PendingImport): void {
-    if (!this.#isPending(pending)) return
+    if (pending.state.is('ended')) return
+    pending.state.advance('admit')
     this.#remove(pending)
     if (pending.waiting) this.#effects.admit(pending.waiting)
     this.#effects.hasRoom()
@@ -282,7 +292,7 @@ export class SessionImporter {
     this.#context.send(pending.from, FrameType.progress, pending.id, (writer) => {
       writer.varint(pending.progress.entries)
       writer.varint(pending.progress.bytes)
-      writer.u8(pending.isConfirmed ? 1 : 0)
+      writer.u8(pending.state.is('confirmed') ? 1 : 0)
       const uninformed = this.#uninformedNodes(pending)
       writer.varint(uninformed.length)
       for (const node of uninformed) writer.text(node)
@@ -303,6 +313,8 @@ export class SessionImporter {
 
   /** The session stays with its owner, and the client tries again. @param isKnown the owner knows of the failure, so no `refused` is sent */
   fail(pending: PendingImport, isKnown = false): void {
+    // Sending a frame for another import can end the link, and so this import.
+    if (pending.state.is('ended')) return
     this.#abandon(pending)
     if (!isKnown) this.#context.refuse(pending.from, pending.id, HandoverRefusal.notNow)
     if (pending.waiting) this.#effects.retryLater(pending.waiting)
@@ -311,6 +323,7 @@ export class SessionImporter {
   #abandon(pending: PendingImport): void {
     const { internalSessions, store } = this.#context.parts
     const { imported } = pending
+    pending.state.advance('abandon')
     this.#remove(pending)
     if (imported === undefined) return
     imported.abandon()
@@ -344,9 +357,5 @@ export class SessionImporter {
   #remove({ clientId, from, id }: PendingImport): void {
     this.#imports.delete(clientId)
     this.#transfers.delete(transferKey(from, id))
-  }
-
-  #isPending(pending: PendingImport): boolean {
-    return this.#imports.get(pending.clientId) === pending
   }
 }

@@ -241,7 +241,7 @@ export class LateMessageRelay {
   #offer(relayed: RelayedSession, node: NodeId): void {
     const exported = this.#exporter.sendOffer(relayed, node, relayed.relayedClientId, true)
     if (exported === undefined) return
-    exported.isFenced = true
+    exported.state.advance('skipFence')
     this.#exporter.add(exported)
   }
 

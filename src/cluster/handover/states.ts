@@ -1,0 +1,94 @@
+import { assert } from '../../mqtt/reason.ts'
+import { WireError } from '../transport/wire.ts'
+
+type ImportState = 'requested' | 'receiving' | 'confirmed' | 'fencing' | 'adopted' | 'durable' | 'ended'
+type ImportFrame = 'snapshot' | 'entry' | 'complete'
+type ImportEvent = 'informed' | 'fenced' | 'synced' | 'admit' | 'abandon' | 'sessionEnded'
+
+/**
+ * An import begins with `sessionRequest`, after a CONNECT or the owner's `invite`. Until the session is adopted, `refused`, a lost
+ * link, a timeout or a failed step abandons the import: the copy is deleted, and the client is refused or tries again.
+ */
+const importTransitions: Transitions<ImportState, ImportFrame | ImportEvent> = {
+  // `complete` in place of `snapshot`: there is no session to continue.
+  requested: { snapshot: 'receiving', complete: 'ended', abandon: 'ended' },
+  // Entries are stored and new messages are buffered, while the other nodes learn the subscriptions.
+  receiving: { entry: 'receiving', informed: 'confirmed', abandon: 'ended' },
+  // `progress` has told the owner that all live nodes know the subscriptions.
+  confirmed: { entry: 'confirmed', complete: 'fencing', abandon: 'ended' },
+  // The queue is complete. Messages that the live nodes have already sent are still awaited.
+  fencing: { fenced: 'adopted', abandon: 'ended' },
+  // The buffer is appended to the queue, the epoch is raised, and the broker has the session.
+  adopted: { synced: 'durable', sessionEnded: 'ended' },
+  // The session is claimed, and `committed` follows. The client is admitted after `released`, `refused`, a lost link or a timeout.
+  durable: { admit: 'ended', sessionEnded: 'ended' },
+  // The owner gets `committed` even if the session has ended before it was durable.
+  ended: { synced: 'ended' },
+}
+
+type ExportState = 'sending' | 'fencing' | 'fenced' | 'completed' | 'committed' | 'ended'
+type ExportFrame = 'committed'
+type ExportEvent = 'fence' | 'skipFence' | 'fenced' | 'sentAll' | 'end'
+
+/**
+ * An export begins with `snapshot` or `offer`. If it ends because another node claims a later version, the session is deleted as after
+ * `committed`. Otherwise the session stays: after `refused`, a lost link, a timeout, a failed fence, or a new connection of the client.
+ */
+const exportTransitions: Transitions<ExportState, ExportFrame | ExportEvent> = {
+  // Entries are sent as `progress` allows. Late messages need no fence, because a further export can follow.
+  sending: { fence: 'fencing', skipFence: 'fenced', end: 'ended' },
+  // There is one fence only: the result of a later one would hide nodes whose messages arrived after `complete`.
+  fencing: { fenced: 'fenced', end: 'ended' },
+  // New messages go to the receiver directly. The rest of the queue is sent, and then `complete`.
+  fenced: { sentAll: 'completed', end: 'ended' },
+  // The receiver may own the session, so a client that connects has to wait.
+  completed: { committed: 'committed', end: 'ended' },
+  // The session is deleted, its late messages are relayed, and `released` is sent.
+  committed: { end: 'ended' },
+  // Sending `refused` can end the link, and with it the export, before its sender ends the export.
+  ended: { end: 'ended' },
+}
+
+/** For each state, the events that may occur in it, with the state that follows. */
+type Transitions<State extends string, Event extends string> = Readonly<Record<State, Partial<Record<Event, State>>>>
+
+/** The state of one import or export. It changes only as its table allows. */
+class TransferState<State extends string, Frame extends string, Event extends string> {
+  readonly #transitions: Transitions<State, Frame | Event>
+  #current: State
+
+  constructor(transitions: Transitions<State, Frame | Event>, first: State) {
+    this.#transitions = transitions
+    this.#current = first
+  }
+
+  is(state: State): boolean {
+    return this.#current === state
+  }
+
+  /** An event of this node. One that the table does not allow is a bug. */
+  advance(event: Event): void {
+    const next = this.#transitions[this.#current][event]
+    assert(next !== undefined, `the event "${event}" in the state "${this.#current}" of a handover`)
+    this.#current = next
+  }
+
+  /** A frame of the other node. @throws WireError if the table does not allow it: a faulty peer must not stop this node */
+  receive(frame: Frame): void {
+    const next = this.#transitions[this.#current][frame]
+    if (next === undefined) throw new WireError(`the frame "${frame}" in the state "${this.#current}" of a handover`)
+    this.#current = next
+  }
+}
+
+export class ImportStatus extends TransferState<ImportState, ImportFrame, ImportEvent> {
+  constructor() {
+    super(importTransitions, 'requested')
+  }
+}
+
+export class ExportStatus extends TransferState<ExportState, ExportFrame, ExportEvent> {
+  constructor() {
+    super(exportTransitions, 'sending')
+  }
+}
