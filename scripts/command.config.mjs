@@ -5,7 +5,7 @@ import { join, relative, sep } from 'node:path'
 
 /** The libraries that most commands load, which are bundled with their dependencies. All others stay in node_modules. */
 const included = ['commander', 'find-my-way', 'mqtt', 'mqtt-packet', 'pino', 'socks', 'yaml', 'zod']
-const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
+const { dependencies, optionalDependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
 
 const compiledPath = (id) => relative('src', id).replaceAll(sep, '/').replace(/\.ts$/, '.js')
 
@@ -87,7 +87,10 @@ export default {
   input: 'src/main.ts',
   platform: 'node',
   // `debug` uses supports-color if it happens to be installed.
-  external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
+  external: [
+    ...Object.keys({ ...dependencies, ...optionalDependencies }).filter((name) => !included.includes(name)),
+    'supports-color',
+  ],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
   plugins: [moduleUrls, mutableFields, asciiOnly, licenses],

@@ -9,8 +9,7 @@ const bundled = { preact: '*', uplot: '*' }
 /** @param lock a parsed package-lock.json of version 3 */
 export function sbomOf({ name, version, packages }) {
   const shipped = Object.entries(packages).filter(
-    ([place, { dev, devOptional }]) =>
-      place !== '' && ((!dev && !devOptional) || Object.hasOwn(bundled, nameOf(place))),
+    ([place, { dev }]) => place !== '' && (!dev || Object.hasOwn(bundled, nameOf(place))),
   )
   const root = { ...packages[''], name, version, dependencies: { ...packages[''].dependencies, ...bundled } }
   const purls = new Map([
@@ -34,13 +33,13 @@ export function sbomOf({ name, version, packages }) {
   }
 }
 
-function component(place, { version, integrity, license, optional }, purl) {
+function component(place, { version, integrity, license, optional, devOptional }, purl) {
   return {
     type: 'library',
     'bom-ref': purl,
     name: nameOf(place),
     version,
-    scope: optional ? 'optional' : 'required',
+    scope: optional || devOptional ? 'optional' : 'required',
     purl,
     ...(integrity && { hashes: [hashOf(integrity)] }),
     ...(license && { licenses: [/[ (]/.test(license) ? { expression: license } : { license: { id: license } }] }),

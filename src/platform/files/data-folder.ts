@@ -171,7 +171,18 @@ async function lmdbOf(root: string, format: number): Promise<LmdbEntries | undef
     } catch (error) {
       throw error instanceof DamagedIndexError ? damaged(root, error) : error
     }
-  return isThere ? (await import('./lmdb.ts')).lmdbEntries(path, false) : undefined
+  return isThere ? readLmdb(path, false) : undefined
+}
+
+/** The entries of the LMDB index in the folder `path`. @throws DataFolderError if the optional package cannot be loaded */
+export async function readLmdb(path: string, isReadOnly: boolean): Promise<LmdbEntries> {
+  const { lmdbEntries } = await import('./lmdb.ts').catch((error: unknown) => {
+    const [why] = (error as Error).message.split('\n')
+    const advice = 'install it with "npm install lmdb@3" where godwit is installed'
+    const message = `${path} is an index of an earlier version, which needs the optional package lmdb; ${advice} (${why})`
+    throw new DataFolderError('unusable', message, error)
+  })
+  return lmdbEntries(path, isReadOnly)
 }
 
 function damaged(root: string, cause: DamagedIndexError): DataFolderError {

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Disk } from '../../host.ts'
-import { DataFolderError, identityOf, type LmdbEntries } from './data-folder.ts'
+import { DataFolderError, identityOf, type LmdbEntries, readLmdb } from './data-folder.ts'
 import { NodeDisk } from './node-disk.ts'
 import { lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
@@ -44,7 +44,7 @@ export async function readDataFolder(path: string): Promise<ReadableFolder> {
 async function lmdbIn(path: string): Promise<LmdbEntries | undefined> {
   // An interrupted first start may have left the index under its temporary name.
   const named = !existsSync(path) && existsSync(`${path}.new`) ? `${path}.new` : path
-  return existsSync(join(named, lmdbFile)) ? (await import('./lmdb.ts')).lmdbEntries(named, true) : undefined
+  return existsSync(join(named, lmdbFile)) ? readLmdb(named, true) : undefined
 }
 
 function reasonOf(root: string, error: unknown): unknown {
