@@ -37,6 +37,7 @@ import { readFigures } from './monitoring/figures.ts'
 import type { BrokerCoreOptions } from './options.ts'
 import { OrphanedNodeQueues } from './orphaned-queues.ts'
 import { type BrokerParts, createParts } from './parts.ts'
+import type { MessageRouter } from '../publish/message-router.ts'
 import { PublishHandler } from '../publish/publish-handler.ts'
 import { noRates } from '../services/rates.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
@@ -94,6 +95,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly #authentication: ClientAuthentication
   readonly #handshake: ConnectHandshake
   readonly #publishing: PublishHandler
+  readonly #router: MessageRouter
   readonly #subscribing: SubscribeHandler
   readonly #wills: Wills
   readonly #sys: SysTopics
@@ -128,6 +130,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     }
     const authentication = (this.#authentication = new ClientAuthentication(parts))
     const publishing = (this.#publishing = new PublishHandler(parts))
+    const router = (this.#router = publishing.router)
     const admission = (this.admission = publishing.admission)
     parts.deadLetters.publish = (message) => void admission.submit('dead-letter', message)
     parts.deadLetters.policy = options.deadLetters
@@ -141,7 +144,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
     this.#sys = new SysTopics((topic, payload) =>
-      publishing.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
+      router.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
     )
     store.setStateSource(this.#stateSource())
     parts.cluster.setBroker(this)
@@ -168,7 +171,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       publishWill: (session, will) => this.#wills.publish(session, will),
       canRouteWills: () => cluster.ready,
       sessionEnded: (session) => this.#ended(session),
-      redeliver: (message, options, filter, from) => this.#publishing.redeliver(message, options, filter, from),
+      redeliver: (message, options, filter, from) => this.#router.redeliver(message, options, filter, from),
       deliverRetained: (session, message, delivery) => this.#packetTrace.deliverRetained(session, message, delivery),
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
@@ -392,7 +395,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Deletes a retained message as clients do it, with an empty one. Earlier releases could retain any topic. */
   clearRetained(topic: Topic): void {
-    this.#publishing.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
+    this.#router.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
   }
 
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
@@ -401,15 +404,15 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     // The node of the publisher counts the message. This one lists the topic for its subscribers.
     if (activity.active) activity.count(topic.name, 0)
     if (origin !== undefined) this.forwardedFrom?.set(origin, (this.forwardedFrom.get(origin) ?? 0) + 1)
-    return this.#publishing.deliverForwarded(forwardedMessage, unserved)
+    return this.#router.deliverForwarded(forwardedMessage, unserved)
   }
 
   deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined {
-    return this.#publishing.deliverToGroup(message, group, durability)
+    return this.#router.deliverToGroup(message, group, durability)
   }
 
   durabilityOf(topic: Topic): Durability {
-    return this.#publishing.durabilityOf(topic)
+    return this.#router.durabilityOf(topic)
   }
 
   /** For messages from a connection; undefined: from a publisher that is not connected. */
@@ -419,7 +422,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Why a message would be refused because it cannot be stored for all recipients. Changes nothing. */
   refusalOf(message: Message, publisher: Session): string | undefined {
-    return this.#publishing.refusal(message, publisher, this.durabilityFor(message.topic, publisher.connection), false)
+    return this.#router.refusal(message, publisher, this.durabilityFor(message.topic, publisher.connection), false)
   }
 
   /** Users are verified, so a session belongs to its user. */
@@ -523,6 +526,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     let pending = 0
     for (const session of this.sessions.values()) pending += session.pending
     return pending
+  }
+
+  /** Throws unless all queues and the ledger are consistent. It visits every queued message, so it is for tests and simulations. */
+  checkInvariants(): void {
+    for (const session of this.sessions.values()) session.outbox?.checkInvariants()
+    this.ledger.checkInvariants(this.pending)
   }
 
   // ── shutdown ───────────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,80 +1,61 @@
 import type { Message } from '../mqtt/message.ts'
-import type { RetainedStore } from '../retain/retained.ts'
-import type { Limits } from '../services/limits.ts'
+import { MqttError, Reason } from '../mqtt/reason.ts'
+import type { AckSender } from '../services/ack-gate.ts'
+import type { Client } from '../services/client.ts'
+import { type DurabilityClass, durabilityClass } from '../services/durability.ts'
 import type { MemoryGuard } from '../services/memory.ts'
 import type { EventLog } from '../services/monitoring/events.ts'
-import type { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
-import type { TopicActivity } from '../services/monitoring/topic-activity.ts'
-import type { Tracing } from '../services/monitoring/trace.ts'
-import type { AddReceipt } from './receipts.ts'
-import { isTransactional } from './transactions/topic.ts'
-import { MqttError, Reason } from '../mqtt/reason.ts'
-import { parseFilter, type Topic } from '../mqtt/topic.ts'
-import type { Delivery, Match } from '../routing/delivery.ts'
-import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
-import { Admission, withoutBrokerProperties, type AdmissionParts } from './admission/admission.ts'
+import { Admission, type AdmissionParts, withoutBrokerProperties } from './admission/admission.ts'
 import { publishActions, publishDenial } from './admission/permission-checks.ts'
-import type { Client } from '../services/client.ts'
-import type { ForwardedMessage, Forwarded } from '../services/cluster-port.ts'
-import type { AckSender } from '../services/ack-gate.ts'
-import { type DurabilityClass, durabilityClass, type DurabilityPolicy } from '../services/durability.ts'
-import { whenMatched, type SlowMatchParts } from './slow-match.ts'
-import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
 import { PublishOnce, type PublishOnceParts } from './deduplication/publish-once.ts'
+import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
+import { MessageRouter, notForwarded, type RouterParts } from './message-router.ts'
 import { diskFull, PublishRefusals, type RefusalParts } from './publish-refusals.ts'
 import type { PublishSteps } from './publish-steps.ts'
+import { type SlowMatchParts, whenMatched } from './slow-match.ts'
 import { PublishTransactional, type TransactionalParts } from './transactions/publish-transactional.ts'
+import { isTransactional } from './transactions/topic.ts'
 
-interface PublishParts
-  extends AdmissionParts, RefusalParts, SlowMatchParts, PublishOnceParts, PublishDelayedParts, TransactionalParts {
-  readonly now: () => number
-  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
-  readonly retained: RetainedStore
+type StepParts = RouterParts &
+  AdmissionParts &
+  RefusalParts &
+  SlowMatchParts &
+  PublishOnceParts &
+  PublishDelayedParts &
+  TransactionalParts
+
+interface PublishParts extends StepParts {
   readonly events: EventLog
-  readonly packetTrace: Tracing
-  readonly activity: TopicActivity
   readonly memory: MemoryGuard
-  readonly warnings: LimitWarnings
 }
 
 /**
- * Routes messages to sessions and other nodes.
+ * Handles PUBLISH and PUBREL of clients.
  *
- *   PUBLISH ─▶ QoS 2 duplicate? ─▶ allowed? ─▶ room? ─▶ match ─▶ deliver … ─▶ store ─▶ acknowledgement, once on disk
- *                                                       │
- *                                                       └─ adds persistent sessions and queues to other nodes to the record
+ *   PUBLISH ─▶ QoS 2 duplicate? ─▶ allowed? ─▶ room? ─▶ `MessageRouter.route` ─▶ acknowledgement, once on disk
  */
 export class PublishHandler {
+  readonly router: MessageRouter
   readonly admission: Admission
   readonly refusals: PublishRefusals
   readonly #parts: PublishParts
-  /** Keeps V8 from removing the prefetch reads as dead code. */
-  #prefetched = 0
   /** Publishers that are held while too much waits for the disk. */
   #slowed: Client[] = []
-  /** False: the store keeps nothing. */
-  readonly #stores: boolean
   // These are fields because every PUBLISH reads them.
   #full: boolean
   readonly #clustered: boolean
   readonly #hasReplica: boolean
-  /** For the last routed message: a shared subscription had no member here that may receive it. */
-  #unserved = false
-  /** `#trace` runs. */
-  #isTracing = false
-  /** For the last routed message. */
-  #forwarded: Forwarded = notForwarded
   readonly #once: PublishOnce
   readonly #delayed: PublishDelayed
   readonly #transactional: PublishTransactional
 
   constructor(parts: PublishParts) {
     this.#parts = parts
-    this.#stores = parts.store.hasDisk
+    this.router = new MessageRouter(parts)
     this.#full = parts.store.full
     this.#hasReplica = parts.store.replica !== undefined
     this.#clustered = !parts.cluster.alone
@@ -85,7 +66,7 @@ export class PublishHandler {
       for (const client of this.#slowed.splice(0)) client.release()
     })
     this.refusals = new PublishRefusals(parts)
-    this.admission = new Admission(parts, this, this.refusals)
+    this.admission = new Admission(parts, this.router, this.refusals)
     const steps = this.#steps()
     this.#once = new PublishOnce(parts, steps)
     this.#delayed = new PublishDelayed(parts, steps, this.#once)
@@ -97,15 +78,15 @@ export class PublishHandler {
     return {
       refusals: this.refusals,
       admission: this.admission,
-      refusal: (message, publisher) => this.refusal(message, publisher, 'fsync'),
+      refusal: (message, publisher) => this.router.refusal(message, publisher, 'fsync'),
       route: (message, from, packetId, addReceipt) =>
-        this.#route(message, from?.session, packetId, 'fsync', addReceipt),
+        this.router.route(message, from?.session, packetId, 'fsync', addReceipt),
       record: (from, message, packetId, durability, hasRecipients) =>
-        this.#record(message, hasRecipients, false, from.session, packetId, durability, undefined),
+        this.router.record(message, hasRecipients, false, from.session, packetId, durability, undefined),
       acknowledge: (from, message, packetId, durability, lsn, wait) => {
         if (lsn > 0 && store.behind) this.#slow(from)
         if (memory.slowsPublishers) memory.slow(from)
-        this.#forwarded = wait === undefined ? notForwarded : { nodes: 0, recorded: false, wait }
+        this.router.forwarded = wait === undefined ? notForwarded : { nodes: 0, recorded: false, wait }
         if (message.qos > 0) this.#acknowledge(from, message, packetId, durability, lsn, true)
       },
     }
@@ -170,44 +151,6 @@ export class PublishHandler {
     })
   }
 
-  /** Routes a message that no connection waits for. It must have passed `Admission`, unless it is the broker's own. */
-  inject(message: Message, durability: Durability): void {
-    this.#route(message, undefined, 0, durability, undefined)
-  }
-
-  /** Delivers a message that another node has forwarded. See `BrokerSide`. */
-  deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    const { message, durability, plain, groups, sender, packetId } = forwardedMessage
-    const { tree, store, ledger, packetTrace } = this.#parts
-    if (packetTrace.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
-    const copiesBefore = ledger.copies
-    const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
-    const retains = message.retain && this.#retain(message, undefined)
-    const match = tree.match(message.topic)
-    let recorded = false
-    for (let i = 0; plain && i < match.deliveries.length; i++)
-      if (deliver(message, match.deliveries[i]!)) recorded = true
-    for (const name of groups) {
-      const member = match.groups.find((group) => group.name === name)?.pick(message.topic)
-      if (member === undefined) unserved(name)
-      else if (deliver(message, member)) recorded = true
-    }
-    ledger.topics.of(message.topic).copies += ledger.copies - copiesBefore
-    if (!recorded && !(isPersistent && (retains || sender !== 0))) return 0
-    const lsn = store.message(message, isPersistent && retains, sender, packetId, durability)
-    return isPersistent ? lsn : 0
-  }
-
-  /** Delivers a message to a member of a shared subscription that had none on the publisher's node. See `BrokerSide`. */
-  deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined {
-    const { tree, now, store, ledger } = this.#parts
-    const member = tree.group(parseFilter(group))?.pick(message.topic)
-    if (member === undefined || message.expiresAtMs <= now()) return undefined
-    message.persistent = this.#stores && durability !== 'memory'
-    ledger.topics.of(message.topic).copies++
-    return deliver(message, member) ? store.endMessage(message, durability) : 0
-  }
-
   pubrel(from: Client, packetId: number): void {
     const { store, gate } = this.#parts
     const session = from.session!
@@ -217,28 +160,6 @@ export class PublishHandler {
     const lsn = session.persistent ? store.pubrel(session.number, packetId) : 0
     if (gate.open(from, lsn)) from.pubcomp(packetId, reason)
     else gate.hold(from, lsn, pubcomp, packetId, reason)
-  }
-
-  /** Moves a queued message of an ended session to another member of the shared subscription. False: there is none. */
-  redeliver(
-    message: Message,
-    options: DeliveryOptions | undefined,
-    filter: string | undefined,
-    from: Session,
-  ): boolean {
-    const { tree, now, ledger, store, cluster } = this.#parts
-    const group = filter === undefined ? (options as Delivery<Session>).group : tree.group(parseFilter(filter))
-    // An expired message must not be delivered to another member [MQTT-3.3.2-5].
-    if (message.expiresAtMs <= now()) return false
-    const next = group?.pick(message.topic, from)
-    const durability = this.durabilityOf(message.topic)
-    message.persistent = this.#stores && durability !== 'memory'
-    const name = filter ?? group?.name
-    if (!next && (name === undefined || !cluster.redeliver(message, durability, name))) return false
-    // `deliver` counts the copy again.
-    ledger.copies--
-    if (next && deliver(message, next)) store.endMessage(message, durability)
-    return true
   }
 
   /** False: the message has no id, or deduplication is off. */
@@ -254,15 +175,15 @@ export class PublishHandler {
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
-    const durability = isStored ? this.#durability(message.topic, from.durability) : 'memory'
+    const durability = isStored ? this.router.durability(message.topic, from.durability) : 'memory'
     if (this.#full || limits.overflow === 'reject' || this.#clustered || fullQueues.any || message.retain) {
-      const why = this.refusal(message, session, durability)
+      const why = this.router.refusal(message, session, durability)
       if (why !== undefined) return this.refusals.reject(from, message, packetId, why)
     }
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
     const copies = ledger.copies
-    const lsn = this.#route(message, session, packetId, durability, undefined)
+    const lsn = this.router.route(message, session, packetId, durability, undefined)
     if (lsn > 0 && store.behind) this.#slow(from)
     if (memory.slowsPublishers) memory.slow(from)
     if (message.qos === 0) return
@@ -280,7 +201,7 @@ export class PublishHandler {
   ): void {
     const { gate } = this.#parts
     if (message.qos === 2) from.session!.addIncoming(packetId, lsn)
-    const { wait, nodes } = this.#forwarded
+    const { wait, nodes } = this.router.forwarded
     const reason = isDelivered || nodes > 0 ? Reason.success : Reason.noMatchingSubscribers
     const name = this.#hasReplica ? durabilityClass(durability, true) : durability
     if (wait !== undefined || !gate.open(from, lsn, durability))
@@ -289,231 +210,12 @@ export class PublishHandler {
     else from.pubrec(packetId, reason, undefined, name)
   }
 
-  /** For messages that come through no listener. */
-  durabilityOf(topic: Topic): Durability {
-    return this.#durability(topic, this.#parts.durabilityPolicy.durability)
-  }
-
-  #durability(topic: Topic, otherwise: Durability): Durability {
-    const { rules } = this.#parts.durabilityPolicy
-    return rules.none ? otherwise : rules.of(topic, otherwise)
-  }
-
-  /**
-   * Delivers a message to all matching subscriptions. Rare cases are separate methods, so that V8 can inline this one, `publish` and
-   * `#accept`.
-   * @returns the lsn that must be durable before the acknowledgement
-   */
-  #route(
-    message: Message,
-    publisher: Session | undefined,
-    packetId: number,
-    durability: Durability,
-    addReceipt: AddReceipt | undefined,
-  ): Lsn {
-    const { tree, ledger, cluster, packetTrace, activity } = this.#parts
-    if (packetTrace.active && !this.#isTracing)
-      return this.#traceRoute(message, publisher, packetId, durability, addReceipt)
-    const account = ledger.topics.of(message.topic)
-    const copiesBefore = ledger.copies
-    account.published++
-    if (activity.active) activity.count(message.topic.name, 1)
-    if (this.#clustered) cluster.assignSerial(message)
-    const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
-    const retains = message.retain && this.#retain(message, publisher)
-    const match = tree.match(message.topic)
-    const { deliveries, groups } = match
-    // QoS 0 messages are not queued, so the queues are not read.
-    const prefetches = message.qos > 0 && deliveries.length >= prefetchMinimum
-    let copies = groups.length
-    let recorded = false
-    for (let i = 0; i < deliveries.length; i++) {
-      if (prefetches && i % prefetchCount === 0) this.#prefetch(deliveries, i + prefetchCount)
-      let delivery = deliveries[i]!
-      if (delivery.subscriber === message.publisher) {
-        const own = delivery.own
-        if (own === undefined) continue
-        delivery = own
-      }
-      copies++
-      if (deliver(message, delivery)) recorded = true
-    }
-    if (groups.length > 0 && this.#share(message, groups)) recorded = true
-    if (this.#clustered) {
-      // With a receipt a second attempt would be dropped, so the record must have the copies for other nodes.
-      const isAwaited = publisher !== undefined && addReceipt === undefined
-      if (this.#forward(message, durability, match, isAwaited)) recorded = true
-      copies += this.#forwarded.nodes
-    }
-    if (copies > 0) ledger.matched++
-    else {
-      ledger.unmatched++
-      account.unmatched++
-    }
-    let lsn = 0
-    if (isPersistent) lsn = this.#record(message, recorded, retains, publisher, packetId, durability, addReceipt)
-    else if (recorded) lsn = this.#parts.store.endMessage(message, durability)
-    if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
-    account.copies += ledger.copies - copiesBefore
-    return lsn
-  }
-
-  // The closures are in separate methods: otherwise each message would allocate a context for them.
-  #traceRoute(
-    message: Message,
-    publisher: Session | undefined,
-    packetId: number,
-    durability: Durability,
-    addReceipt: AddReceipt | undefined,
-  ): Lsn {
-    const deliver = (): Lsn => this.#route(message, publisher, packetId, durability, addReceipt)
-    return this.#trace(message, message.publisher as Session | undefined, deliver)
-  }
-
-  #traceForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    return this.#trace(forwardedMessage.message, undefined, () => this.deliverForwarded(forwardedMessage, unserved))
-  }
-
-  /** Runs `deliver`, and records it for operators. */
-  #trace(message: Message, publisher: Session | undefined, deliver: () => Lsn): Lsn {
-    const { packetTrace, tree } = this.#parts
-    this.#isTracing = true
-    try {
-      return packetTrace.route(message, publisher, tree.match(message.topic), deliver)
-    } finally {
-      this.#isTracing = false
-    }
-  }
-
-  /** Forwards a message to other nodes. True: the store's record of the message has begun. */
-  #forward(message: Message, durability: Durability, match: Match<Session>, isAwaited: boolean): boolean {
-    this.#forwarded = this.#parts.cluster.forward(message, durability, match, isAwaited)
-    return this.#forwarded.recorded
-  }
-
-  /** Completes the store's record of the message, if a queue, a receipt, a retained message or a QoS 2 packet id needs one. */
-  #record(
-    message: Message,
-    recorded: boolean,
-    retains: boolean,
-    publisher: Session | undefined,
-    packetId: number,
-    durability: Durability,
-    addReceipt: AddReceipt | undefined,
-  ): Lsn {
-    const owner = message.qos === 2 && publisher?.persistent === true ? publisher.number : 0
-    if (addReceipt !== undefined) addReceipt(message)
-    else if (!recorded && !retains && owner === 0) return 0
-    return this.#parts.store.message(message, retains, owner, owner === 0 ? 0 : packetId, durability)
-  }
-
-  /** Delivers to one member of each shared subscription. True: the store's record of the message has begun. */
-  #share(message: Message, groups: Match<Session>['groups']): boolean {
-    let recorded = false
-    this.#unserved = false
-    for (let i = 0; i < groups.length; i++) {
-      const delivery = groups[i]!.pick(message.topic)
-      if (delivery === undefined) this.#unserved = true
-      else if (deliver(message, delivery)) recorded = true
-    }
-    return recorded
-  }
-
-  /** Shared subscriptions without a member here that may receive the message: another node may have one. */
-  #serveElsewhere(message: Message, groups: Match<Session>['groups'], durability: Durability): void {
-    const { ledger, cluster } = this.#parts
-    for (const group of groups) {
-      if (group.peek(message.topic) !== undefined) continue
-      if (this.#clustered && cluster.redeliver(message, durability, group.name)) continue
-      ledger.copies++
-      ledger.lose('not-allowed', { clientId: group.name }, message)
-    }
-  }
-
-  /**
-   * Reads the queues of the next recipients, so that the CPU loads them in parallel. For thousands of offline sessions this saves a
-   * third of the time.
-   */
-  #prefetch(deliveries: readonly Delivery<Session>[], from: number): void {
-    const end = Math.min(from + prefetchCount, deliveries.length)
-    for (let i = from; i < end; i++) this.#prefetched = (this.#prefetched + deliveries[i]!.subscriber.prefetch()) | 0
-  }
-
-  /** False: not retained, because there is no room or another node has a newer message for the topic. */
-  #retain(message: Message, publisher: Session | undefined): boolean {
-    const { retained, ledger, cluster } = this.#parts
-    if (this.#clustered && !cluster.acceptsRetained(message)) return false
-    // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
-    if (message.payloadLength === 0) return retained.clear(message.topic, message.stamp)
-    // Messages of other nodes and of the host program have no publisher here. The other node has checked the tenant's limits.
-    const tenant = (message.publisher as Session | undefined)?.tenant
-    if (retained.set(message, tenant?.limits.retained)) return true
-    if (tenant) tenant.refused++
-    message.stamp = undefined
-    ledger.notRetained++
-    ledger.listener?.('retained-full', publisher?.clientId ?? '', message)
-    return false
-  }
-
-  /**
-   * Why a message cannot be stored for all its recipients: the disk is full, a queue is full and rejects messages, or too many wait
-   * for another node.
-   * @param isPublished false: only to explain, without a log line and without asking the cluster, which counts refusals
-   */
-  refusal(
-    message: Message,
-    publisher: Session | undefined,
-    durability: Durability,
-    isPublished = true,
-  ): string | undefined {
-    const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
-    const queue = fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name) : undefined
-    if (queue !== undefined) return `${queue} is full`
-    const share =
-      message.retain && message.qos > 0 ? retained.shareRefusal(message, publisher?.owner, isPublished) : undefined
-    if (share !== undefined) return share
-    const match = tree.match(message.topic)
-    const why = this.#clustered && isPublished ? cluster.refusal(message, durability, match) : undefined
-    if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
-    const needsDisk = store.full && durability !== 'memory'
-    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return whyFull(store)
-    const { deliveries, groups } = match
-    const refusedBy = ({ subscriber, qos }: Match<Session>['deliveries'][number]): string | undefined => {
-      const copyQos = Math.min(message.qos, qos)
-      // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
-      if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return whyFull(store)
-      if (!subscriber.rejectsOverflow(copyQos)) return undefined
-      if (isPublished) warnings.queueFull(subscriber.clientId, message)
-      return 'the queue of a subscriber is full'
-    }
-    for (const delivery of deliveries) {
-      const own = delivery.subscriber === publisher ? delivery.own : delivery
-      const why = own && refusedBy(own)
-      if (why !== undefined) return why
-    }
-    for (const group of groups) {
-      const member = group.peek(message.topic)
-      const why = member && refusedBy(member)
-      if (why !== undefined) return why
-    }
-    return undefined
-  }
-
   /** Too much waits for the disk: holds the publisher until the store has caught up. */
   #slow(from: Client): void {
     from.hold()
     this.#slowed.push(from)
   }
 }
-
-/** True: the store's record of the message has begun and must be completed. */
-function deliver(message: Message, delivery: Delivery<Session>): boolean {
-  return delivery.subscriber.deliver(message, delivery, delivery.retainAsPublished && message.retain)
-}
-
-/** Fewer recipients are not worth a prefetch. */
-const prefetchMinimum = 64
-const prefetchCount = 16
 
 const retaining = publishActions(true, false)
 
@@ -526,7 +228,6 @@ const tooFast = new MqttError(
   'MQTT-4.3.2',
   'more messages or bytes a second than this client, its user or its tenant may send',
 )
-const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 
 // By durability and QoS, created once: a PUBLISH creates no closure.
 const ackSenders = {

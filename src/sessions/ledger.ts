@@ -1,5 +1,5 @@
 import type { Message } from '../mqtt/message.ts'
-import { Reason, reasonName } from '../mqtt/reason.ts'
+import { assert, Reason, reasonName } from '../mqtt/reason.ts'
 import { type LossCounts, lossCounts, type MessageLoss, totalOf } from './losses.ts'
 import { TopicAccounts } from './topic-accounts.ts'
 
@@ -99,6 +99,21 @@ export class Ledger {
   refusal(reason: number): void {
     const name = reasonName(reason)
     this.refusals.set(name, (this.refusals.get(name) ?? 0) + 1)
+  }
+
+  /**
+   * Throws unless the sums hold, here and in the accounts of the topics. For tests and simulations.
+   * @param pending copies that are queued or in flight
+   */
+  checkInvariants(pending: number): void {
+    assert(this.copies === this.delivered + pending + this.lostTotal, 'the ledger does not account for each copy')
+    let { published, unmatched, refused } = this
+    for (const account of this.topics) {
+      published -= account.published
+      unmatched -= account.unmatched
+      refused -= account.refused
+    }
+    assert(published === 0 && unmatched === 0 && refused === 0, 'the ledger differs from the accounts of its topics')
   }
 
   /** Messages from clients, wills and the broker itself. */

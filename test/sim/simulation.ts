@@ -71,6 +71,7 @@ export class BrokerSimulation {
   #hash = 0x811c9dc5
   #draining = false
   #isStarting = false
+  #steps = 0
 
   constructor({ seed, limits, hooks, syncMs = 5, keeps = tiny, networkConditions, print }: BrokerSimulationOptions) {
     this.random = new SimulationRandom(seed)
@@ -238,6 +239,8 @@ export class BrokerSimulation {
       this.fail('ledger', `published ${published} ≠ matched ${matched} + unmatched ${unmatched} + refused ${refused}`)
     if (copies !== delivered + pending + lostTotal)
       this.fail('ledger', `copies ${copies} ≠ delivered ${delivered} + pending ${pending} + lost ${lostTotal}`)
+    // A wrong counter stays wrong, so a check after each step would only cost time.
+    if (++this.#steps % 16 === 0) this.broker.checkInvariants()
   }
 
   /** Opens a connection to the broker. */

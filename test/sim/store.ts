@@ -1,4 +1,4 @@
-import { PublishHandler } from '../../src/publish/publish-handler.ts'
+import { MessageRouter } from '../../src/publish/message-router.ts'
 import type { Message } from '../../src/mqtt/message.ts'
 import type { Durability, Lsn, SessionHead, StateSource, Store, StoredCopy } from '../../src/store/port.ts'
 import { patch } from './patch.ts'
@@ -10,10 +10,10 @@ let isRedelivery = false
 // When a shared message is redelivered to another group member, it is recorded for that member long after it was
 // acknowledged to the publisher.
 patch(
-  PublishHandler.prototype,
+  MessageRouter.prototype,
   'redeliver',
   (redeliver) =>
-    function (this: PublishHandler, ...copy) {
+    function (this: MessageRouter, ...copy) {
       isRedelivery = true
       const moved = redeliver.apply(this, copy)
       isRedelivery = false

@@ -27,7 +27,7 @@ export interface AdmissionParts extends PublisherParts {
   readonly topics: TopicTable
 }
 
-/** The last two steps, which `PublishHandler` implements. */
+/** The last two steps, which `MessageRouter` implements. */
 export interface Router {
   durabilityOf(topic: Topic): Durability
   /** Why a message cannot be stored for all its recipients. */

@@ -409,6 +409,7 @@ export class ClusterSimulation {
       return `published ${published} ≠ matched ${matched} + unmatched ${unmatched} + refused ${refused}`
     if (copies !== delivered + broker.pending + lostTotal)
       return `copies ${copies} ≠ delivered ${delivered} + pending ${broker.pending} + lost ${lostTotal}`
+    broker.checkInvariants()
     const publication = cluster.forwarding.ledger
     if (publication.copies !== publication.delivered + publication.lostTotal)
       return `sent ${publication.copies} ≠ delivered ${publication.delivered} + lost ${publication.lostTotal}`
