@@ -5,13 +5,6 @@ import { AdminProblem } from './problem.ts'
 /** Answers requests in this process, without HTTP. */
 export type Api = () => Pick<AdminApi, 'call'>
 
-/** Adds a query to a path. Undefined values are left out. */
-export function pathWith(path: string, query: object): string {
-  const text = new URLSearchParams()
-  for (const [name, value] of Object.entries(query)) if (value !== undefined) text.set(name, String(value))
-  return text.size === 0 ? path : `${path}?${text.toString()}`
-}
-
 export async function unlessMissing<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
   try {
     return await answer

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { logInLink } from '../admin/dashboard/link.ts'
+import { api } from '../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import type { Io } from './io.ts'
 import { escapeControls } from './terminal.ts'
@@ -10,7 +11,7 @@ export function dashboardCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .action(async (flags: AdminFlags & { readonly json?: boolean }) => {
       const client = await AdminClient.of(flags, io.env)
-      const { code, ...rest } = await client.post<{ readonly code: string }>('/v1/login/codes', {})
+      const { code, ...rest } = await client.call(api.logIn.code, {})
       const url = logInLink(client.origin, code)
       io.stdout.write(`${flags.json ? JSON.stringify({ ...rest, url }) : escapeControls(url)}\n`)
     })

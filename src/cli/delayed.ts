@@ -1,6 +1,6 @@
 import { Command } from 'commander'
-import { pathWith } from '../admin/requests.ts'
 import type { DelayedItem } from '../api/delayed.ts'
+import { api } from '../api/index.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
@@ -36,7 +36,7 @@ export function delayedCommand(io: Io): Command {
     .addCommand(
       listFlags(adminCommand('ls', 'list delayed messages, the next one first'))
         .addHelpText('after', listHelp)
-        .action((flags: ListFlags) => showList<DelayedItem>('/v1/delayed', {}, columns, flags, io)),
+        .action((flags: ListFlags) => showList(api.delayed.list, {}, columns, flags, io)),
     )
     .addCommand(
       adminCommand('rm', 'cancel a delayed message')
@@ -47,7 +47,7 @@ export function delayedCommand(io: Io): Command {
         .action(async (id: number, flags: AdminFlags & { readonly node?: string; readonly yes?: true }) => {
           const client = await clientForItems(flags, 'godwit delayed ls', io)
           await confirm(io, `Cancel delayed message ${id}?`, flags.yes)
-          await client.delete(pathWith(`/v1/delayed/${id}`, { node: flags.node }))
+          await client.call(api.delayed.delete, { id, node: flags.node })
           note(io, `message ${id} is cancelled`)
         }),
     )

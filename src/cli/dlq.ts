@@ -1,8 +1,8 @@
 import { Command } from 'commander'
-import { pathWith } from '../admin/requests.ts'
 import type { DeadLetterItem } from '../api/dead-letters.ts'
-import type { Accepted, ShownContent } from '../api/messages.ts'
-import { parseFilter } from '../mqtt/topic.ts'
+import { type AnswerOf, api } from '../api/index.ts'
+import type { SourceKind } from '../api/source-settings.ts'
+import { parseFilter, type QoS } from '../mqtt/topic.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
@@ -13,7 +13,7 @@ import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
-type FullLetter = DeadLetterItem & ShownContent
+type FullLetter = AnswerOf<typeof api.deadLetters.show>
 
 interface LetterFlags extends AdminFlags {
   readonly node?: string
@@ -55,14 +55,14 @@ export function dlqCommand(io: Io): Command {
     .addCommand(
       listFlags(adminCommand('ls', 'list dead letters, the latest first'))
         .addHelpText('after', listHelp)
-        .action((flags: ListFlags) => showList<DeadLetterItem>('/v1/dead-letters', {}, columns, flags, io)),
+        .action((flags: ListFlags) => showList(api.deadLetters.list, {}, columns, flags, io)),
     )
     .addCommand(
       letterCommand('show', 'print a dead letter with its payload')
         .addHelpText('after', '\nExample:\n  godwit dlq show 17')
         .action(async (ids: readonly number[], flags: LetterFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
-          for (const id of ids) show(await letterOf(client, id, flags), io)
+          for (const id of ids) show(await client.call(api.deadLetters.show, { id, node: flags.node }), io)
         }),
     )
     .addCommand(
@@ -81,7 +81,7 @@ export function dlqCommand(io: Io): Command {
         .action(async (ids: readonly number[], flags: LetterFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
           await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
-          for (const id of ids) await client.delete(pathOf(id, flags))
+          for (const id of ids) await client.call(api.deadLetters.delete, { id, node: flags.node })
           note(io, `${plural(ids.length, 'message')} removed`)
         }),
     )
@@ -97,15 +97,7 @@ function letterCommand(name: string, description: string): Command {
     .option('--node <name>', 'node of the messages; required in a cluster')
 }
 
-function pathOf(id: number, { node }: LetterFlags): string {
-  return pathWith(`/v1/dead-letters/${id}`, { node })
-}
-
-function letterOf(client: AdminClient, id: number, flags: LetterFlags): Promise<FullLetter> {
-  return client.get(pathOf(id, flags))
-}
-
-function show({ payload, encoding, properties, ...letter }: FullLetter, io: Io): void {
+function show({ payload = '', encoding, properties, ...letter }: FullLetter, io: Io): void {
   const fields = columns.map(({ head, plain }) => `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`)
   const more = properties ? `properties\t${escapeControls(JSON.stringify(properties))}\n` : ''
   io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${escapeControlsInLines(payload)}\n`)
@@ -117,24 +109,24 @@ async function replay(
   flags: LetterFlags & { readonly toClient?: string },
   io: Io,
 ): Promise<void> {
-  const letter = await letterOf(client, id, flags)
+  const letter = await client.call(api.deadLetters.show, { id, node: flags.node })
   const to =
     letter.isOfSource && flags.toClient === undefined
       ? await addToSource(client, letter)
       : await addToSession(client, letter, flags.toClient)
-  await client.delete(pathOf(id, flags))
+  await client.call(api.deadLetters.delete, { id, node: flags.node })
   note(io, `message ${id} was sent to ${escapeControls(to)}`)
 }
 
-function messageOf({ topic, qos, payload, encoding, properties }: FullLetter): object {
-  return { topic, qos, payload, encoding, properties }
+function messageOf({ topic, qos, payload, encoding, properties }: FullLetter) {
+  return { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
 }
 
 /** @returns the address of the queue or stream */
 async function addToSource(client: AdminClient, letter: FullLetter): Promise<string> {
   const { filter: address } = parseFilter(letter.client!)
-  const [kind, name] = address.slice(1).split('/') as [string, string]
-  await client.post(`/v1/${kind}s/${encodeURIComponent(name)}/messages`, messageOf(letter))
+  const [kind, name] = address.slice(1).split('/') as [SourceKind, string]
+  await client.call(api[`${kind}s`].add, { ...messageOf(letter), name })
   return address
 }
 
@@ -142,7 +134,7 @@ async function addToSource(client: AdminClient, letter: FullLetter): Promise<str
 async function addToSession(client: AdminClient, letter: FullLetter, to = letter.client ?? ''): Promise<string> {
   const { id, tenant } = letter
   const body = { id: to, tenant, messages: [messageOf(letter)] }
-  const { refused, stopped } = await client.post<Accepted>('/v1/session/queue/add', body)
+  const { refused, stopped } = await client.call(api.sessionQueue.add, body)
   const problem = refused[0] ?? stopped
   if (problem)
     throw new CliError(

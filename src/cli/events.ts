@@ -1,17 +1,17 @@
 import { type Command, Option } from 'commander'
-import { pathWith } from '../admin/requests.ts'
 import type { EventRecord } from '../api/events.ts'
+import { api } from '../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, jsonLines, rowsText, type ShowFlags } from './output.ts'
 import { decimal, integer } from './flags.ts'
-import { follow, type LiveAnswer, LiveReader } from './follow.ts'
+import { follow, LiveReader } from './follow.ts'
 import type { Io } from './io.ts'
 import { escapeControls } from './terminal.ts'
 import { clockText } from './text.ts'
 
 interface EventFlags extends AdminFlags, ShowFlags {
-  readonly type?: string
+  readonly type?: EventRecord['type']
   readonly client?: string
   readonly node?: string
   readonly last: number
@@ -21,8 +21,6 @@ interface EventFlags extends AdminFlags, ShowFlags {
 }
 
 type ShownEvent = EventRecord & { readonly node: string }
-
-type EventsResponse = LiveAnswer<{ readonly events: readonly EventRecord[] }>
 
 const help = `
 Repetitions of the same refusal or drop within a second are one event with a count.
@@ -64,7 +62,7 @@ async function showEvents(flags: EventFlags, io: Io): Promise<void> {
   await follow(io, flags.interval * 1000, async () => {
     const { after } = reader
     const limit = after === undefined ? flags.last : 1000
-    const answer = await client.get<EventsResponse>(pathWith('/v1/events', { type, client: id, node, after, limit }))
+    const answer = await client.call(api.events.list, { type, client: id, node, after, limit })
     if (node !== undefined && !flags.follow && answer.unreachable?.includes(node)) throw noAnswer(node)
     const events = reader.read(answer, (part) => part.events)
     io.stdout.write(textOf(events, { ...flags, headers }, io))

@@ -1,3 +1,4 @@
+import type { OfNodes } from '../api/route.ts'
 import { interruption, type Io, note, whenClosed } from './io.ts'
 import { escapeControls } from './terminal.ts'
 
@@ -22,10 +23,7 @@ export async function follow(io: Io, everyMs: number, poll: () => Promise<boolea
 }
 
 /** The answer of a route with `nodes: 'all'` that has a position on each node. */
-export interface LiveAnswer<Fields = object> {
-  readonly nodes: readonly (Fields & { readonly node: string; readonly next: number; readonly missed?: boolean })[]
-  readonly unreachable?: readonly string[]
-}
+type LiveAnswer<Fields = object> = OfNodes<Fields & { readonly next: number; readonly missed?: boolean }>
 
 /** Reads the events or trace steps of all nodes. It keeps the position on each node, also while one does not answer. */
 export class LiveReader {

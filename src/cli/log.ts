@@ -1,7 +1,7 @@
 import { Argument, Command, Option } from 'commander'
-import { pathWith } from '../admin/requests.ts'
 import type { LevelReport } from '../api/configuration.ts'
-import { logComponents, logLevels } from '../api/log-level.ts'
+import { api } from '../api/index.ts'
+import { type LogComponent, logComponents, type LogLevel, logLevels } from '../api/log-level.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, printRows, type ShowFlags, showFlags } from './output.ts'
@@ -18,14 +18,9 @@ export function logCommand(io: Io): Command {
 }
 
 interface LevelFlags extends AdminFlags, ShowFlags {
-  readonly component?: string
+  readonly component?: LogComponent
   readonly for?: number
   readonly node?: string
-}
-
-interface LogLevelResponse {
-  readonly nodes: readonly { readonly node: string; readonly levels: readonly LevelReport[] }[]
-  readonly unreachable?: readonly string[]
 }
 
 const help = `
@@ -45,17 +40,16 @@ function levelCommand(io: Io): Command {
     .option('--for <time>', 'time after which the configured level returns, such as 90s, 10m or 1h', duration(7))
     .option('--node <name>', 'only this node of the cluster')
     .addHelpText('after', help)
-    .action((level: string | undefined, flags: LevelFlags) => changeLevel(level, flags, io))
+    .action((level: LogLevel | 'configured' | undefined, flags: LevelFlags) => changeLevel(level, flags, io))
 }
 
-async function changeLevel(level: string | undefined, flags: LevelFlags, io: Io): Promise<void> {
+async function changeLevel(level: LogLevel | 'configured' | undefined, flags: LevelFlags, io: Io): Promise<void> {
   const { component, for: seconds, node } = flags
   if (level === undefined && seconds !== undefined) throw usageError('--for needs a level')
   const client = await AdminClient.of(flags, io.env)
-  const path = pathWith('/v1/log-level', { node })
   const { nodes, unreachable = [] } = await (level === undefined
-    ? client.get<LogLevelResponse>(path)
-    : client.put<LogLevelResponse>(path, { level, component, seconds }))
+    ? client.call(api.logLevel.show, { node })
+    : client.call(api.logLevel.set, { node, level, component, seconds }))
   if (node !== undefined && unreachable.includes(node)) throw noAnswer(node)
   const rows = nodes.flatMap(({ node: name, levels }) =>
     levels

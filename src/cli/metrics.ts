@@ -1,7 +1,8 @@
 import { type Command, Option } from 'commander'
+import { api } from '../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Sample, samplesOf } from './admin/samples.ts'
-import { type Column, numbers, printRows, showFlags, type ShowFlags } from './output.ts'
+import { type Column, numbers, printRows, type ShowFlags, showFlags } from './output.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
@@ -16,7 +17,7 @@ export function metricsCommand(io: Io): Command {
     .addOption(new Option('--prometheus', 'print the text format of Prometheus, with descriptions').conflicts('json'))
     .action(async (texts: readonly string[], flags: MetricsFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const lines = (await client.text('/metrics')).split('\n').filter((line) => matches(line, texts))
+      const lines = (await client.text(api.metrics.read, {})).split('\n').filter((line) => matches(line, texts))
       if (lines.length === 0)
         throw new CliError(Exit.notFound, `no metric has ${escapeControls(texts.join(' or '))} in its name`)
       if (flags.prometheus) return void io.stdout.write(escapeControlsInLines(`${lines.join('\n')}\n`))

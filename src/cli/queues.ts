@@ -1,7 +1,8 @@
 import { Command } from 'commander'
+import { api } from '../api/index.ts'
 import type { Io } from './io.ts'
 import { addCommand } from './sources/add.ts'
-import { pathOf, removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
+import { removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
 import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
 import { listCommand, peekCommand, showCommand } from './sources/show.ts'
 
@@ -32,6 +33,6 @@ function purgeCommand(io: Io): Command {
   const command = sourceCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
   return removalFlags(command).action(async (name: string, flags: SourceFlags) => {
     const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
-    noteRemoved(await client.delete(pathOf('queue', name, flags, '/messages')), io)
+    noteRemoved(await client.call(api.queues.purge, { name, node: flags.node }), io)
   })
 }

@@ -1,4 +1,5 @@
 import { Command } from 'commander'
+import { api } from '../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Io, note } from './io.ts'
 import type { CopyFlags } from './replica/copy.ts'
@@ -50,8 +51,7 @@ function rebuildCommand(io: Io): Command {
     .addHelpText('after', rebuildHelp)
     .action(async (flags: AdminFlags & { node?: string }) => {
       const client = await AdminClient.of(flags, io.env)
-      const query = flags.node === undefined ? '' : `?node=${encodeURIComponent(flags.node)}`
-      const { copy } = await client.post<{ copy: string }>(`/v1/replica/rebuild${query}`, {})
+      const { copy } = await client.call(api.replica.rebuild, { node: flags.node })
       note(
         io,
         `rebuilding the copy of ${escapeControls(copy)}; it is complete when godwit replica status shows replicating`,

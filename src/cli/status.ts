@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { alarmsOf } from '../api/alarm-kinds.ts'
+import { api } from '../api/index.ts'
 import type { BrokerStatus } from '../api/status.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
@@ -25,7 +26,7 @@ Examples:
     )
     .action(async (flags: AdminFlags & ShowFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const answer = await client.get<BrokerStatus>('/v1/status')
+      const answer = await client.call(api.diagnostics.status, {})
       if (flags.json) return printJson(io, answer)
       if (io.stdout.isTTY) io.stdout.write(screenOf(answer, flags, io))
       else

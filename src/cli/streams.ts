@@ -1,13 +1,13 @@
 import { Command, InvalidArgumentError } from 'commander'
+import { api, type ApiRoute } from '../api/index.ts'
 import type { GroupSummary } from '../api/sources.ts'
 import { parseDuration } from '../api/units.ts'
-import type { ReplayResult } from '../destinations/consumers/replay.ts'
 import { AdminClient } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { type Column, numbers } from './output.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { addCommand } from './sources/add.ts'
-import { partFlag, pathOf, removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
+import { partFlag, removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
 import { parsePosition, positionRule } from './sources/position.ts'
 import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
 import { listCommand, peekCommand, showCommand } from './sources/show.ts'
@@ -49,7 +49,7 @@ function removeCommand(io: Io): Command {
     .action(async (name: string, { group, ...flags }: SourceFlags & { readonly group?: string }) => {
       if (group === undefined) return removeSource('stream', name, flags, io)
       const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
-      await client.post(pathOf('stream', name, flags, '/groups/delete'), { group })
+      await client.call(api.streams.deleteGroup, { name, node: flags.node, group })
       note(io, `group ${escapeControls(group)} was deleted`)
     })
 }
@@ -61,14 +61,14 @@ function trimCommand(io: Io): Command {
     .action(async (name: string, { before, ...flags }: SourceFlags & { readonly before: string }) => {
       const question = `Delete the messages of the stream ${name} before ${before}?`
       const client = await confirmedClient('stream', name, question, flags, io)
-      noteRemoved(await client.post(pathOf('stream', name, flags, '/trim'), { before }), io)
+      noteRemoved(await client.call(api.streams.trim, { name, node: flags.node, before }), io)
     })
 }
 
 function offsetsCommand(io: Io): Command {
   const command = sourceCommand('stream', 'offsets', 'list the consumer groups with offset, lag and members', 'history')
   return listFlags(command).action((name: string, flags: ListFlags) =>
-    showList(pathOf('stream', name, {}, '/groups'), {}, groupColumns, flags, io),
+    showList(api.streams.groups, { name }, groupColumns, flags, io),
   )
 }
 
@@ -78,7 +78,7 @@ function resetCommand(io: Io): Command {
     .argument('<group>', 'consumer group')
     .requiredOption('--to <position>', positionRule, position)
     .action((name: string, group: string, flags: SourceFlags & { readonly to: string }) =>
-      moveGroup(pathOf('stream', name, flags, '/groups/reset'), { group, to: flags.to }, flags, io),
+      moveGroup(api.streams.resetGroup, { name, group, to: flags.to }, flags, io),
     )
 }
 
@@ -87,8 +87,8 @@ function rewindCommand(io: Io): Command {
   return partFlag(sourceCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
     .argument('<group>', 'consumer group')
     .requiredOption('--by <distance>', 'a number of messages, or a time like 10m', distance)
-    .action((name: string, group: string, flags: SourceFlags & { readonly by: object }) =>
-      moveGroup(pathOf('stream', name, flags, '/groups/rewind'), { group, ...flags.by }, flags, io),
+    .action((name: string, group: string, flags: SourceFlags & { readonly by: ReturnType<typeof distance> }) =>
+      moveGroup(api.streams.rewindGroup, { name, group, ...flags.by }, flags, io),
     )
 }
 
@@ -99,9 +99,14 @@ function distance(text: string): { messages: number } | { seconds: number } {
   throw new InvalidArgumentError('It is a number of messages, or a time like 90s, 10m, 1h or 7d.')
 }
 
-async function moveGroup(path: string, body: object, flags: SourceFlags, io: Io): Promise<void> {
+async function moveGroup<Input extends object>(
+  route: ApiRoute<Input, GroupSummary>,
+  input: NoInfer<Input>,
+  flags: SourceFlags,
+  io: Io,
+): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const { group, offset, lag } = await client.post<GroupSummary>(path, body)
+  const { group, offset, lag } = await client.call(route, { ...input, node: flags.node })
   note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${plural(lag, 'message')}`)
 }
 
@@ -114,9 +119,8 @@ function replayCommand(io: Io): Command {
     .action(
       async (name: string, id: string, flags: SourceFlags & { readonly since: string; readonly user?: string }) => {
         const client = await AdminClient.of(flags, io.env)
-        const path = pathOf('stream', name, flags, '/replay')
-        const body = { client: id, user: flags.user, since: flags.since }
-        const { messages, problem } = await client.post<ReplayResult>(path, body, Infinity)
+        const request = { name, node: flags.node, client: id, user: flags.user, since: flags.since }
+        const { messages, problem } = await client.call(api.streams.replay, request, Infinity)
         note(io, `${plural(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
         if (problem !== undefined)
           throw new CliError(Exit.failure, `the replay is not complete: ${escapeControls(problem)}`)

@@ -1,4 +1,5 @@
 import { Command } from 'commander'
+import { api } from '../api/index.ts'
 import type { Recipient, SubscriptionSummary } from '../api/subscriptions.ts'
 import { adminCommand } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
@@ -46,7 +47,7 @@ function listCommand(io: Io): Command {
     .addHelpText('after', listHelp)
     .action((flags: SubsFlags) => {
       const { filter, client, group, tenant } = flags
-      return showList('/v1/subscriptions', { filter, client, group, tenant }, subscriptionColumns, flags, io)
+      return showList(api.subscriptions.list, { filter, client, group, tenant }, subscriptionColumns, flags, io)
     })
 }
 
@@ -57,7 +58,7 @@ function matchCommand(io: Io): Command {
   return listFlags(command)
     .addHelpText('after', matchHelp)
     .action((topic: string, flags: SubsFlags) =>
-      showList('/v1/subscriptions/match', { topic, tenant: flags.tenant }, recipientColumns, flags, io),
+      showList(api.subscriptions.match, { topic, tenant: flags.tenant }, recipientColumns, flags, io),
     )
 }
 

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { TenantFigures, TenantReport } from '../broker/monitoring/tenant-figures.ts'
+import { type AnswerOf, api } from '../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
@@ -13,7 +13,7 @@ export function tenantsCommand(io: Io): Command {
   )
   return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
     const client = await AdminClient.of(flags, io.env)
-    const answer = await client.get<TenantReport>('/v1/tenants')
+    const answer = await client.call(api.stats.tenants, {})
     const { forgotten } = answer
     if (forgotten > 0)
       note(io, `not shown: ${plural(forgotten, 'tenant')} without clients, sessions and retained messages`)
@@ -21,7 +21,7 @@ export function tenantsCommand(io: Io): Command {
   })
 }
 
-const columns: readonly Column<TenantFigures>[] = [
+const columns: readonly Column<AnswerOf<typeof api.stats.tenants>['tenants'][number]>[] = [
   { head: 'TENANT', plain: ({ tenant }) => tenant },
   numbers('CLIENTS', ({ connections }) => connections),
   numbers('SESSIONS', ({ sessions }) => sessions),

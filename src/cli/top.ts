@@ -1,6 +1,8 @@
 import type { Command } from 'commander'
 import type { Busiest, SlowClient } from '../api/diagnostics.ts'
+import { api } from '../api/index.ts'
 import type { ListPage } from '../api/pages.ts'
+import type { OfNodes } from '../api/route.ts'
 import type { BrokerStatus } from '../api/status.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, shortened } from './output.ts'
@@ -14,10 +16,6 @@ import { escapeControls } from './terminal.ts'
 interface TopFlags extends AdminFlags {
   readonly interval: number
   readonly json?: true
-}
-
-interface TopAnswer {
-  readonly nodes: readonly (Busiest & { readonly node: string })[]
 }
 
 // The alternate screen, without a cursor. Leaving it brings back what was there before.
@@ -52,9 +50,9 @@ export function topCommand(io: Io): Command {
       try {
         await follow(io, flags.interval * 1000, async () => {
           const [status, top, slow] = await Promise.all([
-            client.get<BrokerStatus>('/v1/status'),
-            client.get<TopAnswer>('/v1/top?limit=100'),
-            client.get<ListPage<SlowClient>>('/v1/slow?limit=100'),
+            client.call(api.diagnostics.status, {}),
+            client.call(api.diagnostics.top, { limit: 100 }),
+            client.call(api.diagnostics.slow, { limit: 100 }),
           ])
           if (isScreen) io.stdout.write(drawn(textOf(status, top, slow, io), io))
           if (isScreen || ++answers < 2) return false
@@ -77,7 +75,7 @@ function drawn(text: string, { stdout }: Io): string {
   return `${home}${lines.map((line) => `${line}${restOfLine}`).join('\r\n')}${restOfScreen}`
 }
 
-function textOf(status: BrokerStatus, { nodes }: TopAnswer, { items }: ListPage<SlowClient>, io: Io): string {
+function textOf(status: BrokerStatus, { nodes }: OfNodes<Busiest>, { items }: ListPage<SlowClient>, io: Io): string {
   const { rows } = io.stdout as { rows?: number }
   const maxRows = rows === undefined ? defaultRows : Math.max(3, Math.floor((rows - 12 - 2 * status.nodes.length) / 3))
   const clients = nodes.flatMap((node) => node.clients.map((one) => ({ node: node.node, ...one })))
@@ -103,7 +101,7 @@ function busiest<Row extends Rated>(rows: readonly Row[]): Row[] {
 }
 
 /** Adds up the rates of each topic over all nodes. */
-function merged(nodes: TopAnswer['nodes']): (Rated & { readonly filter: string })[] {
+function merged(nodes: OfNodes<Busiest>['nodes']): (Rated & { readonly filter: string })[] {
   const sums = new Map<string, { filter: string; in: number; out: number }>()
   for (const { filter, in: published, out } of nodes.flatMap(({ topics }) => topics)) {
     const sum = sums.get(filter)

@@ -1,9 +1,10 @@
 import { Argument, type Command } from 'commander'
-import { pathWith } from '../admin/requests.ts'
+import { api } from '../api/index.ts'
 import type { TraceStepRecord } from '../api/traces.ts'
+import type { TraceTarget } from '../services/monitoring/trace.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { decimal, duration } from './flags.ts'
-import { follow, type LiveAnswer, LiveReader } from './follow.ts'
+import { follow, LiveReader } from './follow.ts'
 import { type Io, note } from './io.ts'
 import { jsonLines } from './output.ts'
 import { escapeControls } from './terminal.ts'
@@ -14,8 +15,6 @@ interface TraceFlags extends AdminFlags {
   readonly payload?: true
   readonly json?: true
 }
-
-type TraceResponse = LiveAnswer<{ readonly steps: readonly TraceStepRecord[]; readonly running: boolean }>
 
 type ShownStep = TraceStepRecord & { readonly node: string }
 
@@ -37,23 +36,21 @@ export function traceCommand(io: Io): Command {
     .option('--payload', 'show payloads')
     .option('--json', 'print each step as a line of JSON')
     .addHelpText('after', help)
-    .action((kind: string, value: string, flags: TraceFlags) => trace({ kind, value }, flags, io))
+    .action((kind: TraceTarget['kind'], value: string, flags: TraceFlags) => trace({ kind, value }, flags, io))
 }
 
-async function trace(target: { kind: string; value: string }, flags: TraceFlags, io: Io): Promise<void> {
+async function trace(target: TraceTarget, flags: TraceFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const reader = new LiveReader(io, 'steps')
   const endMs = Date.now() + flags.for * 1000
   const start = async (): Promise<void> => {
     const seconds = Math.max(1, Math.ceil((endMs - Date.now()) / 1000))
-    reader.begin(
-      await client.post<TraceResponse>('/v1/trace', { ...target, seconds, payloads: flags.payload === true }),
-    )
+    reader.begin(await client.call(api.traces.start, { ...target, seconds, payloads: flags.payload === true }))
   }
   await start()
   note(io, `following ${target.kind} ${escapeControls(target.value)} for ${flags.for} s; Ctrl-C ends it`)
   await follow(io, flags.interval * 1000, async () => {
-    const answer = await client.get<TraceResponse>(pathWith('/v1/trace', { ...target, after: reader.after }))
+    const answer = await client.call(api.traces.read, { ...target, after: reader.after })
     const steps = reader.read(answer, (part) => part.steps)
     io.stdout.write(flags.json ? jsonLines(steps) : steps.map(lineOf).join(''))
     if (Date.now() >= endMs) return true

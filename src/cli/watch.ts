@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { api } from '../api/index.ts'
 import type { BrokerStatus } from '../api/status.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { jsonLines, type ShowFlags, showFlags } from './output.ts'
@@ -40,7 +41,7 @@ async function watch(flags: WatchFlags, io: Io): Promise<void> {
   let before: (BrokerStatus & { readonly atMs: number }) | undefined
   let lines = 0
   await follow(io, flags.interval * 1000, async () => {
-    const now = { ...(await client.get<BrokerStatus>('/v1/status')), atMs: performance.now() }
+    const now = { ...(await client.call(api.diagnostics.status, {})), atMs: performance.now() }
     for (const node of now.unreachable ?? [])
       if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} does not answer`)
     if (before) print(figuresBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { pathWith } from '../admin/requests.ts'
 import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
+import { api } from '../api/index.ts'
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from './admin/client.ts'
 import { integer, qos, topicName } from './flags.ts'
@@ -50,8 +50,11 @@ export function whyCommand(io: Io): Command {
       const { from, tenant, retain = false, size } = flags
       const message = { topic, tenant, qos: flags.qos, retain, size, from }
       const admin = await AdminClient.of(flags, io.env)
-      const publisher = from === undefined ? undefined : await explanationOf(admin, '/v1/why/publisher', message, from)
-      const subscriber = await explanationOf(admin, '/v1/why', { client, ...message }, client)
+      const publisher =
+        from === undefined
+          ? undefined
+          : await explanationOf(admin.call(api.diagnostics.whyPublisher, { ...message, from }), from)
+      const subscriber = await explanationOf(admin.call(api.diagnostics.why, { client, ...message }), client)
       const checks = [...(publisher?.checks ?? []), ...subscriber.checks]
       const { node, recent } = subscriber
       const verdict = verdictOf(checks)
@@ -63,15 +66,11 @@ export function whyCommand(io: Io): Command {
 
 /** A missing session is reported as a failed check, not as an error. */
 async function explanationOf(
-  admin: AdminClient,
-  path: string,
-  query: object,
+  request: Promise<Omit<NodeExplanation, 'recent'> & Partial<NodeExplanation>>,
   client: string,
 ): Promise<NodeExplanation> {
   try {
-    const { recent = [], ...answer } = await admin.get<Omit<NodeExplanation, 'recent'> & Partial<NodeExplanation>>(
-      pathWith(path, query),
-    )
+    const { recent = [], ...answer } = await request
     return { ...answer, recent }
   } catch (fault) {
     if (!(fault instanceof AdminRefusal) || fault.error !== 'no-such-session') throw fault

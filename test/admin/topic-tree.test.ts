@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { pathWith } from '../../src/admin/requests.ts'
 import type { TopicPage } from '../../src/api/topics.ts'
 import { startBroker } from '../support/broker.ts'
 import { SeededRandom } from '../support/random.ts'
 import { RawClient } from '../support/raw.ts'
+import { pathWith } from './routes/kit.ts'
 
 async function start() {
   const broker = await startBroker({ limits: { sysSeconds: 0 } })

@@ -47,10 +47,6 @@ export interface StreamMethods extends SourceMethods<'stream'> {
   ): Promise<{ readonly messages: number; readonly problem?: string | undefined }>
 }
 
-export function sourcePath(kind: SourceKind, name: string): string {
-  return `/v1/${kind}s/${encodeURIComponent(name)}`
-}
-
 export function workQueueMethods(call: ApiCall): WorkQueueMethods {
   return {
     ...sourceMethods(call, api.queues),

@@ -1,5 +1,6 @@
 import { type IncomingMessage, request } from 'node:http'
 import { Command } from 'commander'
+import { type ApiRoute, httpRequestOf } from '../../api/index.ts'
 import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin-files.ts'
 import { withoutBrackets } from '../client/endpoint.ts'
 import { adminAddress, withContext } from '../context/file.ts'
@@ -74,32 +75,20 @@ export class AdminClient {
     return this.#url.origin
   }
 
-  get<T>(path: string): Promise<T> {
-    return this.#request('GET', path, undefined, timeoutMs)
+  /** @param limitMs time limit; Infinity for none @throws AdminRefusal */
+  async call<Input extends object, Answer>(
+    route: ApiRoute<Input, Answer>,
+    input: NoInfer<Input>,
+    limitMs = timeoutMs,
+  ): Promise<Answer> {
+    const { status, text } = await this.#send(route, input, limitMs)
+    return this.#parse(status, text)
   }
 
   /** Gets an answer that is not JSON. */
-  async text(path: string): Promise<string> {
-    const { status, text } = await this.#send('GET', path, undefined, timeoutMs)
+  async text<Input extends object>(route: ApiRoute<Input, string>, input: NoInfer<Input>): Promise<string> {
+    const { status, text } = await this.#send(route, input, timeoutMs)
     return status === 200 ? text : this.#parse(status, text)
-  }
-
-  /** @param limitMs time limit; Infinity for none */
-  post<T>(path: string, body: object, limitMs = timeoutMs): Promise<T> {
-    return this.#request('POST', path, body, limitMs)
-  }
-
-  put<T>(path: string, body: object): Promise<T> {
-    return this.#request('PUT', path, body, timeoutMs)
-  }
-
-  delete<T>(path: string): Promise<T> {
-    return this.#request('DELETE', path, undefined, timeoutMs)
-  }
-
-  async #request<T>(method: string, path: string, body: object | undefined, limitMs: number): Promise<T> {
-    const { status, text } = await this.#send(method, path, body, limitMs)
-    return this.#parse(status, text)
   }
 
   /** @throws AdminRefusal */
@@ -120,7 +109,8 @@ export class AdminClient {
     )
   }
 
-  async #send(method: string, path: string, body: object | undefined, limitMs: number): Promise<RawAnswer> {
+  async #send(route: ApiRoute, input: object, limitMs: number): Promise<RawAnswer> {
+    const { target: path, body } = httpRequestOf(route, input)
     const { host, hostname, port, origin } = this.#url
     const json = body && JSON.stringify(body)
     const headers = {
@@ -129,7 +119,7 @@ export class AdminClient {
       ...(json !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(json) }),
     }
     const signal = Number.isFinite(limitMs) ? AbortSignal.timeout(limitMs) : undefined
-    const options = { host: withoutBrackets(hostname), port, method, path, headers, agent: false, signal }
+    const options = { host: withoutBrackets(hostname), port, method: route.method, path, headers, agent: false, signal }
     try {
       return await readAnswer(
         await new Promise((resolve, reject) => request(options, resolve).on('error', reject).end(json)),

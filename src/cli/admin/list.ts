@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
+import type { ApiRoute } from '../../api/index.ts'
 import type { ListPage } from '../../api/pages.ts'
 import { integer } from '../flags.ts'
 import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
@@ -30,10 +30,10 @@ export function listFlags(command: Command): Command {
  * Prints a list of the admin API page by page, so that the first lines appear at once.
  * @param query filters and order; undefined values are left out
  */
-export async function showList<Row extends object>(
-  path: string,
-  query: object,
-  columns: readonly Column<Row>[],
+export async function showList<Input extends object, Row extends object>(
+  route: ApiRoute<Input, Omit<ListPage<Row>, 'total'> & { readonly total?: number }>,
+  query: NoInfer<Input>,
+  columns: readonly Column<NoInfer<Row>>[],
   flags: ListFlags,
   io: Io,
 ): Promise<void> {
@@ -46,7 +46,7 @@ export async function showList<Row extends object>(
   let total = 0
   do {
     const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
-    const page = await client.get<Omit<ListPage<Row>, 'total'> & { total?: number }>(pathWith(path, pageQuery))
+    const page = await client.call(route, pageQuery)
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0
     const lines = flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)

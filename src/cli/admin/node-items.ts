@@ -1,4 +1,4 @@
-import type { ClusterStatus } from '../../api/cluster.ts'
+import { api } from '../../api/index.ts'
 import { usageError } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
@@ -14,7 +14,7 @@ export async function clientForItems(
   io: Io,
 ): Promise<AdminClient> {
   const client = await AdminClient.of(flags, io.env)
-  const { nodes } = await client.get<ClusterStatus>('/v1/cluster')
+  const { nodes } = await client.call(api.cluster.status, {})
   if (flags.node === undefined && nodes.length > 1)
     throw usageError(`give --node, as each node has its own ids: ${list} shows both`)
   return client

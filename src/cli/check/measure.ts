@@ -1,8 +1,6 @@
 import { isUnreachable } from '../../admin/control.ts'
-import { pathWith } from '../../admin/requests.ts'
 import { alarmsOf } from '../../api/alarm-kinds.ts'
-import type { ClusterStatus } from '../../api/cluster.ts'
-import type { BrokerStatus } from '../../api/status.ts'
+import { api } from '../../api/index.ts'
 import { parseEndpoint } from '../client/endpoint.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { CliError, Exit, type Io } from '../io.ts'
@@ -47,7 +45,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
 /** The alarms of all nodes. The state is that of the most urgent one. */
 export async function alarms(flags: NodeFlags & { readonly ignore?: string[] }, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
-  const status = await client.get<BrokerStatus>(pathWith('/v1/status', { node: flags.node }))
+  const status = await client.call(api.diagnostics.status, { node: flags.node })
   const active = alarmsOf(status).filter(({ alarm }) => !flags.ignore?.includes(alarm))
   const kinds = [...new Set(active.map(({ alarm }) => alarm))].join(', ')
   const details = active.map(
@@ -59,7 +57,7 @@ export async function alarms(flags: NodeFlags & { readonly ignore?: string[] }, 
 
 export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
-  const { nodes, state } = await client.get<ClusterStatus>(pathWith('/v1/cluster', { node: flags.node }))
+  const { nodes, state } = await client.call(api.cluster.status, { node: flags.node })
   const members = nodes.filter((node) => !['left', 'evicted'].includes(node.state))
   const lost = nodes.filter(isUnreachable)
   const names = lost.length === 0 ? '' : `: ${lost.map(({ node }) => node).join(', ')}`
@@ -91,8 +89,7 @@ export async function queue(flags: NodeFlags & { readonly client?: string }, io:
     return { text: `${plural(value, 'message')} queued`, name: 'queued', value, unit: '' }
   }
   const admin = await AdminClient.of(flags, io.env)
-  const path = pathWith(`/v1/sessions/${encodeURIComponent(id)}`, { node: flags.node })
-  const { queued } = await admin.get<{ readonly queued: number }>(path)
+  const { queued } = await admin.call(api.sessions.showByPath, { id, node: flags.node })
   return { text: `${plural(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
 }
 
@@ -117,7 +114,7 @@ export async function lag(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
 
 async function scraped(flags: NodeFlags, io: Io): Promise<readonly Sample[]> {
   const client = await AdminClient.of(flags, io.env)
-  return samplesOf(await client.text(pathWith('/metrics', { node: flags.node })))
+  return samplesOf(await client.text(api.metrics.read, { node: flags.node }))
 }
 
 /** The sum over all labels. */

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
-import type { ClusterStatus, DrainReport } from '../../api/cluster.ts'
+import type { DrainReport } from '../../api/cluster.ts'
+import { api } from '../../api/index.ts'
 import { decimal } from '../flags.ts'
 import { CliError, Exit, interruptible, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
@@ -30,12 +31,9 @@ interface DrainFlags extends AdminFlags {
   readonly json?: true
 }
 
-/** `sources` are the queues and streams that keep the node in the cluster. */
-type DrainAnswer = DrainReport & { readonly sources?: readonly string[] }
-
 async function drain(flags: DrainFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const request = client.post<DrainAnswer>('/v1/cluster/drain', { clientsPerSecond: flags.rate ?? 100 }, Infinity)
+  const request = client.call(api.cluster.drain, { clientsPerSecond: flags.rate ?? 100 }, Infinity)
   const progress = new Progress(io)
   progress.poll(() => statusText(client))
   const answer = await interruptible(io, request).finally(() => progress.end())
@@ -48,12 +46,12 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
 
 /** Ignores errors: the node may stop at any moment, and the drain request returns the result. */
 async function statusText(client: AdminClient): Promise<string | undefined> {
-  const status = await client.get<ClusterStatus>('/v1/cluster').catch(() => undefined)
+  const status = await client.call(api.cluster.status, {}).catch(() => undefined)
   return status && `draining: ${plural(status.clients, 'client')}, ${plural(status.sessions, 'session')} remaining`
 }
 
 /** Why the node has not left the cluster; undefined if it has. */
-function failureText({ remaining, waiting, sources = [] }: DrainAnswer): string | undefined {
+function failureText({ remaining, waiting, sources = [] }: DrainReport): string | undefined {
   if (remaining > 0)
     return `${plural(remaining, 'session')} could not be moved: the node still has them, and has not left the cluster; try again, or see its log`
   const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)

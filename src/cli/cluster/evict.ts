@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ClusterStatus, Evicted } from '../../api/cluster.ts'
+import { api } from '../../api/index.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
@@ -19,7 +19,7 @@ export function evictCommand(io: Io): Command {
     .addHelpText('after', help)
     .action(async (node: string, flags: AdminFlags & { yes?: true; json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const { nodes } = await client.get<ClusterStatus>('/v1/cluster')
+      const { nodes } = await client.call(api.cluster.status, {})
       const found = nodes.find((one) => one.node === node)
       const name = escapeControls(node)
       if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
@@ -27,7 +27,7 @@ export function evictCommand(io: Io): Command {
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
       const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here?`
       await confirm(io, question, flags.yes)
-      const answer = await client.post<{ node: string; lost: Evicted }>('/v1/cluster/evict', { node })
+      const answer = await client.call(api.cluster.evict, { node })
       if (flags.json) return printJson(io, answer)
       const { messages, bytes } = answer.lost
       note(io, `${name} was evicted; ${plural(messages, 'message')} (${bytesText(bytes)}) dropped`)

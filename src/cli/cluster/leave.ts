@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
-import type { LeftBehind } from '../../api/cluster.ts'
+import { api } from '../../api/index.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
 import { printJson } from '../output.ts'
@@ -13,12 +12,6 @@ The other nodes forget this node, and it ends. Its remaining sessions are not av
 messages that it has stored for unreachable nodes may never be delivered. To move sessions first, use drain. To stop a
 node for a while, end its process instead: the other nodes then keep messages for it.`
 
-interface LeaveAnswer {
-  /** Addresses of the queues and streams that stay on the node. */
-  readonly sources?: readonly string[]
-  readonly lost: LeftBehind
-}
-
 /** `godwit cluster leave`: removes a node without moving its sessions. */
 export function leaveCommand(io: Io): Command {
   return adminCommand('leave', 'take a node out of the cluster at once, without moving its sessions')
@@ -28,8 +21,7 @@ export function leaveCommand(io: Io): Command {
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & { node?: string; yes?: true; json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const path = pathWith('/v1/cluster/leave', { node: flags.node })
-      const leave = (force: boolean) => client.post<LeaveAnswer>(path, { force })
+      const leave = (force: boolean) => client.call(api.cluster.leave, { node: flags.node, force })
       const answer = await leave(flags.yes ?? false).catch(async (fault: unknown) => {
         if (!(fault instanceof AdminRefusal) || fault.error !== 'would-lose') throw fault
         await confirm(io, `${fault.message}. Leave anyway?`)

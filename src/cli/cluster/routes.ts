@@ -1,6 +1,7 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
 import type { TableReport, Verified } from '../../api/cluster.ts'
+import { type AnswerOf, api } from '../../api/index.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
@@ -11,11 +12,6 @@ const help = `
 verify compares hashes of the tables with every node that this one has a link to. The exit code is 1 when tables
 differ that should be the same, or when a running node does not answer.`
 
-interface Routes {
-  readonly tables: readonly TableReport[]
-  readonly verified?: Verified
-}
-
 /** `godwit cluster routes [verify]`: shows and compares the subscription tables. */
 export function routesCommand(io: Io): Command {
   return showFlags(
@@ -25,7 +21,7 @@ export function routesCommand(io: Io): Command {
     .addHelpText('after', help)
     .action(async (verify: string | undefined, flags: AdminFlags & ShowFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const routes = verify === undefined ? await client.get<Routes>('/v1/cluster/routes') : await verified(client)
+      const routes = verify === undefined ? await client.call(api.cluster.routes, {}) : await verified(client)
       io.stdout.write(flags.json ? `${JSON.stringify(routes)}\n` : rowsText(routes.tables, columns, flags, io))
       if (routes.verified) checkTables(routes.verified, io)
     })
@@ -35,9 +31,9 @@ export function routesCommand(io: Io): Command {
 const maxAttempts = 10
 const pauseMs = 500
 
-async function verified(client: AdminClient): Promise<Routes> {
+async function verified(client: AdminClient): Promise<AnswerOf<typeof api.cluster.routes>> {
   for (let attempt = 1; ; attempt++) {
-    const routes = await client.get<Routes>('/v1/cluster/routes?verify')
+    const routes = await client.call(api.cluster.routes, { verify: '' })
     const { differences = [] } = routes.verified ?? {}
     if (attempt === maxAttempts || !differences.some(({ behind }) => behind)) return routes
     await wait(pauseMs)

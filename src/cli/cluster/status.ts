@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { ClusterStatus } from '../../api/cluster.ts'
-import type { NodeStatus } from '../../cluster/cluster.ts'
+import { api } from '../../api/index.ts'
 import type { Io } from '../io.ts'
 import { bytesText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
@@ -12,7 +12,7 @@ export function statusCommand(io: Io): Command {
   const command = adminCommand('status', 'show the nodes as one of them sees them, and the messages that wait for each')
   return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
     const client = await AdminClient.of(flags, io.env)
-    const status = await client.get<ClusterStatus>('/v1/cluster')
+    const status = await client.call(api.cluster.status, {})
     if (flags.json) return printJson(io, status)
     if (io.stdout.isTTY) io.stdout.write(summary(status))
     io.stdout.write(rowsText(status.nodes, columns, flags, io))
@@ -39,7 +39,7 @@ function summary({
   return `${who}, ${escapeControls(state)}; here ${plural(clients, 'client')}, ${plural(sessions, 'session')}\n${gone}${lost}\n`
 }
 
-const columns: readonly Column<NodeStatus>[] = [
+const columns: readonly Column<ClusterStatus['nodes'][number]>[] = [
   { head: 'NODE', plain: ({ node }) => node },
   { head: 'STATE', plain: ({ state, draining }) => (draining && state !== 'dead' ? 'draining' : state) },
   { head: 'ADDRESS', plain: ({ address }) => address },

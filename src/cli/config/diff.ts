@@ -1,4 +1,5 @@
 import type { ConfigChange, Setting } from '../../api/configuration.ts'
+import { api } from '../../api/index.ts'
 import { changesOf, needsRestart, settingsWithSecrets, withoutSecret } from '../../config/settings.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
@@ -35,7 +36,7 @@ function settingsIn(file: string): readonly Setting[] {
 
 async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {
   const client = await AdminClient.of(flags, io.env)
-  return (await client.get<{ readonly settings: readonly Setting[] }>('/v1/config')).settings
+  return (await client.call(api.config.show, {})).settings
 }
 
 export const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean }>[] = [

@@ -1,5 +1,4 @@
-import { pathWith } from '../../admin/requests.ts'
-import type { ReloadReport } from '../../api/configuration.ts'
+import { api } from '../../api/index.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { printJson, rowsText, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
@@ -16,12 +15,10 @@ export interface ReloadFlags extends AdminFlags, ShowFlags {
 export async function reload(flags: ReloadFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { dryRun = false, node } = flags
-  const report = await client
-    .post<ReloadReport>(pathWith('/v1/config/reload', { node }), { dryRun }, Infinity)
-    .catch((fault: unknown) => {
-      if (!(fault instanceof AdminRefusal) || fault.error !== 'invalid-configuration') throw fault
-      throw new CliError(Exit.config, fault.message)
-    })
+  const report = await client.call(api.config.reload, { node, dryRun }, Infinity).catch((fault: unknown) => {
+    if (!(fault instanceof AdminRefusal) || fault.error !== 'invalid-configuration') throw fault
+    throw new CliError(Exit.config, fault.message)
+  })
   if (flags.json) return printJson(io, report)
   const { changes, restart, disconnected, clients, subscriptions } = report
   const rows = [

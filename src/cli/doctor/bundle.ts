@@ -1,7 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import type { ListPage } from '../../api/pages.ts'
-import type { SessionSummary } from '../../api/sessions.ts'
+import { api } from '../../api/index.ts'
 import type { Config } from '../../config/config.ts'
 import { type Flags, variables } from '../../config/overrides.ts'
 import { settingsOf } from '../../config/settings.ts'
@@ -48,12 +47,12 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
 }
 
 async function metrics(client: AdminClient, hash: Hash): Promise<readonly string[]> {
-  return (await client.text('/metrics')).split('\n').flatMap((line) => bundledSample(line, hash))
+  return (await client.text(api.metrics.read, {})).split('\n').flatMap((line) => bundledSample(line, hash))
 }
 
 /** The sessions with the longest queues. */
 async function sessions(client: AdminClient, hash: Hash): Promise<readonly object[]> {
-  const { items } = await client.get<ListPage<SessionSummary>>('/v1/sessions?sort=queued&descending=true&limit=50')
+  const { items } = await client.call(api.sessions.list, { sort: 'queued', descending: true, limit: 50 })
   return items.map(({ client: id, user, state, since, subscriptions, queued, inflight, bytes }) => ({
     client: hash(id),
     ...(user !== undefined && { user: hash(user) }),

@@ -1,6 +1,7 @@
 import { isUnreachable } from '../../admin/control.ts'
 import { alarmsOf } from '../../api/alarm-kinds.ts'
 import type { ClusterStatus } from '../../api/cluster.ts'
+import { api } from '../../api/index.ts'
 import type { BrokerStatus } from '../../api/status.ts'
 import type { AdminClient } from '../admin/client.ts'
 import { plural } from '../text.ts'
@@ -11,9 +12,9 @@ const orphanedDays = 30
 
 /** Checks a running node: its sessions, its links to other nodes, and the alarms of all nodes. */
 export async function nodeFindings(client: AdminClient): Promise<readonly Finding[]> {
-  const { nodes, state } = await client.get<ClusterStatus>('/v1/cluster')
-  const offline = `state=offline&offlineSeconds=${orphanedDays * 86_400}&limit=1`
-  const { total } = await client.get<{ readonly total: number }>(`/v1/sessions?${offline}`)
+  const { nodes, state } = await client.call(api.cluster.status, {})
+  const offline = { state: 'offline', offlineSeconds: orphanedDays * 86_400, limit: 1 } as const
+  const { total } = await client.call(api.sessions.list, offline)
   const running: Finding =
     state === 'serving'
       ? { level: 'ok', subject: 'node', message: 'it runs and accepts clients' }
@@ -27,7 +28,7 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
           message: `${plural(total, 'session')} offline for more than ${orphanedDays} days`,
           advice: `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`,
         }
-  const status = await client.get<BrokerStatus>('/v1/status')
+  const status = await client.call(api.diagnostics.status, {})
   return [
     running,
     orphaned,

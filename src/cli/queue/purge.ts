@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
 import type { Purged } from '../../api/queue.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
@@ -45,7 +46,7 @@ async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
     const total = { purged: 0, inflight: 0 }
     let from: number | undefined
     do {
-      const answer = await client.post<Purged>('/v1/session/queue/purge', { ...request, from })
+      const answer = await client.call(api.sessionQueue.purge, { ...request, from })
       total.purged += answer.purged
       total.inflight += answer.inflight
       from = answer.next

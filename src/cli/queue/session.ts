@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
 import type { QueuePage, QueueSearch } from '../../api/queue.ts'
 import type { SessionName } from '../../api/sessions.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
@@ -40,6 +41,5 @@ export function queuePage(
   search: Omit<QueueSearch, 'from'>,
   { from, limit, payload }: { readonly from?: number | undefined; readonly limit: number; readonly payload: boolean },
 ): Promise<QueuePage> {
-  const path = `/v1/session/queue/show${payload ? '?payload=true' : ''}`
-  return client.post(path, { ...name, ...search, from, limit })
+  return client.call(api.sessionQueue.show, { ...name, ...search, from, limit, payload })
 }

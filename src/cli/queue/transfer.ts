@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
-import type { Accepted, AcceptOptions } from '../../api/messages.ts'
+import { api } from '../../api/index.ts'
+import type { AcceptOptions } from '../../api/messages.ts'
 import type { SessionName } from '../../api/sessions.ts'
 import { AdminClient } from '../admin/client.ts'
 import { topicName, usageError } from '../flags.ts'
@@ -117,7 +118,7 @@ function sessionTarget(client: AdminClient, name: SessionName): ImportTarget {
     // The topic belongs to the tenant of the session.
     convert: ({ tenant: _, ...message }) => message,
     send: (messages: readonly object[], options: AcceptOptions) =>
-      client.post<Accepted>('/v1/session/queue/add', { ...name, messages, ...options }, Infinity),
+      client.call(api.sessionQueue.add, { ...name, messages, ...options }, Infinity),
   }
 }
 
@@ -125,6 +126,6 @@ function topicTarget(client: AdminClient, topic: string, tenant: string | undefi
   return {
     convert: ({ subscriptionIds: _, ...message }) => ({ ...message, topic, retain: false, tenant }),
     send: (messages: readonly object[], options: AcceptOptions) =>
-      client.post<Accepted>('/v1/messages', { messages, ...options }, Infinity),
+      client.call(api.messages.publish, { messages, ...options }, Infinity),
   }
 }

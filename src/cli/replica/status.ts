@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { type AnswerOf, api } from '../../api/index.ts'
 import type { ReplicaReport } from '../../api/replica.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { type Column, rowsText, showFlags, type ShowFlags } from '../output.ts'
@@ -6,10 +7,7 @@ import { CliError, Exit, type Io, note } from '../io.ts'
 import { bytesText, countText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 
-export interface ReplicaResponse {
-  readonly nodes: readonly { readonly node: string; readonly replica?: ReplicaReport }[]
-  readonly unreachable?: readonly string[]
-}
+type ReplicaResponse = AnswerOf<typeof api.replica.status>
 
 interface ReplicaRow extends Partial<Omit<ReplicaReport, 'state'>> {
   readonly copy: string
@@ -31,7 +29,7 @@ export function statusCommand(io: Io): Command {
   return showFlags(adminCommand('status', 'show the copy of each node, and how far it is behind'))
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & ShowFlags) => {
-      const answer = await (await AdminClient.of(flags, io.env)).get<ReplicaResponse>('/v1/replica')
+      const answer = await (await AdminClient.of(flags, io.env)).call(api.replica.status, {})
       if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
       for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
       if (!answer.nodes.some(({ replica }) => replica))

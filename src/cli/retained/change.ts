@@ -1,7 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
-import type { RetainedItem, RetainedPage } from '../../api/retained.ts'
+import { api } from '../../api/index.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
@@ -57,8 +56,14 @@ export function setCommand(io: Io): Command {
         ...(contentType !== undefined && { contentType }),
         ...(expiresIn !== undefined && { messageExpiryInterval: expiresIn }),
       }
-      const body = { payload: payload.toString(encoding), encoding, qos: flags.qos, properties }
-      await client.put<RetainedItem>(pathWith('/v1/retained/message', { topic, tenant }), body)
+      await client.call(api.retained.set, {
+        topic,
+        tenant,
+        payload: payload.toString(encoding),
+        encoding,
+        qos: flags.qos,
+        properties,
+      })
       note(io, `${escapeControls(topic)} was set`)
     })
 }
@@ -81,7 +86,7 @@ export function removeCommand(io: Io): Command {
 async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const search = searchOf(filter, flags)
-  const { total = 0 } = await client.get<RetainedPage>(pathWith('/v1/retained', { ...search, limit: 1 }))
+  const { total = 0 } = await client.call(api.retained.list, { ...search, limit: 1 })
   if (total === 0) throw new CliError(Exit.notFound, `no retained message matches ${escapeControls(filter)}`)
   if (flags.dryRun) return note(io, `${plural(total, 'retained message')} would be deleted`)
   await confirm(io, `Delete ${plural(total, 'retained message')}?`, flags.yes)
@@ -90,8 +95,7 @@ async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void>
   let cursor: string | undefined
   try {
     do {
-      const path = pathWith('/v1/retained', { ...search, cursor })
-      const answer = await client.delete<{ deleted: number; next?: string }>(path)
+      const answer = await client.call(api.retained.deleteAll, { ...search, cursor })
       deleted += answer.deleted
       cursor = answer.next
       progress.show(() => `deleted: ${countText(deleted)} of ${countText(total)}`)

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
+import { api } from '../../api/index.ts'
 import type { RetainedItem } from '../../api/retained.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
@@ -28,7 +28,7 @@ export function listCommand(io: Io): Command {
   return listFlags(searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#')))
     .addHelpText('after', listHelp)
     .action((filter: string, flags: ListFlags & SearchFlags) =>
-      showList<RetainedItem>('/v1/retained', searchOf(filter, flags), columns, flags, io),
+      showList(api.retained.list, searchOf(filter, flags), columns, flags, io),
     )
 }
 
@@ -50,8 +50,7 @@ export function getCommand(io: Io): Command {
     .addHelpText('after', getHelp)
     .action(async (topic: string, flags: AdminFlags & { readonly tenant?: string; readonly json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const path = pathWith('/v1/retained/message', { topic, tenant: flags.tenant, payload: true })
-      const message = await client.get<RetainedItem>(path)
+      const message = await client.call(api.retained.get, { topic, tenant: flags.tenant, payload: true })
       if (flags.json) return printJson(io, message)
       const payload = Buffer.from(message.payload!, message.encoding)
       // A pipe gets exactly the payload, which may be binary.

@@ -1,7 +1,5 @@
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
-import type { Accepted } from '../../api/messages.ts'
-import type { RetainedPage } from '../../api/retained.ts'
+import { api } from '../../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { topicFilter } from '../flags.ts'
 import type { Io } from '../io.ts'
@@ -33,9 +31,7 @@ export function exportCommand(io: Io): Command {
     .action(async (filter: string, flags: AdminFlags & SearchFlags & { readonly output?: string }) => {
       const client = await AdminClient.of(flags, io.env)
       const query = { ...searchOf(filter, flags), limit: 1000, payload: true }
-      await exportMessages(flags.output, io, (cursor?: string) =>
-        client.get<RetainedPage>(pathWith('/v1/retained', { ...query, cursor })),
-      )
+      await exportMessages(flags.output, io, (cursor?: string) => client.call(api.retained.list, { ...query, cursor }))
     })
 }
 
@@ -59,7 +55,7 @@ export function importCommand(io: Io): Command {
           return { ...message, retain: true, ...(flags.tenant !== undefined && { tenant: flags.tenant }) }
         },
         send: (messages: readonly object[], options: object) =>
-          client.post<Accepted>('/v1/messages', { messages, ...options }, Infinity),
+          client.call(api.messages.publish, { messages, ...options }, Infinity),
       }
       await importMessages(file, target, flags, io)
     })

@@ -1,5 +1,7 @@
 import type { Command } from 'commander'
-import type { SelectedSessions, SessionSummary } from '../../api/sessions.ts'
+import { api } from '../../api/index.ts'
+import type { OfNodes } from '../../api/route.ts'
+import type { SelectedSessions, SessionFilter, SessionName } from '../../api/sessions.ts'
 import { disconnectReasons, reasonName } from '../../mqtt/reason.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
@@ -40,7 +42,7 @@ interface KickFlags extends SessionActionFlags {
 
 /** A change of one session or of many. */
 interface SessionAction {
-  readonly path: 'disconnect' | 'delete'
+  readonly action: 'disconnect' | 'delete'
   /** For questions and notes: `Delete` and `deleted`. */
   readonly verb: string
   readonly done: string
@@ -59,7 +61,7 @@ export function kickCommand(io: Io): Command {
     .addHelpText('after', kickHelp)
     .action((id: string | undefined, flags: KickFlags) => {
       const { reasonCode, reason } = flags
-      const change = { path: 'disconnect', verb: 'Disconnect', done: 'disconnected' } as const
+      const change = { action: 'disconnect', verb: 'Disconnect', done: 'disconnected' } as const
       return changeSessions({ ...change, options: { reasonCode, reason } }, id, flags, io)
     })
 }
@@ -70,7 +72,7 @@ export function removeCommand(io: Io): Command {
     .option('--no-will', 'do not publish the wills of the clients')
     .addHelpText('after', removeHelp)
     .action((id: string | undefined, flags: SessionActionFlags & { readonly will: boolean }) => {
-      const change = { path: 'delete', verb: 'Delete', done: 'deleted' } as const
+      const change = { action: 'delete', verb: 'Delete', done: 'deleted' } as const
       return changeSessions({ ...change, options: { will: flags.will } }, id, flags, io)
     })
 }
@@ -98,39 +100,34 @@ function changeSessions(
 }
 
 async function changeOne(
-  { path, verb, done, options }: SessionAction,
-  name: object,
+  { action, verb, done, options }: SessionAction,
+  name: SessionName,
   flags: SessionActionFlags,
   io: Io,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const asks = path === 'delete' && !flags.yes
+  const asks = action === 'delete' && !flags.yes
   if (flags.dryRun || asks) {
-    const found = await client.post<SessionSummary>('/v1/session/show', name)
+    const found = await client.call(api.sessions.show, name)
     const messages = plural(found.queued + found.inflight, 'message')
     const text = `the session of ${escapeControls(found.client)} (${found.state}, ${messages})`
     if (flags.dryRun) return note(io, `${text} would be ${done}`)
     await confirm(io, `${verb} ${text}?`)
   }
-  const changed = await client.post<SessionSummary>(`/v1/session/${path}`, { ...name, ...options })
+  const changed = await client.call(api.sessions[action], { ...name, ...options })
   if (flags.json) return printJson(io, changed)
   note(io, `${escapeControls(changed.client)} was ${done}`)
 }
 
-interface NodesAnswer {
-  readonly nodes: readonly SelectedSessions[]
-  readonly unreachable?: readonly string[]
-}
-
 async function changeMany(
-  { path, verb, done, options }: SessionAction,
-  filter: object,
+  { action, verb, done, options }: SessionAction,
+  filter: SessionFilter,
   flags: SessionActionFlags,
   io: Io,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const ask = async (dryRun: boolean): Promise<NodesAnswer> =>
-    client.post(`/v1/sessions/${path}`, { ...filter, ...options, dryRun }, Infinity)
+  const ask = async (dryRun: boolean): Promise<OfNodes<SelectedSessions>> =>
+    client.call(api.sessions[`${action}All`], { ...filter, ...options, dryRun }, Infinity)
   if (!flags.yes && !flags.dryRun) {
     const selected = await ask(true)
     const text = selectedText(selected)
@@ -148,14 +145,14 @@ async function changeMany(
 }
 
 /** Fails if a node has not answered, so that a script does not rely on a partial result. @throws CliError */
-function requireAllNodes({ unreachable = [] }: NodesAnswer): void {
+function requireAllNodes({ unreachable = [] }: OfNodes<SelectedSessions>): void {
   const faults = unreachable.map((node) => `node ${escapeControls(node)} did not answer: its sessions are unchanged`)
   if (faults.length > 0) throw new CliError(Exit.failure, faults.join('; '))
 }
 
 const none = 'no session matches'
 
-function selectedText({ nodes }: NodesAnswer): string {
+function selectedText({ nodes }: OfNodes<SelectedSessions>): string {
   const sessions = sum(nodes, (node) => node.sessions)
   if (sessions === 0) return none
   const online = sum(nodes, (node) => node.online)

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
+import { api } from '../../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { decimal, integer } from '../flags.ts'
 import { interruptible, type Io, note } from '../io.ts'
@@ -39,14 +39,13 @@ export function drainCommand(io: Io): Command {
 
 async function drain({ count, rate, node, json, ...flags }: SessionDrainFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const path = pathWith('/v1/sessions/drain', { node })
   const size = Math.min(maxClients, Math.max(1, Math.ceil(rate * requestSeconds)))
   const progress = new Progress(io)
   let total = 0
   try {
     for (let last = 1; total < count && last > 0; total += last) {
-      const body = { count: Math.min(size, count - total), clientsPerSecond: rate }
-      const answer = client.post<{ disconnected: number }>(path, body, Infinity)
+      const request = { node, count: Math.min(size, count - total), clientsPerSecond: rate }
+      const answer = client.call(api.sessions.drain, request, Infinity)
       last = (await interruptible(io, answer)).disconnected
       if (io.stderr.isTTY) progress.show(() => `${countText(total + last)} of ${countText(count)}`)
     }

@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander'
+import { api } from '../../api/index.ts'
 import { type SessionOrder, sessionOrders, type SessionSummary } from '../../api/sessions.ts'
 import { adminCommand } from '../admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../admin/list.ts'
@@ -27,7 +28,7 @@ export function listCommand(io: Io): Command {
     .addHelpText('after', help)
     .action((flags: SessionListFlags) => {
       const { sort, descending } = flags
-      return showList<SessionSummary>('/v1/sessions', { ...filterOf(flags), sort, descending }, columns, flags, io)
+      return showList(api.sessions.list, { ...filterOf(flags), sort, descending }, columns, flags, io)
     })
 }
 

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import type { SessionOwner } from '../../admin/methods.ts'
+import { api } from '../../api/index.ts'
 import type { SessionDetails, SubscriptionOptions } from '../../api/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { printJson, rowsText } from '../output.ts'
@@ -27,7 +28,7 @@ export function showCommand(io: Io): Command {
       const { tenant, user, json } = flags
       const client = await AdminClient.of(flags, io.env)
       // In the body a client id can have any length.
-      const session = await client.post<SessionDetails>('/v1/session/show', { id, tenant, user })
+      const session = await client.call(api.sessions.show, { id, tenant, user })
       if (json) return printJson(io, session)
       const columns = [
         { head: 'FIELD', plain: ([field]: FieldRow) => field },

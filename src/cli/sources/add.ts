@@ -1,8 +1,7 @@
 import { type Command, Option } from 'commander'
 import { z } from 'zod'
-import { sourcePath } from '../../admin/sources/methods.ts'
+import { api } from '../../api/index.ts'
 import { definitionSchemas, settingShapes, type SourceKind } from '../../api/source-settings.ts'
-import type { SourceDetails } from '../../api/sources.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
@@ -37,8 +36,8 @@ export function addCommand(kind: SourceKind, io: Io): Command {
 
 async function add(kind: SourceKind, name: string, flags: AddSourceFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const path = sourcePath(kind, name)
-  const before = await client.get<SourceDetails>(path).catch((fault: unknown) => {
+  const routes = api[`${kind}s`]
+  const before = await client.call(routes.show, { name }).catch((fault: unknown) => {
     if (fault instanceof AdminRefusal && fault.error === `no-such-${kind}`) return undefined
     throw fault
   })
@@ -46,7 +45,7 @@ async function add(kind: SourceKind, name: string, flags: AddSourceFlags, io: Io
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
-  const { node } = await client.put<SourceDetails>(path, settings)
+  const { node } = await client.call(routes.set, { ...settings, name })
   note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name}`)
   if (before && before.node !== node)
     note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)

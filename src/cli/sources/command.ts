@@ -1,6 +1,4 @@
 import type { Command } from 'commander'
-import { pathWith } from '../../admin/requests.ts'
-import { sourcePath } from '../../admin/sources/methods.ts'
 import type { SourceKind } from '../../api/source-settings.ts'
 import { isSourceName, sourceNameRule } from '../../destinations/address.ts'
 import { adminCommand, type AdminFlags } from '../admin/client.ts'
@@ -31,8 +29,4 @@ export function partFlag(command: Command): Command {
 
 export function removalFlags(command: Command): Command {
   return partFlag(command).option('--yes', 'do not ask for confirmation')
-}
-
-export function pathOf(kind: SourceKind, name: string, { node }: SourceFlags, rest = ''): string {
-  return pathWith(sourcePath(kind, name) + rest, { node })
 }

@@ -1,13 +1,11 @@
+import { api } from '../../api/index.ts'
 import type { SourceKind } from '../../api/source-settings.ts'
+import type { Removed } from '../../api/sources.ts'
 import { AdminClient } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
 import { plural } from '../text.ts'
-import { pathOf, type SourceFlags } from './command.ts'
-
-interface RemovalResponse {
-  readonly messages: number
-}
+import type { SourceFlags } from './command.ts'
 
 /** Checks that the queue or stream exists, and asks for confirmation. */
 export async function confirmedClient(
@@ -18,17 +16,17 @@ export async function confirmedClient(
   io: Io,
 ): Promise<AdminClient> {
   const client = await AdminClient.of(flags, io.env)
-  await client.get(pathOf(kind, name, flags))
+  await client.call(api[`${kind}s`].show, { name, node: flags.node })
   await confirm(io, question, flags.yes)
   return client
 }
 
 export async function removeSource(kind: SourceKind, name: string, flags: SourceFlags, io: Io): Promise<void> {
   const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
-  const { messages } = await client.delete<RemovalResponse>(pathOf(kind, name, flags))
+  const { messages } = await client.call(api[`${kind}s`].delete, { name, node: flags.node })
   note(io, `${kind} ${name} was deleted with ${plural(messages, 'message')}`)
 }
 
-export function noteRemoved({ messages }: RemovalResponse, io: Io): void {
+export function noteRemoved({ messages }: Removed, io: Io): void {
   note(io, `${plural(messages, 'message was', 'messages were')} deleted`)
 }

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { sourcePath } from '../../admin/sources/methods.ts'
+import { api } from '../../api/index.ts'
 import type { SourceKind } from '../../api/source-settings.ts'
 import type { SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
 import { AdminClient, adminCommand } from '../admin/client.ts'
@@ -7,7 +7,7 @@ import { listFlags, type ListFlags, showList } from '../admin/list.ts'
 import { type Column, jsonLines, numbers, rowsText, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
 import { bytesText } from '../text.ts'
-import { exampleNames, partFlag, pathOf, sourceCommand, type SourceFlags } from './command.ts'
+import { exampleNames, partFlag, sourceCommand, type SourceFlags } from './command.ts'
 
 const columns: readonly Column<SourceSummary>[] = [
   { head: 'NAME', plain: ({ name }) => name },
@@ -45,7 +45,7 @@ const deliveryColumns: readonly Column<SourceItem>[] = [
 export function listCommand(kind: SourceKind, io: Io): Command {
   return listFlags(adminCommand('ls', `list the ${kind}s of all nodes`))
     .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
-    .action((flags: ListFlags) => showList(`/v1/${kind}s`, {}, columns, flags, io))
+    .action((flags: ListFlags) => showList(api[`${kind}s`].list, {}, columns, flags, io))
 }
 
 export function showCommand(kind: SourceKind, io: Io): Command {
@@ -53,7 +53,7 @@ export function showCommand(kind: SourceKind, io: Io): Command {
     .option('--json', 'print JSON')
     .action(async (name: string, flags: SourceFlags & { readonly json?: true }) => {
       const client = await AdminClient.of(flags, io.env)
-      const details = await client.get<SourceDetails>(pathOf(kind, name, flags))
+      const details = await client.call(api[`${kind}s`].show, { name, node: flags.node })
       io.stdout.write(flags.json ? jsonLines([details]) : detailsText(details, io))
     })
 }
@@ -66,7 +66,7 @@ export function peekCommand(kind: SourceKind, io: Io): Command {
       const { payload, from } = flags
       const shown = [...messageColumns, ...(kind === 'queue' ? deliveryColumns : [])]
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
-      return showList(`${sourcePath(kind, name)}/messages`, { payload, from }, shown, flags, io)
+      return showList(api[`${kind}s`].peek, { name, payload, ...(from !== undefined && { from }) }, shown, flags, io)
     })
 }
 

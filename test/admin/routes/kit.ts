@@ -26,3 +26,10 @@ export function listRoute<Query extends z.ZodRawShape>(
 ): Route {
   return { ...listOf(options), method: 'GET', path: options.path, handle: options.handle }
 }
+
+/** Adds a query to a path. Undefined values are left out. */
+export function pathWith(path: string, query: object): string {
+  const text = new URLSearchParams()
+  for (const [name, value] of Object.entries(query)) if (value !== undefined) text.set(name, String(value))
+  return text.size === 0 ? path : `${path}?${text.toString()}`
+}
