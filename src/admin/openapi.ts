@@ -51,11 +51,22 @@ function operation(route: Route) {
     description: `Scope: ${scope}${withPayload}. ${nodesTexts[nodes]}`,
     ...(scope === 'public' ? {} : { security: [{ token: [scope] }] }),
     parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), ...(route.direct ? [] : [node])],
-    ...(body && { requestBody: { content: { 'application/json': { schema: jsonSchema(body, 'input') } } } }),
+    ...(body && {
+      requestBody: {
+        required: !body.safeParse({}).success,
+        content: { 'application/json': { schema: jsonSchema(body, 'input') } },
+      },
+    }),
     responses: {
       200: {
         description: 'Success',
-        content: { [json]: { schema: answerSchema(answer, route.combine ? 'this' : nodes) } },
+        content: {
+          [json]: {
+            schema: route.unversioned
+              ? jsonSchema(answer, 'output')
+              : answerSchema(answer, route.combined ? 'this' : nodes),
+          },
+        },
       },
       default: {
         description: 'Refused',

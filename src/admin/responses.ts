@@ -17,19 +17,20 @@ export function errorAnswer(
   headers: AdminResponse['headers'] = {},
   fields: object = {},
 ): AdminResponse {
-  const problem = { ...problemOf(status, code, detail), ...fields }
+  const problem = { schemaVersion, ...problemOf(status, code, detail), ...fields }
   return jsonAnswer(status, problem, { 'content-type': 'application/problem+json', ...headers })
 }
 
 const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' }
 
-export function routeAnswer({ type }: Route, answer: unknown): AdminResponse {
-  return type === undefined ? jsonAnswer(200, answer as object) : textAnswer(type, answer as string)
+export function routeAnswer({ type, unversioned }: Route, answer: unknown): AdminResponse {
+  if (type !== undefined) return textAnswer(type, answer as string)
+  return jsonAnswer(200, unversioned ? (answer as object) : { schemaVersion, ...(answer as object) })
 }
 
 function jsonAnswer(status: number, fields: object, more: AdminResponse['headers'] = {}): AdminResponse {
   const headers = { 'content-type': 'application/json; charset=utf-8', ...commonHeaders, ...more }
-  return { status, headers, body: `${JSON.stringify({ schemaVersion, ...fields })}\n` }
+  return { status, headers, body: `${JSON.stringify(fields)}\n` }
 }
 
 function textAnswer(type: string, body: string): AdminResponse {

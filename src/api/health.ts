@@ -19,5 +19,10 @@ export const healthContract = contractOf(paths.health, {
 })
 
 export const openApiContract = contractOf(paths.openApi, {
-  read: { summary: 'This document: OpenAPI 3.1', scope: 'public', answer: z.looseObject({ openapi: z.string() }) },
+  read: {
+    summary: 'This document: OpenAPI 3.1',
+    scope: 'public',
+    unversioned: true,
+    answer: z.looseObject({ openapi: z.string() }),
+  },
 })

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { paths } from './paths.ts'
-import { contractOf } from './route.ts'
+import { contractOf, type OfNodes } from './route.ts'
 import { nodeOverview } from './status.ts'
 
 const link = z.object({
@@ -42,3 +42,8 @@ export const liveContract = contractOf(paths.live, {
     answer: liveSample,
   },
 })
+
+export type LiveLink = z.output<typeof link> & { readonly messagesOut: number }
+export type LiveNode = Omit<LiveSample, 'links'> & { readonly node: string; readonly links: readonly LiveLink[] }
+/** An event of `api.live.feed`. */
+export type LiveEvent = OfNodes<LiveNode> & { readonly at: string }

@@ -1,9 +1,10 @@
 import { z } from 'zod'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
+import { tokenScopes } from './scopes.ts'
 
 export const logIn = z.object({
-  scope: z.string(),
+  scope: z.enum(tokenScopes),
   expiresAt: z.iso.datetime().optional().describe('Absent for a request with a token.'),
   node: z.string(),
   version: z.string(),

@@ -36,6 +36,8 @@ export interface RouteSpec {
   readonly answer: z.ZodType
   /** Content type of an answer that is a string. Default: the answer is an object, sent as JSON. */
   readonly type?: string
+  /** The format of the answer is defined elsewhere, and does not allow the field `schemaVersion`. */
+  readonly unversioned?: true
 }
 
 /** Gives each address of a group its schemas. */

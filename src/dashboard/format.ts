@@ -1,3 +1,5 @@
+import type { ShownContent } from '../api/messages.ts'
+
 const decimal = new Intl.NumberFormat('en', { maximumFractionDigits: 1 })
 
 export function number(value: number): string {
@@ -32,12 +34,10 @@ export function visible(text: string, most = 500): string {
   return start.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
-export interface Content {
-  readonly payload?: string
-  readonly encoding?: 'utf8' | 'base64'
-}
-
-export function payloadText({ payload, encoding }: Content): string | undefined {
+export function payloadText({
+  payload,
+  encoding,
+}: Partial<Pick<ShownContent, 'payload' | 'encoding'>>): string | undefined {
   return encoding === 'base64' ? `base64: ${payload}` : payload
 }
 

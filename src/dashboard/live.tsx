@@ -1,42 +1,13 @@
 import { createContext, type VNode } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'
-import { get, type OfNodes } from './api.ts'
+import { api } from '../api/index.ts'
+import type { LiveEvent } from '../api/live.ts'
+import { call } from './api.ts'
 import type { Parent } from './components/display.tsx'
-
-export interface Link {
-  node: string
-  state: string
-  up: boolean
-  messagesOut: number
-  queueMessages: number
-  queueBytes: number
-}
-
-export interface LiveNode {
-  node: string
-  state: string
-  version: string
-  uptimeSeconds: number
-  clients: number
-  sessions: number
-  subscriptions: number
-  retainedMessages: number
-  residentBytes: number
-  messages: Record<'published' | 'refused' | 'unmatched' | 'matched' | 'copies' | 'delivered' | 'queued', number> & {
-    dropped: Record<string, number>
-  }
-  alarms: { alarm: string; text: string }[]
-  rates: Record<'messagesIn' | 'messagesOut' | 'bytesIn' | 'bytesOut', number>
-  commits?: { meanMs: number; p99Ms: number }
-  eventLoop: { utilization: number; delayP99Ms: number; delayMaxMs: number }
-  links: Link[]
-}
-
-export type Sample = OfNodes<LiveNode> & { at: string }
 
 interface Live {
   /** One per second, the oldest first. */
-  readonly samples: readonly Sample[]
+  readonly samples: readonly LiveEvent[]
   readonly isLost: boolean
 }
 
@@ -63,14 +34,14 @@ export function LiveFigures({ children }: Parent): VNode {
     const open = (): void => {
       close()
       if (document.hidden) return
-      source = new EventSource('/v1/live')
+      source = new EventSource(api.live.feed.path)
       source.onmessage = ({ data }: MessageEvent<string>) =>
-        setLive(({ samples }) => ({ samples: appended(samples, JSON.parse(data) as Sample), isLost: false }))
+        setLive(({ samples }) => ({ samples: appended(samples, JSON.parse(data) as LiveEvent), isLost: false }))
       source.onerror = () => {
         close()
         setLive(({ samples }) => ({ samples, isLost: true }))
         // An EventSource does not report the status, so this request finds out whether the log-in has ended.
-        get('/v1/login').catch(() => {})
+        call(api.logIn.show, {}).catch(() => {})
         timer = window.setTimeout(open, retryMs)
       }
     }
@@ -85,7 +56,7 @@ export function LiveFigures({ children }: Parent): VNode {
 }
 
 /** Starts again after a gap, as a line across it would show values that nobody has measured. */
-function appended(samples: readonly Sample[], sample: Sample): Sample[] {
+function appended(samples: readonly LiveEvent[], sample: LiveEvent): LiveEvent[] {
   const gapMs = Date.parse(sample.at) - Date.parse((samples.at(-1) ?? sample).at)
   return gapMs < 0 || gapMs > longestGapMs ? [sample] : [...samples, sample].slice(-mostSamples)
 }

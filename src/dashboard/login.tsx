@@ -1,17 +1,12 @@
 import { createContext, type VNode } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'
-import { get, loggedOut, post } from './api.ts'
+import { type AnswerOf, api } from '../api/index.ts'
+import { includes, type Scope } from '../api/scopes.ts'
+import { call, loggedOut } from './api.ts'
 import { Card, type Parent, Problem } from './components/display.tsx'
 import { Field, Form } from './components/form.tsx'
 
-const scopes = ['read', 'operate', 'admin'] as const
-export type Scope = (typeof scopes)[number]
-
-interface Login {
-  scope: Scope
-  node: string
-  webSockets: string[]
-}
+type Login = AnswerOf<typeof api.logIn.show>
 
 const Current = createContext<Login | undefined>(undefined)
 
@@ -20,7 +15,7 @@ export function useLogin(): Login {
 }
 
 export function useScope(needed: Scope): boolean {
-  return scopes.indexOf(useLogin().scope) >= scopes.indexOf(needed)
+  return includes(useLogin().scope, needed)
 }
 
 /** Shows its children after the log-in. */
@@ -50,7 +45,7 @@ export function LoggedIn({ children }: Parent): VNode | null {
         </p>
         <Form
           submit="Log in"
-          run={async ({ token = '' }) => setState({ login: await post<Login>('/v1/login', { token: token.trim() }) })}
+          run={async ({ token = '' }) => setState({ login: await call(api.logIn.create, { token: token.trim() }) })}
         >
           <Field label="Token" name="token" type="password" required />
         </Form>
@@ -65,11 +60,11 @@ function codeInAddress(): string | undefined {
 
 async function logIn(): Promise<Login | undefined> {
   const code = codeInAddress()
-  const existing = (): Promise<Login | undefined> => get<Login>('/v1/login').catch(() => undefined)
+  const existing = (): Promise<Login | undefined> => call(api.logIn.show, {}).catch(() => undefined)
   if (code === undefined) return existing()
   location.replace('#/')
   try {
-    return await post<Login>('/v1/login', { code })
+    return await call(api.logIn.create, { code })
   } catch (fault) {
     // This browser may have used the link before.
     const login = await existing()

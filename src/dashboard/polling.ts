@@ -1,5 +1,6 @@
 import { useEffect, useState } from 'preact/hooks'
-import { get, type Query, withQuery } from './api.ts'
+import type { ApiRoute } from '../api/index.ts'
+import { call } from './api.ts'
 
 export interface Polled<Data> {
   readonly data?: Data
@@ -48,6 +49,9 @@ export function usePolling<Data>(key: string, load: () => Promise<Data>): Polled
   return state
 }
 
-export function useGet<Data>(path: string, query: Query = {}): Polled<Data> {
-  return usePolling(withQuery(path, query), () => get<Data>(path, query))
+export function useAnswer<Input extends object, Answer>(
+  route: ApiRoute<Input, Answer>,
+  input: NoInfer<Input>,
+): Polled<Answer> {
+  return usePolling(JSON.stringify([route.path, input]), () => call(route, input))
 }

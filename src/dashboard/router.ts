@@ -1,12 +1,13 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
-import { type Query, withQuery } from './api.ts'
+
+type PageQuery = Readonly<Record<string, string | undefined>>
 
 export interface PageProps {
   readonly query: Readonly<Record<string, string | undefined>>
 }
 
 /** Names are always in the query, as they may contain any character: `#/client?id=a%2Fb`. */
-export function linkTo(page: string, query: Query = {}): string {
+export function linkTo(page: string, query: PageQuery = {}): string {
   return withQuery(`#/${page}`, query)
 }
 
@@ -19,4 +20,11 @@ export function useRoute(): PageProps & { readonly page: string; readonly hash: 
   }, [])
   const [, page = '', search = ''] = /^#\/([^?]*)(.*)$/.exec(hash) ?? []
   return { hash, page, query: Object.fromEntries(new URLSearchParams(search)) }
+}
+
+/** Adds the parameters that are not empty. */
+function withQuery(path: string, query: PageQuery): string {
+  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== '')
+  const text = given.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join('&')
+  return text === '' ? path : `${path}?${text}`
 }

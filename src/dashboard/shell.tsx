@@ -1,12 +1,14 @@
 import type { VNode } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { alarmsOf } from '../api/alarm-kinds.ts'
-import { loggedOut, request } from './api.ts'
+import { api } from '../api/index.ts'
+import type { Scope } from '../api/scopes.ts'
+import { call, loggedOut } from './api.ts'
 import { Actions } from './components/action.tsx'
 import { Empty, Problem } from './components/display.tsx'
 import { many } from './format.ts'
 import { useLive } from './live.tsx'
-import { type Scope, useLogin, useScope } from './login.tsx'
+import { useLogin, useScope } from './login.tsx'
 import { Access } from './pages/access.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
@@ -87,7 +89,7 @@ export function Shell(): VNode {
 function Sidebar({ current }: { current: string }): VNode {
   const [error, setError] = useState<string>()
   const logOut = (): void =>
-    void request('DELETE', '/v1/login').then(
+    void call(api.logIn.delete, {}).then(
       () => dispatchEvent(new Event(loggedOut)),
       ({ message }: Error) => setError(message),
     )

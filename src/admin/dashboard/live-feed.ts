@@ -1,4 +1,4 @@
-import type { LiveSample } from '../../api/live.ts'
+import type { LiveNode, LiveSample } from '../../api/live.ts'
 import type { Clock } from '../../host.ts'
 import { dateOf } from '../../platform/host.ts'
 import type { EventStream } from '../../platform/http/event-stream.ts'
@@ -92,7 +92,7 @@ export class LiveFeed {
 }
 
 /** The messages of a link are counted by the node that receives them. */
-function withMessagesOut(node: string, sample: LiveSample, round: Round): object {
+function withMessagesOut(node: string, sample: LiveSample, round: Round): LiveNode {
   const links = sample.links.map((link) => {
     const reverse = round.get(link.node)?.links.find((other) => other.node === node)
     return { ...link, messagesOut: reverse?.messagesIn ?? 0 }

@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import { type credentials, type logIn, logInContract } from '../../api/log-in.ts'
-import { includes } from '../../api/scopes.ts'
+import { includes, type Scope } from '../../api/scopes.ts'
 import type { Clock } from '../../host.ts'
 import { dateOf } from '../../platform/host.ts'
 import { checkOrigin, cookieText } from '../dashboard/cookie.ts'
@@ -59,7 +59,8 @@ function end({ logIns, feed }: LogInParts, { caller, head, headers }: Exchange):
 
 function shown(parts: LogInParts, { head }: Exchange, { scope, cookie }: Caller): z.input<typeof logIn> {
   return {
-    scope,
+    // No token or cookie has the scope `public`.
+    scope: scope as Exclude<Scope, 'public'>,
     ...(cookie && { expiresAt: dateOf(cookie.expiresMs).toISOString() }),
     node: parts.name,
     version: parts.version,

@@ -2,7 +2,7 @@ import { sessionQueueContract } from '../../api/queue.ts'
 import type { QueueAdmin } from '../queue.ts'
 import { bind, type Route } from '../route.ts'
 
-/** Queues of sessions. The routes under `/v1/session/` take client ids of any length. */
+/** Queues of sessions. */
 export function queueRoutes(queue: QueueAdmin): readonly Route[] {
   return bind(sessionQueueContract, {
     showByPath: ({ path, query }) => queue.list({ ...path, ...query }, query, query.limit, query.payload),

@@ -1,24 +1,12 @@
 import type { VNode } from 'preact'
-import type { OfNodes, Query } from '../api.ts'
+import type { EventRecord } from '../../api/events.ts'
+import { api, type InputOf } from '../../api/index.ts'
 import { time } from '../format.ts'
-import { useGet } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import { Badge, ClientLink, Loaded } from './display.tsx'
 import { type Column, Table } from './table.tsx'
 
-interface BrokerEvent {
-  at: string
-  type: string
-  client: string
-  tenant?: string
-  remote?: string
-  by?: string
-  packet?: string
-  topic?: string
-  reason?: string
-  count: number
-}
-
-const columns: Column<BrokerEvent & { node: string }>[] = [
+const columns: Column<EventRecord & { node: string }>[] = [
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Event', cell: (row) => <Badge state={row.type} /> },
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
@@ -34,9 +22,15 @@ const columns: Column<BrokerEvent & { node: string }>[] = [
 const limit = 25
 
 /** The latest events of all nodes. */
-export function Events({ query, only = () => true }: { query: Query; only?: (event: BrokerEvent) => boolean }): VNode {
+export function Events({
+  query,
+  only = () => true,
+}: {
+  query: InputOf<typeof api.events.list>
+  only?: (event: EventRecord) => boolean
+}): VNode {
   return (
-    <Loaded from={useGet<OfNodes<{ events: BrokerEvent[] }>>('/v1/events', { ...query, limit })}>
+    <Loaded from={useAnswer(api.events.list, { ...query, limit })}>
       {({ nodes }) => {
         const all = nodes.flatMap(({ node, events }) => events.filter(only).map((event) => ({ node, ...event })))
         const rows = all

@@ -1,8 +1,8 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { get, post, type Query } from '../api.ts'
+import type { ApiRoute } from '../../api/index.ts'
 import { number } from '../format.ts'
-import { usePolling } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import { Empty, Loaded, shown } from './display.tsx'
 
 export interface Column<Row> {
@@ -85,24 +85,22 @@ interface Page<Row> {
   readonly next?: Cursor
 }
 
-interface ListProps<Row> extends TableProps<Row> {
-  readonly path: string
-  readonly query?: Query
-  /** For the queue of a session, which is read with POST. */
-  readonly body?: object
+interface ListProps<Input, Row> extends TableProps<NoInfer<Row>> {
+  readonly route: ApiRoute<Input, Page<Row>>
+  readonly query?: NoInfer<Input>
 }
 
 const limit = 25
 
 /** A list of the admin API, one page at a time. */
-export function PagedTable<Row>({ path, query, body, ...table }: ListProps<Row>): VNode {
-  const list = JSON.stringify([path, query, body, table.order])
+export function PagedTable<Input extends object, Row>({ route, query, ...table }: ListProps<Input, Row>): VNode {
+  const list = JSON.stringify([route.path, query, table.order])
   const [position, setPosition] = useState({ list, cursors: [] as readonly Cursor[] })
   const cursors = position.list === list ? position.cursors : []
   const cursor = cursors.at(-1)
-  const page = usePolling<Page<Row>>(`${list} ${cursor}`, () =>
-    body ? post(path, { ...body, limit, from: cursor }, query) : get(path, { ...query, ...table.order, limit, cursor }),
-  )
+  // The queue of a session is read with POST, and has positions instead of cursors.
+  const start = route.method === 'POST' ? { from: cursor } : { cursor }
+  const page = useAnswer(route, { ...query!, ...table.order, limit, ...start })
   const { next, total } = page.data ?? {}
   return (
     <>

@@ -1,39 +1,14 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { get } from '../api.ts'
+import type { RulePage, UserPage } from '../../api/access.ts'
+import { type AnswerOf, api } from '../../api/index.ts'
+import { call } from '../api.ts'
 import { Badge, Card, Code } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
 import { visible } from '../format.ts'
 
-interface User {
-  name: string
-  password: string | null
-  scram: boolean
-  tenant: string | null
-  groups: string[]
-  source: string
-}
-
-interface Place {
-  source?: string
-  line?: number
-}
-
-interface Decision {
-  action: string
-  allowed: boolean
-  why: string
-}
-
-interface TestResult {
-  allowed: boolean
-  decisions: Decision[]
-  receiving?: { delivered: string; why: string }
-  unusable: string[]
-}
-
-const userColumns: Column<User>[] = [
+const userColumns: Column<UserPage['items'][number]>[] = [
   { head: 'Name', cell: (row) => row.name },
   { head: 'Groups', cell: (row) => row.groups.join(', ') },
   { head: 'Tenant', cell: (row) => row.tenant ?? '' },
@@ -42,7 +17,9 @@ const userColumns: Column<User>[] = [
   { head: 'Source', cell: (row) => row.source },
 ]
 
-const ruleColumns: Column<Place & { effect: string; who: string; actions: string[]; topics: string[] }>[] = [
+type Rule = RulePage['items'][number]
+
+const ruleColumns: Column<Rule>[] = [
   { head: 'Effect', cell: (row) => <Badge state={row.effect} /> },
   { head: 'Who', cell: (row) => row.who },
   { head: 'Actions', cell: (row) => row.actions.join(', ') },
@@ -50,7 +27,7 @@ const ruleColumns: Column<Place & { effect: string; who: string; actions: string
   { head: 'Source', cell: placeOf },
 ]
 
-const decisionColumns: Column<Decision>[] = [
+const decisionColumns: Column<AnswerOf<typeof api.access.test>['decisions'][number]>[] = [
   { head: 'Action', cell: (row) => row.action },
   { head: 'Result', cell: (row) => <Badge state={row.allowed ? 'allowed' : 'denied'} /> },
   { head: 'Reason', cell: (row) => row.why },
@@ -71,7 +48,7 @@ export function Access(): VNode {
       </Card>
       <Card title="Rules">
         <PagedTable
-          path="/v1/permissions"
+          route={api.access.rules}
           columns={ruleColumns}
           empty={
             <>
@@ -85,7 +62,7 @@ export function Access(): VNode {
           <Field label="Name" name="search" />
         </Form>
         <PagedTable
-          path="/v1/users"
+          route={api.access.users}
           query={search}
           columns={userColumns}
           empty={
@@ -99,13 +76,19 @@ export function Access(): VNode {
   )
 }
 
-function placeOf({ source, line }: Place): string | undefined {
+function placeOf({ source, line }: Rule): string | undefined {
   return line === undefined ? source : `${source}:${line}`
 }
 
-async function testRules({ action, ...values }: Values): Promise<VNode> {
-  const query = { ...values, action: action === 'publish' ? 'pub' : 'sub' }
-  const { allowed, decisions, receiving, unusable } = await get<TestResult>('/v1/permissions/test', query)
+async function testRules({ action, topic = '', user, client, retain }: Values): Promise<VNode> {
+  const query = {
+    topic,
+    user,
+    client,
+    retain: retain !== undefined,
+    action: action === 'publish' ? 'pub' : 'sub',
+  } as const
+  const { allowed, decisions, receiving, unusable } = await call(api.access.test, query)
   return (
     <>
       <p class={`notice ${allowed ? 'good' : 'bad'}`}>

@@ -1,44 +1,33 @@
 import type { VNode } from 'preact'
-import type { Check } from '../../api/diagnostics.ts'
+import type { Check, RecentMessageRecord } from '../../api/diagnostics.ts'
+import { api } from '../../api/index.ts'
+import type { QueueItem } from '../../api/queue.ts'
+import type { SessionDetails, SessionSummary, SubscriptionOptions } from '../../api/sessions.ts'
 import { verdictOf } from '../../api/verdict.ts'
-import { get, post } from '../api.ts'
+import { call } from '../api.ts'
 import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, type Content, duration, number, payloadText, time, visible } from '../format.ts'
+import { bytes, duration, number, payloadText, time, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
-import { usePolling } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
-import { Disconnect, type Session } from './clients.tsx'
+import { Disconnect } from './clients.tsx'
 
-interface Details extends Session {
-  expirySeconds: number | null
-  connection?: { protocol: string; transport: string; keepAliveSeconds: number }
-  will?: { topic: string }
-  filters: { filter: string; qos: number; noLocal: boolean }[]
-  limits: { queueMessages: number; inflight: number }
-  disconnects: { at: string; address: string; reason: string }[]
-}
-
-interface RecentMessage {
-  state: string
-  text: string
-}
-
-const filterColumns: Column<Details['filters'][number]>[] = [
+const filterColumns: Column<SubscriptionOptions>[] = [
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
   { head: 'No local', cell: (row) => row.noLocal },
   { head: 'QoS', cell: (row) => row.qos, right: true },
 ]
 
-const disconnectColumns: Column<Details['disconnects'][number]>[] = [
+const disconnectColumns: Column<SessionDetails['disconnects'][number]>[] = [
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Address', cell: (row) => row.address },
   { head: 'Reason', cell: (row) => row.reason },
 ]
 
-const messageColumns: Column<Content & { state: string; topic?: string; qos: number; bytes?: number }>[] = [
+const messageColumns: Column<QueueItem>[] = [
   { head: 'State', cell: ({ state }) => <Badge state={state === 'queued' ? state : 'in flight'} /> },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
@@ -53,17 +42,17 @@ const checkColumns: Column<Check>[] = [
   { head: 'What to change', cell: (row) => row.change },
 ]
 
-const recentColumns: Column<RecentMessage>[] = [
+const recentColumns: Column<RecentMessageRecord>[] = [
   { head: 'Recent messages on this topic', cell: (row) => row.text },
   { head: 'State', cell: (row) => <Badge state={row.state} />, right: true },
 ]
 
 export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
-  const body = { id, tenant, user }
+  const name = { id, tenant, user }
   const payload = useScope('operate')
   return (
     <>
-      <Loaded from={usePolling(id, () => post<Details>('/v1/session/show', body))}>
+      <Loaded from={useAnswer(api.sessions.show, name)}>
         {(session) => (
           <>
             <Summary {...session} />
@@ -82,9 +71,8 @@ export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
             </div>
             <Card title="In-flight and queued messages">
               <PagedTable
-                path="/v1/session/queue/show"
-                body={body}
-                query={{ payload }}
+                route={api.sessionQueue.show}
+                query={{ ...name, payload }}
                 columns={messageColumns}
                 empty="No messages wait for this client."
               />
@@ -99,7 +87,7 @@ export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
   )
 }
 
-function Summary(session: Details): VNode {
+function Summary(session: SessionDetails): VNode {
   const { client, connection, expirySeconds, limits } = session
   const facts = {
     State: <Badge state={session.state} />,
@@ -128,13 +116,9 @@ function Summary(session: Details): VNode {
   )
 }
 
-function Why({ client, tenant }: Session): VNode {
-  const explain = async (values: Values): Promise<VNode> => {
-    const { checks, recent } = await get<{ checks: Check[]; recent: RecentMessage[] }>('/v1/why', {
-      client,
-      tenant,
-      ...values,
-    })
+function Why({ client, tenant }: SessionSummary): VNode {
+  const explain = async ({ topic = '', qos }: Values): Promise<VNode> => {
+    const { checks, recent } = await call(api.diagnostics.why, { client, tenant, topic, qos: Number(qos) })
     const { answer, text } = verdictOf(checks)
     return (
       <>

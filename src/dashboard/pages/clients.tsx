@@ -1,6 +1,8 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { post } from '../api.ts'
+import { api } from '../../api/index.ts'
+import type { SessionSummary } from '../../api/sessions.ts'
+import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, ClientLink } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
@@ -8,21 +10,7 @@ import { type Column, type Order, PagedTable } from '../components/table.tsx'
 import { time } from '../format.ts'
 import { linkTo } from '../router.ts'
 
-export interface Session {
-  client: string
-  node: string
-  state: 'online' | 'offline'
-  since: string
-  user?: string
-  tenant?: string
-  address?: string
-  subscriptions: number
-  queued: number
-  inflight: number
-  bytes: number
-}
-
-const columns: Column<Session>[] = [
+const columns: Column<SessionSummary>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} />, sort: 'client' },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Since', cell: (row) => time(row.since), sort: 'since' },
@@ -55,7 +43,7 @@ export function Clients(): VNode {
         <Select label="State" name="state" options={['', 'online', 'offline']} />
       </Form>
       <PagedTable
-        path="/v1/sessions"
+        route={api.sessions.list}
         query={{ ...search, client: patternOf(search.client), user: patternOf(search.user) }}
         columns={columns}
         rowKey={({ node, tenant, user, client }) => JSON.stringify([node, tenant, user, client])}
@@ -67,10 +55,10 @@ export function Clients(): VNode {
   )
 }
 
-export function Disconnect({ client, tenant, user, state }: Session): VNode | null {
+export function Disconnect({ client, tenant, user, state }: SessionSummary): VNode | null {
   if (state === 'offline') return null
   const run = async (): Promise<string> => {
-    await post('/v1/session/disconnect', { id: client, tenant, user })
+    await call(api.sessions.disconnect, { id: client, tenant, user })
     return `${client} was disconnected.`
   }
   return (

@@ -1,27 +1,15 @@
 import type { VNode } from 'preact'
-import { type OfNodes, post } from '../api.ts'
+import { api } from '../../api/index.ts'
+import type { LiveLink, LiveNode } from '../../api/live.ts'
+import type { ReplicaReport } from '../../api/replica.ts'
+import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { bytes, duration, many, sum } from '../format.ts'
-import { type Link, type LiveNode, useLive } from '../live.tsx'
-import { useGet } from '../polling.ts'
-
-interface Replica {
-  state: string
-  missingBytes: number
-  commits: number
-  lastFault?: string
-  standIns: string[]
-}
-
-interface DrainReport {
-  moved: number
-  remaining: number
-  waiting: { messages: number }[]
-  sources?: string[]
-}
+import { useLive } from '../live.tsx'
+import { useAnswer } from '../polling.ts'
 
 const nodeColumns: Column<LiveNode>[] = [
   { head: 'Node', cell: (row) => row.node },
@@ -41,7 +29,7 @@ const nodeColumns: Column<LiveNode>[] = [
   },
 ]
 
-const linkColumns: Column<Link & { from: string }>[] = [
+const linkColumns: Column<LiveLink & { from: string }>[] = [
   { head: 'Link', cell: (row) => `${row.from} → ${row.node}` },
   { head: 'Other node', cell: (row) => <Badge state={row.state} /> },
   { head: 'Connected', cell: (row) => row.up },
@@ -50,7 +38,7 @@ const linkColumns: Column<Link & { from: string }>[] = [
   { head: 'Lag, size', cell: (row) => bytes(row.queueBytes), right: true },
 ]
 
-const replicaColumns: Column<Replica & { node: string }>[] = [
+const replicaColumns: Column<ReplicaReport & { node: string }>[] = [
   { head: 'Node', cell: (row) => row.node },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Stands in for', cell: (row) => row.standIns.join(', ') },
@@ -83,7 +71,7 @@ export function Cluster(): VNode {
         )}
       </Loaded>
       <Card title="Replication">
-        <Loaded from={useGet<OfNodes<{ replica?: Replica }>>('/v1/replica')}>
+        <Loaded from={useAnswer(api.replica.status, {})}>
           {({ nodes }) => (
             <Table
               columns={replicaColumns}
@@ -108,7 +96,7 @@ function Drain({ node }: { node: string }): VNode {
       remaining,
       waiting,
       sources = [],
-    } = await post<DrainReport>('/v1/cluster/drain', { clientsPerSecond: Number(rate) }, { node })
+    } = await call(api.cluster.drain, { clientsPerSecond: Number(rate), node })
     const messages = sum(waiting, (queue) => queue.messages)
     if (remaining + messages + sources.length === 0) return `Node ${node} was drained: ${many(moved, 'session')} moved.`
     const rest = [many(remaining, 'session'), `${many(messages, 'message')} for other nodes`, ...sources]

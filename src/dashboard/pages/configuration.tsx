@@ -1,31 +1,14 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { post } from '../api.ts'
+import type { ConfigChange, Setting } from '../../api/configuration.ts'
+import { api } from '../../api/index.ts'
+import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { many } from '../format.ts'
-import { useGet } from '../polling.ts'
-
-interface Setting {
-  key: string
-  value: unknown
-  source: string
-}
-
-interface Change {
-  key: string
-  before?: unknown
-  after?: unknown
-}
-
-interface Reload {
-  changes: Change[]
-  restart: Change[]
-  disconnected: number
-  subscriptions: number
-}
+import { useAnswer } from '../polling.ts'
 
 const settingColumns: Column<Setting>[] = [
   { head: 'Key', cell: (row) => <Code text={row.key} /> },
@@ -33,7 +16,7 @@ const settingColumns: Column<Setting>[] = [
   { head: 'Source', cell: (row) => row.source },
 ]
 
-const changeColumns: Column<Change & { needsRestart?: true }>[] = [
+const changeColumns: Column<ConfigChange & { needsRestart?: true }>[] = [
   { head: 'Key', cell: (row) => <Code text={row.key} /> },
   { head: 'Before', cell: (row) => valueOf(row.before) },
   { head: 'After', cell: (row) => valueOf(row.after) },
@@ -63,7 +46,7 @@ export function Configuration(): VNode {
             onInput={(event) => setHidesDefaults(event.currentTarget.checked)}
           />
         </div>
-        <Loaded from={useGet<{ settings: Setting[] }>('/v1/config')}>
+        <Loaded from={useAnswer(api.config.show, {})}>
           {({ settings }) => (
             <Table columns={settingColumns} rows={settings.filter(matches)} empty="No key matches the search." />
           )}
@@ -78,7 +61,7 @@ function valueOf(value: unknown): VNode {
 }
 
 async function preview(): Promise<VNode> {
-  const { changes, restart, disconnected, subscriptions } = await post<Reload>('/v1/config/reload', { dryRun: true })
+  const { changes, restart, disconnected, subscriptions } = await call(api.config.reload, { dryRun: true })
   const rows = [...changes, ...restart.map((change) => ({ ...change, needsRestart: true }))]
   return (
     <>
@@ -93,7 +76,7 @@ async function preview(): Promise<VNode> {
 }
 
 async function reload(): Promise<string> {
-  const { changes, restart, disconnected } = await post<Reload>('/v1/config/reload')
+  const { changes, restart, disconnected } = await call(api.config.reload, {})
   const rest = restart.length > 0 ? ` A restart is needed for ${restart.map(({ key }) => key).join(', ')}.` : ''
   return `Reloaded: ${many(changes.length, 'setting')} changed, ${many(disconnected, 'client')} disconnected.${rest}`
 }

@@ -1,6 +1,10 @@
 import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
-import { get, type OfNodes, post } from '../api.ts'
+import type { SlowClient } from '../../api/diagnostics.ts'
+import { api, type InputOf } from '../../api/index.ts'
+import type { OfNodes } from '../../api/route.ts'
+import type { TraceStepRecord } from '../../api/traces.ts'
+import { call } from '../api.ts'
 import { Badge, Card, ClientLink, Code, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
@@ -9,26 +13,7 @@ import { bytes, duration, time } from '../format.ts'
 import { usePolling } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
-interface Step {
-  at: string
-  step: string
-  client: string
-  topic?: string
-  detail?: string
-  payload?: string
-}
-
-interface SlowClient {
-  client: string
-  tenant?: string
-  unacknowledgedSeconds: number
-  inFlight: number
-  window: number
-  queued: number
-  unsentBytes: number
-}
-
-const stepColumns: Column<Step>[] = [
+const stepColumns: Column<TraceStepRecord>[] = [
   { head: 'Time', cell: (row) => time(row.at) + row.at.slice(19, 23) },
   { head: 'Step', cell: (row) => <Badge state={row.step} /> },
   { head: 'Client', cell: (row) => row.client },
@@ -45,6 +30,8 @@ const slowColumns: Column<SlowClient>[] = [
   { head: 'Unsent', cell: (row) => bytes(row.unsentBytes), right: true },
 ]
 
+type Target = Pick<InputOf<typeof api.traces.start>, 'kind' | 'value'>
+
 const mostSteps = 200
 
 export function Diagnostics({ query }: PageProps): VNode {
@@ -53,7 +40,11 @@ export function Diagnostics({ query }: PageProps): VNode {
     <>
       <Trace client={query.client} />
       <Card title="Slow subscribers">
-        <PagedTable path="/v1/slow" columns={slowColumns} empty="All connected clients keep up with their messages." />
+        <PagedTable
+          route={api.diagnostics.slow}
+          columns={slowColumns}
+          empty="All connected clients keep up with their messages."
+        />
       </Card>
       <Card title="Events">
         <Form submit="Filter" run={setSearch}>
@@ -72,12 +63,9 @@ export function Diagnostics({ query }: PageProps): VNode {
 
 function Trace({ client }: { client: string | undefined }): VNode {
   const start = async ({ kind, value, payloads }: Values): Promise<VNode> => {
-    const started = await post<OfNodes<{ next: number }>>('/v1/trace', {
-      kind,
-      value,
-      payloads: payloads !== undefined,
-    })
-    return <Steps target={{ kind, value }} after={positionsOf(started)} />
+    const target = { kind, value } as Target
+    const started = await call(api.traces.start, { ...target, payloads: payloads !== undefined })
+    return <Steps target={target} after={positionsOf(started)} />
   }
   return (
     <Card title="Trace">
@@ -91,16 +79,13 @@ function Trace({ client }: { client: string | undefined }): VNode {
   )
 }
 
-function Steps({ target, after }: { target: Values; after: string }): VNode {
-  const trace = useRef({ after, steps: [] as Step[], isRunning: true, hasGaps: false })
+function Steps({ target, after }: { target: Target; after: string }): VNode {
+  const trace = useRef({ after, steps: [] as TraceStepRecord[], isRunning: true, hasGaps: false })
   const [isStopped, setStopped] = useState(false)
   const polled = usePolling(String(isStopped), async () => {
     const { after, steps, isRunning, hasGaps } = trace.current
     if (isStopped || !isRunning) return { ...trace.current, isRunning: false }
-    const { nodes } = await get<OfNodes<{ steps: Step[]; next: number; running: boolean; missed: boolean }>>(
-      '/v1/trace',
-      { ...target, after },
-    )
+    const { nodes } = await call(api.traces.read, { ...target, after })
     const added = nodes.flatMap((node) => node.steps).sort((a, b) => a.at.localeCompare(b.at))
     trace.current = {
       after: positionsOf({ nodes }),

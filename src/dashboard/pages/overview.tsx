@@ -1,11 +1,13 @@
 import type { VNode } from 'preact'
 import { alarmsOf } from '../../api/alarm-kinds.ts'
+import type { LiveEvent, LiveNode } from '../../api/live.ts'
+import type { NodeAccount } from '../../api/status.ts'
 import { AlarmList } from '../components/alarms.tsx'
 import { Chart } from '../components/chart.tsx'
 import { Card, Facts, Loaded } from '../components/display.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { number, sum } from '../format.ts'
-import { type LiveNode, type Sample, useLive } from '../live.tsx'
+import { useLive } from '../live.tsx'
 import { linkTo } from '../router.ts'
 
 type Figure = (node: LiveNode) => number
@@ -28,7 +30,7 @@ export function Overview(): VNode {
   )
 }
 
-function Alarms({ sample }: { sample: Sample }): VNode {
+function Alarms({ sample }: { sample: LiveEvent }): VNode {
   const { nodes } = sample
   const alarms = alarmsOf(sample)
   if (alarms.length > 0) return <AlarmList alarms={alarms} showsNodes={nodes.some(({ links }) => links.length > 0)} />
@@ -57,7 +59,7 @@ function Totals({ nodes }: Nodes): VNode {
   return <Facts large of={totals} />
 }
 
-function Charts({ samples }: { samples: readonly Sample[] }): VNode {
+function Charts({ samples }: { samples: readonly LiveEvent[] }): VNode {
   const seconds = samples.map(({ at }) => Date.parse(at) / 1000)
   const total = (figure: Figure): number[] => samples.map(({ nodes }) => sum(nodes, figure))
   const worst = (figure: Figure): number[] => samples.map(({ nodes }) => Math.max(0, ...nodes.map(figure)))
@@ -93,7 +95,7 @@ function Accounting({ nodes }: Nodes): VNode {
   const reasons = new Set(nodes.flatMap(({ messages }) => Object.keys(messages.dropped)))
   const dropped = [...reasons].map((reason): Outcome => [
     `Dropped: ${reason}`,
-    sum(nodes, ({ messages }) => messages.dropped[reason] ?? 0),
+    sum(nodes, ({ messages }) => messages.dropped[reason as keyof NodeAccount['dropped']] ?? 0),
   ])
   return (
     <div class="columns">

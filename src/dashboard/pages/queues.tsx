@@ -1,42 +1,17 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { get, post, request, withQuery } from '../api.ts'
+import type { DeadLetterItem } from '../../api/dead-letters.ts'
+import { api, type InputOf } from '../../api/index.ts'
+import type { SourceSummary } from '../../api/sources.ts'
+import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, Code } from '../components/display.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { bytes, type Content, payloadText, time, visible } from '../format.ts'
+import { bytes, payloadText, time, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { linkTo } from '../router.ts'
 
-/** A queue or a stream. */
-export interface Source {
-  name: string
-  node: string
-  state: string
-  filter?: string
-  messages: number
-  bytes: number
-  received: number
-  consumers: number
-  inFlight: number
-  acknowledged: number
-  redelivered: number
-}
-
-interface Letter extends Content {
-  id: number
-  node: string
-  at?: string
-  reason?: string
-  client?: string
-  isOfSource?: boolean
-  tenant?: string
-  topic?: string
-  qos?: number
-  properties?: object
-}
-
-const sourceColumns = (kind: string): Column<Source>[] => [
+const sourceColumns = (kind: string): Column<SourceSummary>[] => [
   { head: 'Name', cell: ({ name }) => <a href={linkTo(kind, { name })}>{visible(name)}</a> },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
@@ -47,7 +22,7 @@ const sourceColumns = (kind: string): Column<Source>[] => [
   { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
 ]
 
-const letterColumns: Column<Letter>[] = [
+const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
   { head: 'Reason', cell: (row) => row.reason ?? 'damaged' },
   { head: 'Recipient', cell: (row) => row.client },
@@ -66,7 +41,7 @@ const letterColumns: Column<Letter>[] = [
         <Action
           label="Remove"
           question="Remove the dead letter? This cannot be undone."
-          run={() => request('DELETE', pathOf(row)).then(() => 'The dead letter was removed.')}
+          run={() => call(api.deadLetters.delete, idOf(row)).then(() => 'The dead letter was removed.')}
         />
       </>
     ),
@@ -78,7 +53,7 @@ export function Queues(): VNode {
     <>
       <Card title="Queues">
         <PagedTable
-          path="/v1/queues"
+          route={api.queues.list}
           columns={sourceColumns('queue')}
           empty={
             <>
@@ -89,7 +64,7 @@ export function Queues(): VNode {
       </Card>
       <Card title="Streams">
         <PagedTable
-          path="/v1/streams"
+          route={api.streams.list}
           columns={sourceColumns('stream')}
           empty={
             <>
@@ -100,9 +75,9 @@ export function Queues(): VNode {
       </Card>
       <Card title="Dead letters">
         <PagedTable
-          path="/v1/dead-letters"
+          route={api.deadLetters.list}
           columns={letterColumns}
-          rowKey={pathOf}
+          rowKey={({ id, node }) => `${id} ${node}`}
           empty={
             <>
               No dead letters. Undelivered messages are kept here if <code>deadLetters</code> is configured.
@@ -114,11 +89,11 @@ export function Queues(): VNode {
   )
 }
 
-function Payload(letter: Letter): VNode {
+function Payload(letter: DeadLetterItem): VNode {
   const [text, setText] = useState<string>()
   const isAllowed = useScope('operate')
   const load = (): void =>
-    void get<Letter>(pathOf(letter))
+    void call(api.deadLetters.show, idOf(letter))
       .then(payloadText, ({ message }: Error) => `(${message})`)
       .then(setText)
   return text === undefined ? (
@@ -130,12 +105,14 @@ function Payload(letter: Letter): VNode {
   )
 }
 
-function pathOf({ id, node }: Letter): string {
-  return withQuery(`/v1/dead-letters/${id}`, { node })
+function idOf({ id, node }: DeadLetterItem): InputOf<typeof api.deadLetters.show> {
+  return { id, node }
 }
 
+type ReplayedMessage = Omit<InputOf<typeof api.queues.add>, 'name'>
+
 /** The letter is removed last, so that a failure does not lose the message. */
-async function replay(letter: Letter): Promise<string> {
+async function replay(letter: DeadLetterItem): Promise<string> {
   const {
     client = '',
     tenant,
@@ -145,25 +122,24 @@ async function replay(letter: Letter): Promise<string> {
     payload,
     encoding,
     properties,
-  } = await get<Letter>(pathOf(letter))
-  const message = { topic, qos, payload, encoding, properties }
+  } = await call(api.deadLetters.show, idOf(letter))
+  const message = { topic, qos, payload, encoding, properties } as ReplayedMessage
   await (isOfSource ? addToSource(client, message) : addToSession(client, tenant, message))
-  await request('DELETE', pathOf(letter))
+  await call(api.deadLetters.delete, idOf(letter))
   return `The message was sent to ${client}.`
 }
 
 /** @param address `$queue/NAME` or `$share/GROUP/$stream/NAME` */
-async function addToSource(address: string, message: object): Promise<void> {
+async function addToSource(address: string, message: ReplayedMessage): Promise<void> {
   const [kind, name = ''] = address
     .replace(/^\$share\/[^/]+\//, '')
     .slice(1)
     .split('/')
-  await post(`/v1/${kind}s/${encodeURIComponent(name)}/messages`, message)
+  await call(kind === 'queue' ? api.queues.add : api.streams.add, { ...message, name })
 }
 
-async function addToSession(id: string, tenant: string | undefined, message: object): Promise<void> {
-  type Answer = { refused: { reason: string }[]; stopped?: { reason: string } }
-  const { refused, stopped } = await post<Answer>('/v1/session/queue/add', { id, tenant, messages: [message] })
+async function addToSession(id: string, tenant: string | undefined, message: ReplayedMessage): Promise<void> {
+  const { refused, stopped } = await call(api.sessionQueue.add, { id, tenant, messages: [message] })
   const problem = refused[0] ?? stopped
   if (problem) throw new Error(`The message was not sent: ${problem.reason}`)
 }

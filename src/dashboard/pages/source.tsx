@@ -1,30 +1,25 @@
 import type { VNode } from 'preact'
-import { post } from '../api.ts'
+import { api } from '../../api/index.ts'
+import type { SourceKind } from '../../api/source-settings.ts'
+import type { GroupSummary, SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
+import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, type Content, many, payloadText, time } from '../format.ts'
+import { bytes, many, payloadText, time } from '../format.ts'
 import { useScope } from '../login.tsx'
-import { useGet } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
-import type { Source } from './queues.tsx'
 
-interface Consumer {
-  client: string
-  node: string
-  group?: string
-  inFlight: number
-}
-
-const consumerColumns: Column<Consumer>[] = [
+const consumerColumns: Column<SourceDetails['clients'][number]>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
   { head: 'Group', cell: (row) => row.group },
   { head: 'Node', cell: (row) => row.node },
   { head: 'In flight', cell: (row) => row.inFlight, right: true },
 ]
 
-const messageColumns: Column<Content & { offset: number; at: string; topic: string; bytes: number }>[] = [
+const messageColumns: Column<SourceItem>[] = [
   { head: 'Offset', cell: (row) => String(row.offset) },
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
@@ -35,18 +30,18 @@ const messageColumns: Column<Content & { offset: number; at: string; topic: stri
 const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
 
 /** One queue or stream. */
-export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: 'queue' | 'stream' }): VNode {
-  const path = `/v1/${kind}s/${encodeURIComponent(name)}`
+export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: SourceKind }): VNode {
+  const routes = api[`${kind}s`]
   const address = `$${kind}/${name}`
   const payload = useScope('operate')
   return (
-    <Loaded from={useGet<Source & { clients: Consumer[] }>(path)}>
+    <Loaded from={useAnswer(routes.show, { name })}>
       {(source) => (
         <>
-          <Card title={address} actions={kind === 'stream' && <Replay path={path} />}>
+          <Card title={address} actions={kind === 'stream' && <Replay name={name} />}>
             <Summary {...source} />
           </Card>
-          {kind === 'stream' && <Groups path={path} address={address} />}
+          {kind === 'stream' && <Groups name={name} address={address} />}
           <Card title="Consumers">
             <Table
               columns={consumerColumns}
@@ -60,8 +55,8 @@ export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: '
           </Card>
           <Card title="Messages">
             <PagedTable
-              path={`${path}/messages`}
-              query={{ payload }}
+              route={routes.peek}
+              query={{ name, payload }}
               columns={messageColumns}
               empty={
                 <>
@@ -76,7 +71,7 @@ export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: '
   )
 }
 
-function Summary(source: Source): VNode {
+function Summary(source: SourceSummary): VNode {
   const facts = {
     State: <Badge state={source.state} />,
     Node: source.node,
@@ -90,11 +85,11 @@ function Summary(source: Source): VNode {
   return <Facts of={facts} />
 }
 
-function Replay({ path }: { path: string }): VNode {
-  const run = async (values: Values): Promise<string> => {
-    const { messages, problem } = await post<{ messages: number; problem?: string }>(`${path}/replay`, values)
+function Replay({ name }: { name: string }): VNode {
+  const run = async ({ client = '', since = '' }: Values): Promise<string> => {
+    const { messages, problem } = await call(api.streams.replay, { name, client, since })
     if (problem !== undefined) throw new Error(`The replay ended after ${many(messages, 'message')}: ${problem}`)
-    return `Replayed ${many(messages, 'message')} to ${values.client}.`
+    return `Replayed ${many(messages, 'message')} to ${client}.`
   }
   return (
     <Action
@@ -108,12 +103,12 @@ function Replay({ path }: { path: string }): VNode {
   )
 }
 
-function Groups({ path, address }: { path: string; address: string }): VNode {
-  const reset = async (group: string, { to }: Values): Promise<string> => {
-    const { offset } = await post<{ offset: number }>(`${path}/groups/reset`, { group, to })
+function Groups({ name, address }: { name: string; address: string }): VNode {
+  const reset = async (group: string, { to = '' }: Values): Promise<string> => {
+    const { offset } = await call(api.streams.resetGroup, { name, group, to })
     return `${group} continues at offset ${offset}.`
   }
-  const columns: Column<{ group: string; offset: number; lag: number; consumers: number }>[] = [
+  const columns: Column<GroupSummary>[] = [
     { head: 'Group', cell: (row) => row.group },
     { head: 'Members', cell: (row) => row.consumers, right: true },
     { head: 'Offset', cell: (row) => String(row.offset), right: true },
@@ -135,7 +130,8 @@ function Groups({ path, address }: { path: string; address: string }): VNode {
   return (
     <Card title="Consumer groups">
       <PagedTable
-        path={`${path}/groups`}
+        route={api.streams.groups}
+        query={{ name }}
         columns={columns}
         rowKey={(row) => row.group}
         empty={

@@ -1,29 +1,14 @@
 import type { VNode } from 'preact'
+import { api } from '../../api/index.ts'
+import type { Recipient } from '../../api/subscriptions.ts'
 import { Badge, Card, ClientLink, Code, Empty, Facts, Loaded } from '../components/display.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { bytes, type Content, duration, payloadText, visible } from '../format.ts'
+import { bytes, duration, payloadText, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
-import { useGet } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
-interface Subscriber {
-  client: string
-  tenant?: string
-  node: string
-  state: string
-  qos: number
-  filters: string[]
-  allowed: boolean
-}
-
-interface Retained extends Content {
-  qos: number
-  bytes: number
-  ageSeconds: number
-  client?: string
-}
-
-const columns: Column<Subscriber>[] = [
+const columns: Column<Recipient>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Filters', cell: (row) => <Code text={row.filters.join(', ')} /> },
@@ -43,7 +28,7 @@ export function Topic({ query: { name = '' } }: PageProps): VNode {
       </Card>
       <Card title="Subscribers">
         <PagedTable
-          path="/v1/subscriptions/match"
+          route={api.subscriptions.match}
           query={{ topic, tenant }}
           columns={columns}
           empty="No subscription matches this topic."
@@ -56,7 +41,7 @@ export function Topic({ query: { name = '' } }: PageProps): VNode {
 function RetainedMessage({ topic, tenant }: { topic: string; tenant?: string }): VNode {
   const payload = useScope('operate')
   return (
-    <Loaded from={useGet<{ items: Retained[] }>('/v1/retained', { filter: topic, tenant, payload })}>
+    <Loaded from={useAnswer(api.retained.list, { filter: topic, tenant, payload })}>
       {({ items: [message] }) =>
         message === undefined ? (
           <Empty>None. Publish with the retain flag to set one.</Empty>

@@ -1,29 +1,21 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { request, withQuery } from '../api.ts'
+import { api } from '../../api/index.ts'
+import type { TopicItem } from '../../api/topics.ts'
+import { call } from '../api.ts'
 import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, type Content, payloadText, visible } from '../format.ts'
+import { bytes, payloadText, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { usePolling } from '../polling.ts'
 import { linkTo } from '../router.ts'
-
-interface Level {
-  level: string
-  topic: string
-  hasChildren: boolean
-  rate: number
-  messages: number
-  subscribers: number
-  retained?: Content & { bytes: number }
-}
 
 /** A topic, or without one the buttons that page through the children of `parent`. */
 interface Row {
   depth: number
   parent: Parent
-  item?: Level
+  item?: TopicItem
   next?: string
 }
 
@@ -135,9 +127,7 @@ function Branch({
 
 async function treeBelow(parent: Parent, depth: number, expanded: Expanded, payload: boolean): Promise<Tree> {
   const cursor = expanded.get(parent)?.at(-1)
-  // An empty parent is a level too: the first one of "/a".
-  const path = withQuery('/v1/topics', { parent, cursor, payload, limit: 50 }) + (parent === '' ? '&parent=' : '')
-  const { items, next, ...tree } = await request<Omit<Tree, 'rows'> & { items: Level[]; next?: string }>('GET', path)
+  const { items, next, ...tree } = await call(api.topics.list, { parent, cursor, payload, limit: 50 })
   const rows: Row[] = []
   for (const item of items) {
     rows.push({ depth, parent, item })
