@@ -3,7 +3,7 @@ import { logComponents, logLevels } from './log-level.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 
-export const settingSchema = z.object({
+const settingSchema = z.object({
   key: z.string().describe('Its key in the configuration file; entries of lists have numbers.'),
   value: z.unknown(),
   source: z.string().describe('`default`, a line of a file, a variable or a flag.'),
@@ -11,7 +11,7 @@ export const settingSchema = z.object({
 /** A setting, and where its value comes from. */
 export type Setting = Readonly<z.output<typeof settingSchema>>
 
-export const changeSchema = z.object({
+const changeSchema = z.object({
   key: z.string(),
   before: z.unknown().optional(),
   after: z.unknown().optional(),
@@ -19,7 +19,7 @@ export const changeSchema = z.object({
 /** A setting that differs between two configurations. */
 export type ConfigChange = Readonly<z.output<typeof changeSchema>>
 
-export const reloadSchema = z.object({
+const reloadSchema = z.object({
   changes: z.array(changeSchema).describe('Settings that the reload changes.'),
   restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
   disconnected: z.int().describe('Connected clients that must log in again.'),

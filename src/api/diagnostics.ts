@@ -6,7 +6,7 @@ import { contractOf, type Infer } from './route.ts'
 import { clientAccount, clientOrders, nodeAccount, nodeOverview, topicAccount } from './status.ts'
 import { checkNames } from './verdict.ts'
 
-export const slowClient = z.object({
+const slowClient = z.object({
   client: z.string(),
   tenant: z.string().optional(),
   remote: z.string(),
@@ -27,7 +27,7 @@ const rate = {
   out: z.number().describe('Copies per second.'),
 }
 
-export const busiestParts = z.object({
+const busiestParts = z.object({
   seconds: z.number().describe('The time that the rates refer to: since the previous request.'),
   clients: z.array(z.object({ client: z.string(), tenant: z.string().optional(), ...rate })),
   topics: z.array(z.object({ filter: z.string(), ...rate })),

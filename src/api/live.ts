@@ -12,7 +12,7 @@ const link = z.object({
   queueBytes: z.int(),
 })
 
-export const liveSample = nodeOverview.extend({
+const liveSample = nodeOverview.extend({
   rates: nodeOverview.shape.rates.describe('Per second, since the previous sample.'),
   state: z.string(),
   connections: z.int(),

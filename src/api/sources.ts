@@ -19,7 +19,7 @@ const deliveryFields = {
   redelivered: z.int().describe('Since the start of the node.'),
 }
 
-export const sourceSummary = z.object({
+const sourceSummary = z.object({
   name: z.string(),
   node: z.string(),
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
@@ -31,7 +31,7 @@ export const sourceSummary = z.object({
   ...deliveryFields,
 })
 
-export const sourceDetails = sourceSummary.extend({
+const sourceDetails = sourceSummary.extend({
   createdAt: z.iso.datetime(),
   storedBytes: z.int().describe('After compression.'),
   firstOffset: z.int().optional().describe('Of a stream.'),
@@ -49,7 +49,7 @@ export const sourceDetails = sourceSummary.extend({
     .describe(`The first ${maxConsumers} consumers.`),
 })
 
-export const groupSummary = z.object({
+const groupSummary = z.object({
   group: z.string(),
   offset: z.int().describe('Of the oldest message that is not acknowledged.'),
   lag: z.int().describe('Messages from the offset on. In a compacted stream there can be fewer.'),
@@ -86,7 +86,7 @@ export const peekPage = pageSchema(item)
 export type SourceItem = z.output<typeof item>
 
 const parameters = z.object({ name: z.string().refine(isSourceName, `must be ${sourceNameRule}`) })
-export const removed = z.object({ messages: z.int().describe('Messages that were deleted.') })
+const removed = z.object({ messages: z.int().describe('Messages that were deleted.') })
 
 export type Removed = z.output<typeof removed>
 

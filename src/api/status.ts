@@ -60,7 +60,7 @@ const names = z.object({
 export type AlarmNames = z.infer<typeof names>
 
 /** Nodes of older releases send only `alarm` and `text`. */
-export const alarm = z.object({
+const alarm = z.object({
   alarm: z.enum(kindNames),
   text: z.string().describe('What has happened, with names.'),
   severity: z.enum(['warning', 'critical']).optional(),

@@ -5,7 +5,7 @@ import { contractOf } from './route.ts'
 
 export const previewBytes = 256
 
-export const topicQuery = z.object({
+const topicQuery = z.object({
   parent: z.string().optional().describe('The topic whose next level is listed. Default: the first level.'),
   limit: pageLimit.describe('Most items in the answer.'),
   cursor: z
@@ -34,7 +34,7 @@ const item = z.object({
 })
 export type TopicItem = z.infer<typeof item>
 
-export const topicPage = z.object({
+const topicPage = z.object({
   items: z.array(item),
   next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
   incomplete: z.boolean().describe('Some topics count only in their parents, as they are too many or too long.'),
