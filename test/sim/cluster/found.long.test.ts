@@ -10,22 +10,9 @@ const everything: Partial<LoadProfile> = {
   ...{ move: 10, leave: 4, race: 3, wills: 30, crash: 4, part: 3, oneWay: 2, breaks: 3, pause: 2 },
 }
 
-/** Seeds that revealed a bug in the broker, or an error in the checker or the simulated clients. */
+/** Seeds that revealed a bug in the broker, the checker or the simulated clients, and that have no scripted scenario. */
 const found: readonly (readonly [seed: number, profile: Partial<LoadProfile>, what: string])[] = [
-  [295, moves, 'a new session was created because the old node had just handed the existing one over to a third node'],
-  [301, moves, 'a new session was created because the old node had just handed the existing one over to a third node'],
-  [511, moves, 'a new session was created because the old node had just handed the existing one over to a third node'],
-  [
-    566,
-    moves,
-    'a message that the client had acknowledged on the old node reached the new node late and was delivered again',
-  ],
   [1070, moves, 'a third node knew that a session had left its node, but not where it was, and created a new one'],
-  [
-    479,
-    movesAndCrashes,
-    'a node with a wrong clock reused its message numbers after each restart, and a message was lost',
-  ],
   [558, movesAndCrashes, 'checker error: state that a node had restored at its start was reported as a leak'],
   [
     399,
@@ -48,23 +35,12 @@ const found: readonly (readonly [seed: number, profile: Partial<LoadProfile>, wh
     movesAndPartitions,
     'checker error: a session expired during its handover, and an abandoned CONNECT created another one',
   ],
-  [
-    1024,
-    movesAndPartitions,
-    'a client that waited for the handover of its session was disconnected by the connect timeout without a reason code',
-  ],
-  [
-    1874,
-    movesAndPartitions,
-    'a message that the client had acknowledged on the old node came again from a node that had been partitioned from the new one',
-  ],
   [371, everything, 'a session was handed over to a node that already knew a newer one: both nodes remained its owner'],
   [
     249,
     movesAndCrashes,
     'a restarted node accepted clients before it had contact with a node that it remembered, and created a new session',
   ],
-  [42, everything, 'the reply that a shared group had no member was lost with its link, and so was the message'],
   [
     1026,
     everything,
@@ -78,19 +54,9 @@ const found: readonly (readonly [seed: number, profile: Partial<LoadProfile>, wh
   ],
   [285, { crash: 25, publish: 70 }, 'checker error: streams that another node had ended were reported as a leak'],
   [
-    2146,
-    { move: 15, crash: 4 },
-    'a message that a session had received directly was delivered again by its first node',
-  ],
-  [
     3113,
     { move: 12, crash: 5, breaks: 2, expires: 25, classes: true },
     'after a crash, a packet id that the client still used was assigned to another message',
-  ],
-  [
-    5508,
-    { move: 12, leave: 4, drain: 3, expires: 10 },
-    'a node that had left the cluster restored data of it that the other nodes had already deleted',
   ],
   [
     9614,
@@ -116,36 +82,6 @@ const found: readonly (readonly [seed: number, profile: Partial<LoadProfile>, wh
     1046,
     bursts[2]!,
     'a node that had handed over a session without knowing it continued with an epoch that another node also used',
-  ],
-  [
-    4743,
-    bursts[3]!,
-    'a restarted node handed over a session before it had contact with all nodes, and late messages for it were lost',
-  ],
-  [
-    2850,
-    bursts[2]!,
-    'a session moved twice while the node of a publisher was down: the record of its received messages was lost, and they were delivered again',
-  ],
-  [
-    3827,
-    bursts[3]!,
-    'a session moved twice while the node of a publisher was down: messages from before the first move were delivered again',
-  ],
-  [
-    4867,
-    bursts[3]!,
-    'a session moved twice while the node of a publisher was down: messages from before the first move were delivered again',
-  ],
-  [
-    2527,
-    bursts[3]!,
-    'a message for a member of a shared group was discarded because the member had moved to a node that was not known yet',
-  ],
-  [
-    3817,
-    bursts[1]!,
-    'a message for a member of a shared group was discarded because the member had moved to a node that was not known yet',
   ],
   [
     3381,

@@ -57,7 +57,7 @@ export function runSeed(seed: number, print?: (line: string) => void, only?: Par
   const random = new SimulationRandom(seed).fork(9)
   const shape = only ?? new SimulationRandom(seed).fork(31).pick(shapes)
   const nodes = random.pick([2, 3, 3, 3, 4, 5])
-  // Unused: it keeps the later draws of each seed, on which found.long.test.ts and mutants.test.ts depend.
+  // Unused: it keeps the later draws of each seed, on which found.long.test.ts depends.
   random.below(5)
   const simulation = new ClusterSimulation({
     seed,
