@@ -15,7 +15,7 @@ export function route<Path extends z.ZodObject, Query extends z.ZodObject, Body 
     handle: NoInfer<Handler<Schemas<Path, Query, Body>>>
   },
 ): Route {
-  return options as Route
+  return options
 }
 
 export function listRoute<Query extends z.ZodRawShape>(
