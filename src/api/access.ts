@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -7,7 +8,7 @@ export const userSources = ['users', 'mosquitto'] as const
 
 const texts = z.array(z.string())
 const effect = z.enum(['allow', 'deny'])
-const place = { source: z.string().optional(), line: z.int().optional(), column: z.int().optional() }
+const place = { source: z.string().optional(), line: int.optional(), column: int.optional() }
 const page = pageQuery.extend({
   cursor: z.coerce.number().int().min(0).default(0).describe('`next` of the previous page.'),
 })
@@ -27,7 +28,7 @@ export type UserPage = z.input<typeof userPage>
 
 const rulePage = pageSchema(
   z.object({
-    number: z.int().nullable().describe('Null for a line of an acl_file.'),
+    number: int.nullable().describe('Null for a line of an acl_file.'),
     ...{ effect, who: z.string(), actions: texts, topics: texts, ...place },
   }),
 )
@@ -50,7 +51,7 @@ export const ruleVerdict = z.object({
   unusable: texts.describe('Rules that have no effect for this client.'),
 })
 
-export const accessContract = contractOf(paths.access, {
+export const accessContract = contractOf(paths.access, () => ({
   users: {
     scope: 'admin',
     summary: 'Users of the users file and of a password_file, without their hashes',
@@ -69,4 +70,4 @@ export const accessContract = contractOf(paths.access, {
     query: ruleQuestion,
     answer: ruleVerdict,
   },
-})
+}))

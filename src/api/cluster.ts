@@ -1,40 +1,41 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type DeepReadonly, type Infer } from './route.ts'
 
-const queue = z.object({ node: z.string(), messages: z.int() }).describe('Messages queued for another node.')
+const queue = z.object({ node: z.string(), messages: int }).describe('Messages queued for another node.')
 const sources = z.array(z.string()).optional().describe('Queues and streams that stay on the node.')
 const nodeStatus = z.object({
   node: z.string(),
   address: z.string(),
   state: z.enum(['self', 'alive', 'suspect', 'dead', 'left', 'evicted']),
   incarnation: z.number(),
-  version: z.int().describe('Version of the link; 0 without a link.'),
-  queueMessages: z.int().describe('Messages that wait here for the node.'),
-  queueBytes: z.int(),
+  version: int.describe('Version of the link; 0 without a link.'),
+  queueMessages: int.describe('Messages that wait here for the node.'),
+  queueBytes: int,
   handoff: z.boolean().describe('They are stored on disk.'),
   draining: z.boolean(),
-  droppedQos0: z.int(),
-  refused: z.int(),
+  droppedQos0: int,
+  refused: int,
 })
-const volume = z.object({ sessions: z.int(), messages: z.int() })
+const volume = z.object({ sessions: int, messages: int })
 
 const status = z.object({
   clusterId: z.string().optional(),
   state: z.enum(['serving', 'draining', 'left', 'evicted']),
-  clients: z.int(),
-  sessions: z.int(),
-  evicted: z.int().describe('Messages that were dropped with removed nodes.'),
-  unserved: z.int().describe('Dropped messages for shared subscriptions without a member.'),
-  lost: z.record(z.string(), z.int()),
+  clients: int,
+  sessions: int,
+  evicted: int.describe('Messages that were dropped with removed nodes.'),
+  unserved: int.describe('Dropped messages for shared subscriptions without a member.'),
+  lost: z.record(z.string(), int),
   merged: volume,
   nodes: z.array(nodeStatus).describe('This node first, the others by name.'),
 })
 const table = z.object({
   node: z.string(),
-  incarnation: z.int(),
-  version: z.int(),
-  entries: z.int(),
+  incarnation: int,
+  version: int,
+  entries: int,
   hash: z.string(),
 })
 
@@ -51,16 +52,16 @@ const verified = z.object({
 })
 
 const leftBehind = volume.extend({ waiting: z.array(queue) }).describe('What is stored only on the node.')
-const evicted = z.object({ messages: z.int(), bytes: z.int() })
+const evicted = z.object({ messages: int, bytes: int })
 
 const drained = z.object({
-  moved: z.int().describe('Sessions that were moved.'),
-  remaining: z.int().describe('Sessions that could not be moved: the node has not left the cluster.'),
+  moved: int.describe('Sessions that were moved.'),
+  remaining: int.describe('Sessions that could not be moved: the node has not left the cluster.'),
   waiting: z.array(queue),
   sources: sources.describe('Queues and streams on the node: it has not left the cluster.'),
 })
 
-export const clusterContract = contractOf(paths.cluster, {
+export const clusterContract = contractOf(paths.cluster, () => ({
   status: {
     summary: 'The nodes of the cluster, and the messages queued for each',
     scope: 'read',
@@ -93,7 +94,7 @@ export const clusterContract = contractOf(paths.cluster, {
     body: z.strictObject({ node: z.string().min(1).max(255) }),
     answer: z.object({ node: z.string(), lost: evicted }),
   },
-})
+}))
 
 export type ClusterStatus = DeepReadonly<Infer<typeof status>>
 export type QueueVolume = Infer<typeof volume>

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { logComponents, logLevels } from './log-level.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -22,9 +23,9 @@ export type ConfigChange = Readonly<z.output<typeof changeSchema>>
 const reloadSchema = z.object({
   changes: z.array(changeSchema).describe('Settings that the reload changes.'),
   restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
-  disconnected: z.int().describe('Connected clients that must log in again.'),
+  disconnected: int.describe('Connected clients that must log in again.'),
   clients: z.array(z.string()).describe('The client ids of some of them.'),
-  subscriptions: z.int().describe('Subscriptions that are no longer allowed.'),
+  subscriptions: int.describe('Subscriptions that are no longer allowed.'),
 })
 /** What a reload of the configuration changes. */
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
@@ -41,7 +42,7 @@ const levels = z.object({
 
 const maxSeconds = 7 * 86_400
 
-export const configContract = contractOf(paths.config, {
+export const configContract = contractOf(paths.config, () => ({
   show: {
     summary: 'All settings in use, and where each comes from; secrets are hidden',
     scope: 'admin',
@@ -56,9 +57,9 @@ export const configContract = contractOf(paths.config, {
     }),
     answer: reloadSchema,
   },
-})
+}))
 
-export const logLevelContract = contractOf(paths.logLevel, {
+export const logLevelContract = contractOf(paths.logLevel, () => ({
   show: {
     summary: 'Log levels of the node and its components',
     scope: 'read',
@@ -72,10 +73,10 @@ export const logLevelContract = contractOf(paths.logLevel, {
     body: z.strictObject({
       level: z.enum([...logLevels, 'configured']).describe('`configured` returns to the level of the configuration.'),
       component: z.enum(['all', ...logComponents]).default('all'),
-      seconds: z.int().min(1).max(maxSeconds).optional().describe('Time after which the configured level returns.'),
+      seconds: int.min(1).max(maxSeconds).optional().describe('Time after which the configured level returns.'),
     }),
     answer: levels,
   },
-})
+}))
 
 export type LevelReport = Infer<typeof levels>['levels'][number]

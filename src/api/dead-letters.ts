@@ -1,11 +1,12 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { shownContent } from './messages.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
 const item = z.object({
-  id: z.int().describe('Number of the letter on its node.'),
+  id: int.describe('Number of the letter on its node.'),
   node: z.string(),
   at: z.string().optional().describe('When the message was lost. Absent, with all following fields: it is damaged.'),
   reason: z.string().optional(),
@@ -13,15 +14,15 @@ const item = z.object({
   isOfSource: z.boolean().optional().describe('`client` is a queue, or a consumer group of a stream.'),
   tenant: z.string().optional(),
   topic: z.string().optional(),
-  qos: z.int().optional(),
-  bytes: z.int().optional().describe('Size of the payload.'),
-  count: z.int().optional().describe('How often this delivery has failed.'),
+  qos: int.optional(),
+  bytes: int.optional().describe('Size of the payload.'),
+  count: int.optional().describe('How often this delivery has failed.'),
 })
 export type DeadLetterItem = z.output<typeof item>
 
 const named = z.object({ id: z.coerce.number().int().min(0) })
 
-export const deadLetterContract = contractOf(paths.deadLetters, {
+export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   list: listOf({
     summary: 'Messages that did not reach a client, the latest first',
     scope: 'read',
@@ -38,6 +39,6 @@ export const deadLetterContract = contractOf(paths.deadLetters, {
     summary: 'Removes a dead letter',
     scope: 'operate',
     parameters: named,
-    answer: z.object({ id: z.int() }),
+    answer: z.object({ id: int }),
   },
-})
+}))

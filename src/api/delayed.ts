@@ -1,21 +1,22 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
 const item = z.object({
-  id: z.int().describe('Number of the message on its node.'),
+  id: int.describe('Number of the message on its node.'),
   node: z.string(),
   dueAt: z.iso.datetime().describe('When it is published.'),
   topic: z.string().optional().describe('Absent: the message is damaged.'),
-  qos: z.int().optional(),
+  qos: int.optional(),
   retain: z.boolean().optional(),
-  bytes: z.int().optional().describe('Size of the payload.'),
+  bytes: int.optional().describe('Size of the payload.'),
 })
 
 export type DelayedItem = z.output<typeof item>
 
-export const delayedContract = contractOf(paths.delayed, {
+export const delayedContract = contractOf(paths.delayed, () => ({
   list: listOf({
     summary: 'Messages that are published later, the next one first',
     scope: 'read',
@@ -26,6 +27,6 @@ export const delayedContract = contractOf(paths.delayed, {
     summary: 'Cancels a delayed message. Name its node with `node`',
     scope: 'operate',
     parameters: z.object({ id: z.coerce.number().int().min(0) }),
-    answer: z.object({ id: z.int() }),
+    answer: z.object({ id: int }),
   },
-})
+}))

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { parseTopicName } from '../mqtt/topic.ts'
+import { int } from './fields.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -10,13 +11,11 @@ const slowClient = z.object({
   client: z.string(),
   tenant: z.string().optional(),
   remote: z.string(),
-  unacknowledgedSeconds: z.int().describe('Since the last acknowledgement, while messages wait for one.'),
-  inFlight: z.int().describe('Messages that were sent and not acknowledged.'),
-  window: z
-    .int()
-    .describe('Most messages in flight: the smaller of its receive maximum and `limits.inflightMessages`.'),
-  queued: z.int().describe('Messages that wait to be sent.'),
-  unsentBytes: z.int().describe('Data that its connection has not taken yet.'),
+  unacknowledgedSeconds: int.describe('Since the last acknowledgement, while messages wait for one.'),
+  inFlight: int.describe('Messages that were sent and not acknowledged.'),
+  window: int.describe('Most messages in flight: the smaller of its receive maximum and `limits.inflightMessages`.'),
+  queued: int.describe('Messages that wait to be sent.'),
+  unsentBytes: int.describe('Data that its connection has not taken yet.'),
 })
 export type SlowClient = z.infer<typeof slowClient>
 
@@ -68,7 +67,7 @@ export type RecentMessageRecord = z.infer<typeof recentMessage>
 
 const topLimit = z.coerce.number().int().min(1).max(100).default(10)
 
-export const diagnosticsContract = contractOf(paths.diagnostics, {
+export const diagnosticsContract = contractOf(paths.diagnostics, () => ({
   why: {
     summary: 'The checks that decide whether a client gets a message, on the node with its session',
     scope: 'read',
@@ -119,4 +118,4 @@ export const diagnosticsContract = contractOf(paths.diagnostics, {
     query: z.object({ limit: topLimit }),
     answer: busiestParts,
   },
-})
+}))

@@ -1,12 +1,12 @@
 import { z } from 'zod'
 import { eventTypes } from '../services/monitoring/events.ts'
-import { pageLimit } from './fields.ts'
+import { int, pageLimit } from './fields.ts'
 import { paths } from './paths.ts'
 import { positions } from './positions.ts'
 import { contractOf } from './route.ts'
 
 const event = z.object({
-  number: z.int(),
+  number: int,
   at: z.string().describe('Time in UTC.'),
   type: z.enum(eventTypes),
   client: z.string().describe('Empty: no client is known.'),
@@ -16,11 +16,11 @@ const event = z.object({
   packet: z.enum(['CONNECT', 'SUBSCRIBE', 'PUBLISH']).optional().describe('For `refused`: what the client has sent.'),
   topic: z.string().optional(),
   reason: z.string().optional(),
-  count: z.int().describe('Repetitions within a second are counted in one event.'),
+  count: int.describe('Repetitions within a second are counted in one event.'),
 })
 export type EventRecord = z.infer<typeof event>
 
-export const eventContract = contractOf(paths.events, {
+export const eventContract = contractOf(paths.events, () => ({
   list: {
     summary: 'Recent connections, refusals, takeovers, dropped messages and reached limits',
     scope: 'read',
@@ -33,8 +33,8 @@ export const eventContract = contractOf(paths.events, {
     }),
     answer: z.object({
       events: z.array(event).describe('Oldest first.'),
-      next: z.int().describe('Position for `after`.'),
+      next: int.describe('Position for `after`.'),
       missed: z.boolean().describe('Later events than `after` are no longer in memory.'),
     }),
   },
-})
+}))

@@ -29,3 +29,6 @@ export const pageLimit = z.coerce.number().int().min(1).max(1000).default(100)
 
 /** `payload` in a query; see `payloadScope` of a route. */
 export const payloadFlag = z.stringbool().default(false)
+
+/** Answers have more than a hundred such fields, and each instance of a schema takes several kilobytes. */
+export const int = z.int()

@@ -8,7 +8,7 @@ const ready = {
   answer: z.object({ ready: z.boolean(), state: z.string() }),
 } as const
 
-export const healthContract = contractOf(paths.health, {
+export const healthContract = contractOf(paths.health, () => ({
   ready,
   readyz: ready,
   live: {
@@ -16,13 +16,13 @@ export const healthContract = contractOf(paths.health, {
     scope: 'public',
     answer: z.object({ live: z.literal(true) }),
   },
-})
+}))
 
-export const openApiContract = contractOf(paths.openApi, {
+export const openApiContract = contractOf(paths.openApi, () => ({
   read: {
     summary: 'This document: OpenAPI 3.1',
     scope: 'public',
     unversioned: true,
     answer: z.looseObject({ openapi: z.string() }),
   },
-})
+}))

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type OfNodes } from './route.ts'
 import { nodeOverview } from './status.ts'
@@ -8,16 +9,16 @@ const link = z.object({
   state: z.string(),
   up: z.boolean(),
   messagesIn: z.number().describe('Messages per second that were published on that node and forwarded to this one.'),
-  queueMessages: z.int().describe('Messages that wait here for that node.'),
-  queueBytes: z.int(),
+  queueMessages: int.describe('Messages that wait here for that node.'),
+  queueBytes: int,
 })
 
 const liveSample = nodeOverview.extend({
   rates: nodeOverview.shape.rates.describe('Per second, since the previous sample.'),
   state: z.string(),
-  connections: z.int(),
-  queuedBytes: z.int(),
-  residentBytes: z.int(),
+  connections: int,
+  queuedBytes: int,
+  residentBytes: int,
   commits: z
     .object({ perSecond: z.number(), meanMs: z.number(), p99Ms: z.number().describe('Upper bound of its bucket.') })
     .optional()
@@ -27,7 +28,7 @@ const liveSample = nodeOverview.extend({
 })
 export type LiveSample = z.infer<typeof liveSample>
 
-export const liveContract = contractOf(paths.live, {
+export const liveContract = contractOf(paths.live, () => ({
   feed: {
     summary: 'Server-sent events, one per second: as /v1/live/sample, with `at`, and `messagesOut` for each link',
     scope: 'read',
@@ -41,7 +42,7 @@ export const liveContract = contractOf(paths.live, {
     nodes: 'all',
     answer: liveSample,
   },
-})
+}))
 
 export type LiveLink = z.output<typeof link> & { readonly messagesOut: number }
 export type LiveNode = Omit<LiveSample, 'links'> & { readonly node: string; readonly links: readonly LiveLink[] }

@@ -17,7 +17,7 @@ export const credentials = z.union(
 
 const own = { scope: 'read', direct: true } as const
 
-export const logInContract = contractOf(paths.logIn, {
+export const logInContract = contractOf(paths.logIn, () => ({
   create: {
     ...own,
     summary: 'Logs a browser in with a code or a token, and sets a cookie with the same scope',
@@ -40,4 +40,4 @@ export const logInContract = contractOf(paths.logIn, {
     summary: 'Creates a code for one log-in within 10 minutes, with the scope of the token',
     answer: z.object({ code: z.string(), expiresAt: z.iso.datetime() }),
   },
-})
+}))

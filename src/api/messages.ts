@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 
@@ -14,7 +15,7 @@ const properties = z.strictObject({
   responseTopic: z.string().optional(),
   correlationData: z.base64().max(87_380).optional(),
   userProperties: z.array(z.tuple([z.string(), z.string()])).optional(),
-  messageExpiryInterval: z.int().min(0).max(0xffff_ffff).optional().describe('In seconds from now.'),
+  messageExpiryInterval: int.min(0).max(0xffff_ffff).optional().describe('In seconds from now.'),
 })
 
 /** What a message has besides its topic. */
@@ -64,10 +65,10 @@ export function messagesOf(message: z.ZodType) {
   }
 }
 
-const refused = z.object({ index: z.int().describe('Position in `messages`.'), reason: z.string() })
+const refused = z.object({ index: int.describe('Position in `messages`.'), reason: z.string() })
 export const accepted = z.object({
-  accepted: z.int(),
-  expired: z.int().describe('Messages that had expired, and were left out.'),
+  accepted: int,
+  expired: int.describe('Messages that had expired, and were left out.'),
   refused: z.array(refused).describe('Messages that are not valid.'),
   stopped: refused.optional().describe('The first message for which there was no room. No later one was accepted.'),
 })
@@ -76,7 +77,7 @@ export type RefusedMessage = Infer<typeof refused>
 export type Accepted = Infer<typeof accepted>
 export type AcceptOptions = Omit<Infer<ReturnType<typeof messagesOf>>, 'messages'>
 
-export const messageContract = contractOf(paths.messages, {
+export const messageContract = contractOf(paths.messages, () => ({
   publish: {
     summary: 'Publishes messages. If one is not valid, none is published, unless `skipInvalid` is set',
     scope: 'operate',
@@ -85,4 +86,4 @@ export const messageContract = contractOf(paths.messages, {
     body: z.strictObject(messagesOf(publication)),
     answer: accepted,
   },
-})
+}))

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { pageLimit } from './fields.ts'
+import { int, pageLimit } from './fields.ts'
 import type { Scope } from './scopes.ts'
 
 /** Position in a sorted list: the value that it is sorted by, and an id for items with the same value. */
@@ -36,7 +36,7 @@ export interface Page<Item> {
 export function pageSchema<Item extends z.ZodType>(item: Item) {
   return z.object({
     items: z.array(item),
-    total: z.int().describe('Items on all pages.'),
+    total: int.describe('Items on all pages.'),
     next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
     unreachable: z.array(z.string()).optional().describe('Nodes that did not answer: their items are missing.'),
   })

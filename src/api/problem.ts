@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 
 export const problemSchema = z
   .looseObject({
@@ -6,7 +7,7 @@ export const problemSchema = z
     reason: z.string().describe('The same as `detail`.'),
     type: z.string().describe('`urn:godwit:problem:` and the code.'),
     title: z.string(),
-    status: z.int(),
+    status: int,
     detail: z.string(),
   })
   .describe('An error (RFC 9457).')

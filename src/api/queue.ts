@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { pageLimit, payloadFlag } from './fields.ts'
+import { int, pageLimit, payloadFlag } from './fields.ts'
 import { accepted, bodyBytes, messageFields, messagesOf, shownContent } from './messages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -23,28 +23,28 @@ const search = (count: z.ZodType<number>) => ({
   from: count.default(0).describe('First position; `next` of the previous answer.'),
 })
 const inQuery = z.coerce.number().int().min(0)
-const inBody = z.int().min(0)
+const inBody = int.min(0)
 
 const payload = payloadFlag.describe('Include payloads and properties.')
 const inflight = 'Also delete QoS 1 messages that were sent, if the client is offline.'
 
 const item = z.object({
-  position: z.int(),
+  position: int,
   state: z.enum(['queued', 'sent', 'released']),
   qos: z.literal([0, 1, 2]),
   retain: z.boolean(),
   topic: z.string().exactOptional().describe('Absent if the message is damaged, or was not kept after it was sent.'),
-  bytes: z.int().exactOptional().describe('Size of the payload.'),
-  ageSeconds: z.int().exactOptional().describe('Time since it was written to disk.'),
+  bytes: int.exactOptional().describe('Size of the payload.'),
+  ageSeconds: int.exactOptional().describe('Time since it was written to disk.'),
   expiresAt: z.iso.datetime().exactOptional(),
-  subscriptionIds: z.array(z.int()).exactOptional(),
+  subscriptionIds: z.array(int).exactOptional(),
   ...shownContent,
 })
-const next = z.int().exactOptional().describe('The position at which the next request continues; absent at the end.')
+const next = int.exactOptional().describe('The position at which the next request continues; absent at the end.')
 const page = z.object({ items: z.array(item), next })
 const purged = z.object({
-  purged: z.int(),
-  inflight: z.int().describe('Matching messages that stay, as the client may have received them.'),
+  purged: int,
+  inflight: int.describe('Matching messages that stay, as the client may have received them.'),
   next,
 })
 
@@ -53,7 +53,7 @@ const named = z.strictObject({ id: z.string().describe('Client id.'), ...owner }
 const body = { nodes: 'first', bodyBytes: 400_000 } as const
 const add = { scope: 'operate', slow: true, bodyBytes, answer: accepted } as const
 
-export const sessionQueueContract = contractOf(paths.sessionQueue, {
+export const sessionQueueContract = contractOf(paths.sessionQueue, () => ({
   showByPath: {
     ...path,
     summary: 'Queued and in-flight messages of a session. A page may be short, or empty, and others follow',
@@ -87,7 +87,7 @@ export const sessionQueueContract = contractOf(paths.sessionQueue, {
     scope: 'read',
     payloadScope: 'operate',
     query: z.object({ payload }),
-    body: named.extend({ ...search(inBody), limit: z.int().min(1).max(1000).default(100) }),
+    body: named.extend({ ...search(inBody), limit: int.min(1).max(1000).default(100) }),
     answer: page,
   },
   add: {
@@ -107,7 +107,7 @@ export const sessionQueueContract = contractOf(paths.sessionQueue, {
     }),
     answer: purged,
   },
-})
+}))
 
 export type QueueItem = Infer<typeof item>
 export type QueuePage = Infer<typeof page>

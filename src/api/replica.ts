@@ -1,11 +1,12 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 import { replicaState } from './status.ts'
 
 const copy = z.object({
   node: z.string(),
-  epoch: z.int(),
+  epoch: int,
   current: z.boolean().describe('It has all messages that were acknowledged as `replicated`.'),
   leaseSeconds: z.number().describe('Until another node may take it over; negative when that time has passed.'),
   standIn: z.string().optional().describe('The node that has taken it over.'),
@@ -13,12 +14,12 @@ const copy = z.object({
 const replica = z.object({
   copy: z.string().describe('The name of the copy of this node.'),
   state: replicaState,
-  epoch: z.int(),
-  missingBytes: z.int().describe('What the copy lacks.'),
-  commits: z.int(),
+  epoch: int,
+  missingBytes: int.describe('What the copy lacks.'),
+  commits: int,
   commitSeconds: z.number().describe('Of all commits together.'),
-  copiedBytes: z.int(),
-  faults: z.int(),
+  copiedBytes: int,
+  faults: int,
   lastFault: z.string().optional(),
   standIns: z.array(z.string()).describe('Failed nodes that this one has taken over.'),
   copies: z.array(copy).optional().describe('All copies in the database, if it answers.'),
@@ -29,7 +30,7 @@ const replica = z.object({
 })
 export type ReplicaReport = z.infer<typeof replica>
 
-export const replicaContract = contractOf(paths.replica, {
+export const replicaContract = contractOf(paths.replica, () => ({
   status: {
     summary: 'The state of the replica of each node, and the copies in the database',
     scope: 'read',
@@ -41,4 +42,4 @@ export const replicaContract = contractOf(paths.replica, {
     scope: 'admin',
     answer: z.object({ copy: z.string() }),
   },
-})
+}))

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { pageLimit, payloadFlag } from './fields.ts'
+import { int, pageLimit, payloadFlag } from './fields.ts'
 import { bodyBytes, messageContent, shownContent, tenantName } from './messages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -21,8 +21,8 @@ const item = z.object({
   topic: z.string(),
   tenant: z.string().exactOptional(),
   qos: z.literal([0, 1, 2]),
-  bytes: z.int().describe('Size of the payload.'),
-  ageSeconds: z.int().describe('Time since it was set; without a cluster, since the start of the node at most.'),
+  bytes: int.describe('Size of the payload.'),
+  ageSeconds: int.describe('Time since it was set; without a cluster, since the start of the node at most.'),
   expiresAt: z.iso.datetime().exactOptional(),
   client: z.string().exactOptional().describe('Client id of the publisher, if it is known.'),
   ...shownContent,
@@ -30,7 +30,7 @@ const item = z.object({
 
 const one = { query: named, answer: item } as const
 
-export const retainedContract = contractOf(paths.retained, {
+export const retainedContract = contractOf(paths.retained, () => ({
   get: {
     ...one,
     summary: 'The retained message of a topic',
@@ -57,7 +57,7 @@ export const retainedContract = contractOf(paths.retained, {
     query: z.object({ ...search, limit: pageLimit, cursor, payload }),
     answer: z.object({
       items: z.array(item),
-      total: z.int().exactOptional().describe('Items on all pages; only on the first one.'),
+      total: int.exactOptional().describe('Items on all pages; only on the first one.'),
       next,
     }),
   },
@@ -71,9 +71,9 @@ export const retainedContract = contractOf(paths.retained, {
       limit: z.coerce.number().int().min(1).max(10_000).default(1000),
       cursor,
     }),
-    answer: z.object({ deleted: z.int(), next }),
+    answer: z.object({ deleted: int, next }),
   },
-})
+}))
 
 export type RetainedSearch = Infer<typeof search>
 export type RetainedItem = Infer<typeof item>

@@ -40,16 +40,18 @@ export interface RouteSpec {
   readonly unversioned?: true
 }
 
-/** Gives each address of a group its schemas. */
+/** Gives each address of a group its schemas. They are created on first use, as a broker without an admin listener needs none. */
 export function contractOf<Name extends string, const Specs extends Record<Name, RouteSpec>>(
   addresses: Record<Name, RouteAddress>,
-  specs: Specs,
+  declare: () => Specs,
 ): { readonly [Key in Name]: Specs[Key] & RouteAddress } {
-  const routes = Object.entries<RouteAddress>(addresses).map(([name, address]) => [
-    name,
-    { ...address, ...specs[name as Name] },
-  ])
-  return Object.fromEntries(routes) as never
+  let specs: Specs | undefined
+  const contract = {}
+  for (const [name, address] of Object.entries<RouteAddress>(addresses)) {
+    const get = (): object => ({ ...address, ...(specs ??= declare())[name as Name] })
+    Object.defineProperty(contract, name, { enumerable: true, get })
+  }
+  return contract as never
 }
 
 /** The type of a schema, or of an object with these fields. */

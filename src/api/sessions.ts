@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { disconnectReasons, type Reason } from '../mqtt/reason.ts'
+import { int } from './fields.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -25,7 +26,7 @@ const filterFields = (count: z.ZodType<number>) => ({
   queuedAbove: count.optional().describe('More queued messages than this.'),
 })
 
-const counted = z.int().min(0)
+const counted = int.min(0)
 const summary = z.object({
   client: z.string().describe('Client id.'),
   node: z.string(),
@@ -46,7 +47,7 @@ export const subscriptionFields = {
   qos,
   noLocal: z.boolean(),
   retainAsPublished: z.boolean(),
-  subscriptionId: z.int().optional(),
+  subscriptionId: int.optional(),
 }
 
 const details = summary.extend({
@@ -111,7 +112,7 @@ const byBody = { nodes: 'first', bodyBytes } as const
 const many = { scope: 'operate', nodes: 'all', slow: true, answer: selected } as const
 const one = { nodes: 'first', parameters: z.object({ id: z.string() }), query: z.object(ownerFields) } as const
 
-export const sessionContract = contractOf(paths.sessions, {
+export const sessionContract = contractOf(paths.sessions, () => ({
   list: listOf({
     summary: 'Sessions, connected or not',
     scope: 'read',
@@ -178,12 +179,12 @@ export const sessionContract = contractOf(paths.sessions, {
     scope: 'operate',
     slow: true,
     body: z.strictObject({
-      count: z.int().min(1).max(1000).describe('Most clients to disconnect.'),
+      count: int.min(1).max(1000).describe('Most clients to disconnect.'),
       clientsPerSecond: z.number().min(0.1).max(1_000_000).default(100),
     }),
     answer: z.object({ disconnected: counted }),
   },
-})
+}))
 
 export type SessionName = Infer<typeof named>
 export type SessionSummary = Infer<typeof summary>

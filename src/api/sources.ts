@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isSourceName, sourceNameRule } from '../destinations/address.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
-import { payloadFlag } from './fields.ts'
+import { int, payloadFlag } from './fields.ts'
 import { bodyBytes, messageContent, shownContent } from './messages.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -13,10 +13,10 @@ import { definitionSchemas, type SourceKind } from './source-settings.ts'
 export const maxConsumers = 1000
 
 const deliveryFields = {
-  consumers: z.int(),
-  inFlight: z.int().describe('Messages that were sent and are not acknowledged.'),
-  acknowledged: z.int().describe('Since the start of the node. For a stream: by its consumer groups.'),
-  redelivered: z.int().describe('Since the start of the node.'),
+  consumers: int,
+  inFlight: int.describe('Messages that were sent and are not acknowledged.'),
+  acknowledged: int.describe('Since the start of the node. For a stream: by its consumer groups.'),
+  redelivered: int.describe('Since the start of the node.'),
 }
 
 const sourceSummary = z.object({
@@ -25,16 +25,16 @@ const sourceSummary = z.object({
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
   state: z.enum(['active', 'full', 'moved']).describe('`full` refuses messages. `moved`: another node takes them.'),
   filter: z.string().optional(),
-  messages: z.int().describe('Including those in flight.'),
-  bytes: z.int().describe('Of topics, properties and payloads, before compression.'),
-  received: z.int().describe('Messages since it was created. For a stream, this is the next offset.'),
+  messages: int.describe('Including those in flight.'),
+  bytes: int.describe('Of topics, properties and payloads, before compression.'),
+  received: int.describe('Messages since it was created. For a stream, this is the next offset.'),
   ...deliveryFields,
 })
 
 const sourceDetails = sourceSummary.extend({
   createdAt: z.iso.datetime(),
-  storedBytes: z.int().describe('After compression.'),
-  firstOffset: z.int().optional().describe('Of a stream.'),
+  storedBytes: int.describe('After compression.'),
+  firstOffset: int.optional().describe('Of a stream.'),
   settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean()]).optional()),
   clients: z
     .array(
@@ -42,8 +42,8 @@ const sourceDetails = sourceSummary.extend({
         client: z.string(),
         node: z.string(),
         group: z.string().optional(),
-        inFlight: z.int(),
-        prefetch: z.int(),
+        inFlight: int,
+        prefetch: int,
       }),
     )
     .describe(`The first ${maxConsumers} consumers.`),
@@ -51,8 +51,8 @@ const sourceDetails = sourceSummary.extend({
 
 const groupSummary = z.object({
   group: z.string(),
-  offset: z.int().describe('Of the oldest message that is not acknowledged.'),
-  lag: z.int().describe('Messages from the offset on. In a compacted stream there can be fewer.'),
+  offset: int.describe('Of the oldest message that is not acknowledged.'),
+  lag: int.describe('Messages from the offset on. In a compacted stream there can be fewer.'),
   ...deliveryFields,
 })
 
@@ -71,14 +71,14 @@ export const peekQuery = z.object({
 })
 
 const item = z.object({
-  offset: z.int().describe('Each priority of a queue has its own offsets.'),
+  offset: int.describe('Each priority of a queue has its own offsets.'),
   at: z.iso.datetime().describe('When it arrived.'),
   topic: z.string(),
-  qos: z.int(),
-  bytes: z.int().describe('Size of the payload.'),
+  qos: int,
+  bytes: int.describe('Size of the payload.'),
   expiresAt: z.iso.datetime().optional(),
-  priority: z.int().optional().describe('In a queue.'),
-  failures: z.int().optional().describe('In a queue: failed deliveries.'),
+  priority: int.optional().describe('In a queue.'),
+  failures: int.optional().describe('In a queue: failed deliveries.'),
   consumer: z.string().optional().describe('In a queue: the client that has it now.'),
   ...shownContent,
 })
@@ -86,12 +86,12 @@ export const peekPage = pageSchema(item)
 export type SourceItem = z.output<typeof item>
 
 const parameters = z.object({ name: z.string().refine(isSourceName, `must be ${sourceNameRule}`) })
-const removed = z.object({ messages: z.int().describe('Messages that were deleted.') })
+const removed = z.object({ messages: int.describe('Messages that were deleted.') })
 
 export type Removed = z.output<typeof removed>
 
 const position = z
-  .union([z.string(), z.int()], `must be ${startRule}`)
+  .union([z.string(), int], `must be ${startRule}`)
   .transform((given, context) => {
     const start = parseStart(String(given))
     if (start === undefined) context.addIssue(`must be ${startRule}`)
@@ -106,8 +106,8 @@ const group = z
 export const rewind = z
   .strictObject({
     group: z.string(),
-    messages: z.int().min(1).optional(),
-    seconds: z.int().min(1).optional().describe('Before the arrival of its next message; without one, before now.'),
+    messages: int.min(1).optional(),
+    seconds: int.min(1).optional().describe('Before the arrival of its next message; without one, before now.'),
   })
   .refine(({ messages, seconds }) => (messages === undefined) !== (seconds === undefined), 'give messages or seconds')
 
@@ -139,13 +139,13 @@ function commonSpecs<Kind extends SourceKind>(kind: Kind) {
 
 export type CommonSourceSpecs = ReturnType<typeof commonSpecs<SourceKind>>
 
-export const workQueueContract = contractOf(paths.queues, {
+export const workQueueContract = contractOf(paths.queues, () => ({
   ...commonSpecs('queue'),
   peek: { ...peek, summary: 'The messages of a queue, by priority and age', query: peekQuery },
   purge: { ...change, summary: 'Deletes all messages of a queue, also those in flight', answer: removed },
-})
+}))
 
-export const streamContract = contractOf(paths.streams, {
+export const streamContract = contractOf(paths.streams, () => ({
   ...commonSpecs('stream'),
   groups: {
     ...read,
@@ -192,8 +192,8 @@ export const streamContract = contractOf(paths.streams, {
       since: position,
     }),
     answer: z.object({
-      messages: z.int().describe('Messages that were sent or queued.'),
+      messages: int.describe('Messages that were sent or queued.'),
       problem: z.string().optional().describe('Why it has ended early.'),
     }),
   },
-})
+}))

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { losses } from '../sessions/losses.ts'
 import { kindNames } from './alarm-kinds.ts'
+import { int } from './fields.ts'
 import type { OfNodes } from './route.ts'
 
 // Where all messages have gone. These sums hold:
@@ -8,29 +9,27 @@ import type { OfNodes } from './route.ts'
 //   published = unmatched + matched + refused
 //   copies    = delivered + queued + Σ dropped         a message has a copy for each subscriber
 
-const dropped = z
-  .partialRecord(z.enum(losses), z.int())
-  .describe('Copies that did not reach their subscriber, by reason.')
+const dropped = z.partialRecord(z.enum(losses), int).describe('Copies that did not reach their subscriber, by reason.')
 
 export const nodeAccount = z.object({
-  published: z.int().describe('Messages from clients, wills and the broker itself.'),
-  refused: z.int(),
-  unmatched: z.int().describe('Messages without a subscriber.'),
-  matched: z.int(),
-  copies: z.int().describe('One for each subscriber of each message, and retained messages for new subscriptions.'),
-  delivered: z.int().describe('Sent with QoS 0, or acknowledged.'),
-  queued: z.int().describe('Queued, or sent and not acknowledged yet.'),
+  published: int.describe('Messages from clients, wills and the broker itself.'),
+  refused: int,
+  unmatched: int.describe('Messages without a subscriber.'),
+  matched: int,
+  copies: int.describe('One for each subscriber of each message, and retained messages for new subscriptions.'),
+  delivered: int.describe('Sent with QoS 0, or acknowledged.'),
+  queued: int.describe('Queued, or sent and not acknowledged yet.'),
   dropped,
 })
 export type NodeAccount = z.infer<typeof nodeAccount>
 
 export const topicAccount = z.object({
   filter: z.string().describe('`#`: all topics that are counted in no other entry.'),
-  published: z.int(),
-  refused: z.int(),
-  unmatched: z.int(),
-  copies: z.int(),
-  passedOn: z.int().describe('Copies that were delivered or are queued.'),
+  published: int,
+  refused: int,
+  unmatched: int,
+  copies: int,
+  passedOn: int.describe('Copies that were delivered or are queued.'),
   dropped,
 })
 export type TopicAccountRecord = z.infer<typeof topicAccount>
@@ -38,11 +37,11 @@ export type TopicAccountRecord = z.infer<typeof topicAccount>
 export const clientAccount = z.object({
   client: z.string(),
   tenant: z.string().optional(),
-  published: z.int().describe('Messages from the client, with refused ones.'),
-  refused: z.int(),
-  copies: z.int().describe('Messages for the client, since its session is on this node.'),
-  delivered: z.int(),
-  queued: z.int(),
+  published: int.describe('Messages from the client, with refused ones.'),
+  refused: int,
+  copies: int.describe('Messages for the client, since its session is on this node.'),
+  delivered: int,
+  queued: int,
   dropped,
 })
 export type ClientAccount = z.infer<typeof clientAccount>
@@ -85,14 +84,14 @@ export const replicaState = z.enum(['replicating', 'copying', 'unreachable', 'fe
 export const nodeOverview = z.object({
   version: z.string(),
   uptimeSeconds: z.number(),
-  clients: z.int().describe('Connected clients.'),
-  sessions: z.int(),
-  subscriptions: z.int(),
-  retainedMessages: z.int(),
+  clients: int.describe('Connected clients.'),
+  sessions: int,
+  subscriptions: int,
+  retainedMessages: int,
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
   listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),
-  threads: z.int().optional().describe('I/O threads that run. Absent for nodes of earlier releases.'),
+  threads: int.optional().describe('I/O threads that run. Absent for nodes of earlier releases.'),
   replica: replicaState.optional(),
   alarms: z.array(alarm),
 })

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { int } from './fields.ts'
 import { listOf, type PageRequest } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -7,7 +8,7 @@ import { subscriptionFields } from './sessions.ts'
 const subscriber = { client: z.string().describe('Client id.'), node: z.string(), tenant: z.string().optional() }
 const tenant = z.string().optional()
 
-export const subscriptionContract = contractOf(paths.subscriptions, {
+export const subscriptionContract = contractOf(paths.subscriptions, () => ({
   list: listOf({
     summary: 'Subscriptions of all sessions',
     scope: 'read',
@@ -28,7 +29,7 @@ export const subscriptionContract = contractOf(paths.subscriptions, {
       state: z.enum(['online', 'offline']),
       qos: subscriptionFields.qos.describe('Highest QoS with which it gets messages.'),
       retainAsPublished: z.boolean(),
-      subscriptionIds: z.array(z.int()),
+      subscriptionIds: z.array(int),
       filters: z.array(z.string()).describe('The matching filters.'),
       allowed: z.boolean().describe('Whether the permissions allow the delivery.'),
       next: z
@@ -37,7 +38,7 @@ export const subscriptionContract = contractOf(paths.subscriptions, {
         .describe('For members of a shared group: gets the next message that is published on its node.'),
     }),
   }),
-})
+}))
 
 export type SubscriberSummary = Infer<typeof subscriber>
 export type SubscriptionSummary = Infer<typeof subscriptionContract.list.answer>

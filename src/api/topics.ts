@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { pageLimit, payloadFlag } from './fields.ts'
+import { int, pageLimit, payloadFlag } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
@@ -18,8 +18,8 @@ const topicQuery = z.object({
 export type TopicQuery = z.output<typeof topicQuery>
 
 const preview = z.object({
-  qos: z.int(),
-  bytes: z.int(),
+  qos: int,
+  bytes: int,
   payload: z.string().optional(),
   encoding: z.enum(['utf8', 'base64']).optional(),
 })
@@ -28,8 +28,8 @@ const item = z.object({
   topic: z.string(),
   hasChildren: z.boolean(),
   rate: z.number().describe('Messages per second on this topic and below it.'),
-  messages: z.int().describe('Messages on this topic and below it since counting began.'),
-  subscribers: z.int().describe('Sessions and members of shared groups with a filter that matches this topic.'),
+  messages: int.describe('Messages on this topic and below it since counting began.'),
+  subscribers: int.describe('Sessions and members of shared groups with a filter that matches this topic.'),
   retained: preview.optional(),
 })
 export type TopicItem = z.infer<typeof item>
@@ -42,7 +42,7 @@ const topicPage = z.object({
 })
 export type TopicPage = z.infer<typeof topicPage>
 
-export const topicContract = contractOf(paths.topics, {
+export const topicContract = contractOf(paths.topics, () => ({
   list: {
     summary: 'One level of the topic tree. Messages are counted from the first request until 60 s after the last one',
     scope: 'read',
@@ -52,4 +52,4 @@ export const topicContract = contractOf(paths.topics, {
     query: topicQuery,
     answer: topicPage,
   },
-})
+}))

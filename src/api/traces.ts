@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { traceKinds } from '../services/monitoring/trace.ts'
+import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { positions } from './positions.ts'
 import { contractOf } from './route.ts'
@@ -10,7 +11,7 @@ const target = {
 }
 
 const step = z.object({
-  number: z.int(),
+  number: int,
   at: z.string(),
   step: z.enum([
     ...(['CONNECT', 'SUBSCRIBE', 'UNSUBSCRIBE', 'PUBLISH', 'PUBACK', 'PUBREC', 'PUBCOMP'] as const),
@@ -19,13 +20,13 @@ const step = z.object({
   client: z.string(),
   remote: z.string().optional(),
   topic: z.string().optional(),
-  qos: z.int().optional(),
+  qos: int.optional(),
   detail: z.string().optional(),
   payload: z.string().optional().describe('As text, or in hexadecimal if it is not UTF-8; at most 500 bytes.'),
 })
 export type TraceStepRecord = z.infer<typeof step>
 
-export const traceContract = contractOf(paths.traces, {
+export const traceContract = contractOf(paths.traces, () => ({
   start: {
     summary: 'Starts to record the packets of a client, topic or address; ends after 30 s without a reader',
     // Topics and payloads of any client.
@@ -33,10 +34,10 @@ export const traceContract = contractOf(paths.traces, {
     nodes: 'all',
     body: z.strictObject({
       ...target,
-      seconds: z.int().min(1).max(86_400).default(600).describe('Time limit.'),
+      seconds: int.min(1).max(86_400).default(600).describe('Time limit.'),
       payloads: z.boolean().default(false),
     }),
-    answer: z.object({ next: z.int().describe('Position for `after`.') }),
+    answer: z.object({ next: int.describe('Position for `after`.') }),
   },
   read: {
     summary: 'What a trace has recorded',
@@ -45,9 +46,9 @@ export const traceContract = contractOf(paths.traces, {
     query: z.object({ ...target, after: positions }),
     answer: z.object({
       steps: z.array(step),
-      next: z.int().describe('Position for `after`.'),
+      next: int.describe('Position for `after`.'),
       missed: z.boolean().describe('Later steps than `after` are no longer in memory.'),
       running: z.boolean().describe('False: the trace has ended, or was not started on this node.'),
     }),
   },
-})
+}))
