@@ -304,9 +304,9 @@ describe('wills', () => {
     expect(await receiveTexts(sub, 1)).toEqual(['gone=x q0'])
     permit(broker, except('will', 'gone'))
     await two.drop()
-    await sub.expectQuiet()
     const { ledger } = broker.node.broker
-    expect([ledger.refused, ledger.refusals.get('notAuthorized')]).toEqual([1, 1])
+    await expect.poll(() => [ledger.refused, ledger.refusals.get('notAuthorized')]).toEqual([1, 1])
+    await sub.expectQuiet()
   })
 
   /** Leaves an offline session with a delayed will, and restarts the broker with new rules. */

@@ -27,10 +27,13 @@ export class TurnQueue {
     this.#clock.endOfTurn(this.#runSome)
   }
 
+  /** Includes work that is added meanwhile, so that the steps of a single close take one turn. */
   readonly #runSome = (): void => {
-    const some = this.#waiting.splice(0, this.#perTurn)
-    this.#isScheduled = false
-    if (this.#waiting.length > 0) this.#schedule()
-    for (const run of some) run()
+    try {
+      for (let left = this.#perTurn; left > 0 && this.#waiting.length > 0; left--) this.#waiting.shift()!()
+    } finally {
+      this.#isScheduled = false
+      if (this.#waiting.length > 0) this.#schedule()
+    }
   }
 }

@@ -9,8 +9,8 @@ import { type LayerEvents, noWire, type Wire } from './wire.ts'
 /** What the streams of a listener share. */
 export interface StreamOwner {
   readonly options: ListenOptions
-  /** Calls `run` when the output of this turn is sent. */
-  afterOutput(run: () => void): void
+  /** Calls `run` with the other ends of connections. @param afterOutput not before the output of this turn is sent */
+  whenEnding(run: () => void, afterOutput: boolean): void
   /** Called last. */
   closed(): void
 }
@@ -113,8 +113,8 @@ export class ClientStream implements ByteStream, LayerEvents {
     if (this.arrival !== undefined && this.arrival.layers.webSocketPath === undefined) this.received(chunk.length)
   }
 
-  ended(): void {
-    this.#owner.afterOutput(() => this.wire.end())
+  ended(afterData: boolean): void {
+    this.#owner.whenEnding(() => this.wire.end(), afterData)
   }
 
   closed(fault?: Error): void {

@@ -169,9 +169,10 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     socket.events = { data, ended: () => socket.destroy(), closed: () => stream.closed() }
   }
 
-  afterOutput(run: () => void): void {
-    // The flush of this turn may not be scheduled yet.
-    this.#epoll.clock.endOfTurn(() => this.#epoll.whenEnding(run))
+  whenEnding(run: () => void, afterOutput: boolean): void {
+    // The ends of this turn may be scheduled before its output.
+    if (afterOutput) this.#epoll.clock.endOfTurn(() => this.#epoll.whenEnding(run))
+    else this.#epoll.whenEnding(run)
   }
 
   closed(): void {

@@ -89,18 +89,18 @@ export class EpollSocket implements Wire, Watched {
     const { calls } = engine
     for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
       const length = calls.recv(this.#fd, engine.input, readBytes, 0)
-      if (length === 0) return this.#peerEnded()
+      if (length === 0) return this.#peerEnded(reads > 0)
       if (length < 0) return this.#failed('read')
       this.events.data(engine.take(length))
       if (length < readBytes || this.#isPaused) return
     }
   }
 
-  #peerEnded(): void {
+  #peerEnded(afterData: boolean): void {
     this.#hasPeerEnded = true
     if (this.#linger !== undefined && this.#unsent === undefined) return this.destroy()
     this.#watch()
-    this.events.ended()
+    this.events.ended(afterData)
   }
 
   /** @returns how many bytes the kernel has taken */

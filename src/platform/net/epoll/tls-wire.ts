@@ -76,7 +76,7 @@ export class TlsWire implements Wire, WireEvents {
     // The client may have sent its last handshake message, its packets and the end together.
     if (this.#handshake) this.#step(this.#handshake)
     if (this.#handshake) this.destroy()
-    else this.#events.ended()
+    else this.#events.ended(true)
   }
 
   closed(fault?: Error): void {
@@ -121,7 +121,7 @@ export class TlsWire implements Wire, WireEvents {
 
   /** @param why undefined: the peer has closed TLS in order */
   #over(why: string | undefined): void {
-    if (!this.#handshake && why === undefined) return this.#events.ended()
+    if (!this.#handshake && why === undefined) return this.#events.ended(true)
     const reason = verifyError(this.#service.ssl, this.#connection!) ?? why ?? 'socket hang up'
     this.#handshake?.events.failed('bad-tls', reason)
     this.#free()

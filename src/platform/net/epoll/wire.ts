@@ -11,8 +11,11 @@ import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 export type Wire = Pick<ByteStream, 'write' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified'>
 
 export interface WireEvents extends StreamEvents {
-  /** The peer sends nothing more. The wire stays open for the answers until `end` is called. */
-  ended(): void
+  /**
+   * The peer sends nothing more. The wire stays open for the answers until `end` is called.
+   * @param afterData `data` may have been called in this turn
+   */
+  ended(afterData: boolean): void
 }
 
 /** What the layers of a connection report to the core. */

@@ -167,7 +167,7 @@ export class IoThread extends RingChannel {
       case ToCore.received:
         return events.received(value)
       case ToCore.ended:
-        return events.ended()
+        return events.ended(true)
     }
   }
 
