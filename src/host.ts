@@ -52,6 +52,13 @@ export interface ByteStream {
   write(bytes: Bytes, written: () => void, isShared?: boolean): void
   /** Gives the kernel as much of `bytes[0, length)` as it takes now, unless earlier writes wait. @returns how much */
   tryWrite?(bytes: Bytes, length: number): number
+  /**
+   * For a stream that another thread reads: calls `then` later, when all that has arrived so far is reported.
+   * @returns false when there is nothing to wait for; `then` is not called
+   */
+  catchUp?(then: () => void): boolean
+  /** Whether its peer has closed it, and `other` was accepted after it. */
+  wasReplacedBy?(other: object): boolean
   /** Stops (`true`) or resumes (`false`) reading. */
   pause(paused: boolean): void
   /** Sends what is queued, then closes. Safe to call twice. */

@@ -135,7 +135,7 @@ export class Connection<S> implements StreamEvents {
   }
 
   /** What is known about the client before CONNECT. */
-  get peer(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate'> {
+  get peer(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'catchUp' | 'wasReplacedBy'> {
     return this.#stream
   }
 

@@ -68,8 +68,10 @@ export class ConnectHandshake {
     if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
     authentication.connect(client, packet, (authenticationData) =>
       this.#authorizeWill(client, packet.will, (will) =>
-        this.#locateSession(client, packet.clean, (epoch) =>
-          this.#openSession(client, will ? { ...packet, will } : packet, authenticationData, epoch),
+        this.#catchUp(client, () =>
+          this.#locateSession(client, packet.clean, (epoch) =>
+            this.#openSession(client, will ? { ...packet, will } : packet, authenticationData, epoch),
+          ),
         ),
       ),
     )
@@ -83,6 +85,27 @@ export class ConnectHandshake {
   }
 
   // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────
+
+  /**
+   * I/O threads can report two connections of a client in the wrong order. Before a takeover both are read to their end, so that
+   * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
+   */
+  #catchUp(client: Client, then: () => void): void {
+    const holderOf = (): Client | undefined => this.#parts.sessions.get(this.#sessionIdOf(client))?.connection
+    const holder = holderOf()
+    if (holder === undefined) return then()
+    const caughtUp = (): void => {
+      if (--waiting > 0) return
+      const current = holderOf()
+      if (current && client.peer.wasReplacedBy?.(current.peer))
+        client.close(Reason.sessionTakenOver, 'another client connected with this client id')
+      answer()
+    }
+    let answer: () => void
+    let waiting = [holder, client].filter(({ peer }) => peer.catchUp?.(caughtUp)).length
+    if (waiting === 0) then()
+    else holdWhileConnected<void>(client, (given) => (answer = given), then)
+  }
 
   /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
   #locateSession(client: Client, clean: boolean, then: (epoch: number) => void): void {

@@ -23,6 +23,8 @@ export interface Arrival {
   readonly layers: LayerSettings
 }
 
+let accepted = 0
+
 /** A connection of the epoll engine as the broker gets it. It is in the core's thread, wherever its wire is. */
 export class ClientStream implements ByteStream, LayerEvents {
   /** The highest layer that has started. */
@@ -31,6 +33,8 @@ export class ClientStream implements ByteStream, LayerEvents {
   /** Set when the stream is open. */
   remote = ''
   readonly #owner: StreamOwner
+  readonly #number = ++accepted
+  #hasEnded = false
   /** Undefined until the handshakes are complete. */
   #broker: StreamEvents | undefined = undefined
   #certificate: Bytes | undefined = undefined
@@ -68,6 +72,14 @@ export class ClientStream implements ByteStream, LayerEvents {
 
   tryWrite(bytes: Bytes, length: number): number {
     return this.wire.tryWrite?.(bytes, length) ?? 0
+  }
+
+  catchUp(then: () => void): boolean {
+    return this.wire.catchUp?.(then) ?? false
+  }
+
+  wasReplacedBy(other: object): boolean {
+    return this.#hasEnded && #number in other && other.#number > this.#number
   }
 
   pause(paused: boolean): void {
@@ -114,10 +126,12 @@ export class ClientStream implements ByteStream, LayerEvents {
   }
 
   ended(afterData: boolean): void {
+    this.#hasEnded = true
     this.#owner.whenEnding(() => this.wire.end(), afterData)
   }
 
   closed(fault?: Error): void {
+    this.#hasEnded = true
     const { arrival, remote } = this
     const { options } = this.#owner
     if (arrival) options.pending.closed(arrival.pending)

@@ -84,6 +84,11 @@ export class EpollSocket implements Wire, Watched {
     if (events & Ready.read && !this.#isPaused) this.#read()
   }
 
+  /** Reads what has arrived, and the end behind it, without waiting for the engine. */
+  readNow(): void {
+    for (let count = 0; count < 2 && !this.#isPaused && !this.#hasPeerEnded; count++) this.#read()
+  }
+
   #read(): void {
     const engine = this.#engine
     const { calls } = engine

@@ -25,6 +25,8 @@ export const ToThread = {
   upgrade: 11,
   /** End the thread. */
   stop: 12,
+  /** Read the socket now. `caughtUp` is the answer. */
+  catchUp: 13,
 } as const
 
 /** Frames from an I/O thread to the core. They are the `LayerEvents`, with objects as JSON. */
@@ -37,6 +39,7 @@ export const ToCore = {
   received: 6,
   ended: 7,
   closed: 8,
+  caughtUp: 9,
 } as const
 
 /** Most bytes of a frame. A client certificate chain, the largest item that is not split, has at most 100 KiB. */

@@ -45,6 +45,10 @@ export class CoreChannel extends RingChannel {
     this.send(ToCore.closed, fd, 0, fault && toJson(faultOf(fault)))
   }
 
+  whenEnding(run: () => void): void {
+    this.engine.whenEnding(run)
+  }
+
   /** Frees what the connections have outside the heap. */
   destroyAll(): void {
     for (const connection of this.#connections) connection?.wire.destroy()
@@ -84,14 +88,15 @@ export class CoreChannel extends RingChannel {
 class ThreadConnection implements LayerEvents {
   wire: Wire
   readonly #channel: CoreChannel
+  readonly #socket: EpollSocket
   /** -1: closed, so the number may belong to another connection. */
   #fd: number
   #answer: ((answer: UpgradeAnswer) => void) | undefined = undefined
 
-  constructor(channel: CoreChannel, fd: number, wire: Wire) {
+  constructor(channel: CoreChannel, fd: number, socket: EpollSocket) {
     this.#channel = channel
     this.#fd = fd
-    this.wire = wire
+    this.wire = this.#socket = socket
   }
 
   write(bytes: Bytes): void {
@@ -104,6 +109,13 @@ class ThreadConnection implements LayerEvents {
     else if (kind === ToThread.end) this.wire.end()
     else if (kind === ToThread.destroy) this.wire.destroy()
     else if (kind === ToThread.upgrade) this.#answer?.(fromJson(bytes) as UpgradeAnswer)
+    else if (kind === ToThread.catchUp) this.#catchUp()
+  }
+
+  #catchUp(): void {
+    this.#socket.readNow()
+    // A socket that has failed reports that first.
+    this.#channel.whenEnding(() => this.#send(ToCore.caughtUp))
   }
 
   data(chunk: Bytes): void {

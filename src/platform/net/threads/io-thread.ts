@@ -151,6 +151,7 @@ export class IoThread extends RingChannel {
 
   #control(wire: ThreadWire, kind: number, fd: number, value: number, bytes: Bytes): void {
     if (kind === ToCore.written) return wire.written()
+    if (kind === ToCore.caughtUp) return wire.caughtUp()
     if (kind === ToCore.closed) return this.#close(fd, bytes.length > 0 ? errorOf(bytes) : undefined)
     if (!wire.isOpen) return
     const { events } = wire
@@ -179,6 +180,7 @@ export class IoThread extends RingChannel {
     this.engine.whenEnding(() => {
       this.engine.calls.close(fd)
       wire.events.closed(fault)
+      wire.caughtUp(Infinity)
     })
   }
 }

@@ -15,6 +15,8 @@ export class ThreadWire implements Wire {
   #unconfirmed = 0
   /** Callbacks of the writes that the thread has not confirmed, in order. */
   #writes: (() => void)[] | undefined = undefined
+  /** Callbacks of `catchUp`, in order. */
+  #catchingUp: (() => void)[] | undefined = undefined
   #isClosed = false
   /** The thread needs `identified`. */
   readonly #countsBytes: boolean
@@ -47,6 +49,18 @@ export class ThreadWire implements Wire {
 
   pause(paused: boolean): void {
     this.send(ToThread.pause, Number(paused))
+  }
+
+  catchUp(then: () => void): boolean {
+    if (this.#fd < 0) return false
+    ;(this.#catchingUp ??= []).push(then)
+    this.send(ToThread.catchUp)
+    return true
+  }
+
+  /** @param count how many calls of `catchUp` are answered */
+  caughtUp(count = 1): void {
+    for (const then of this.#catchingUp?.splice(0, count) ?? []) then()
   }
 
   identified(): void {

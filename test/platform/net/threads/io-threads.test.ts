@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import mqttPacket from 'mqtt-packet'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { availableProcessors } from '../../../../src/platform/control-groups.ts'
 import type { ClientStream } from '../../../../src/platform/net/epoll/client-stream.ts'
@@ -10,7 +11,8 @@ import { RingWriter } from '../../../../src/platform/net/threads/ring.ts'
 import { Client } from '../../../clients/kit.ts'
 import { Authority } from '../../../support/authority.ts'
 import { startBroker, temporaryFolder } from '../../../support/broker.ts'
-import { greeted, transports } from '../kit.ts'
+import { connectPacket, RawClient } from '../../../support/raw.ts'
+import { dialed, greeted, transports } from '../kit.ts'
 import { listen, readAll, textOf } from '../listen-kit.ts'
 
 const hasThreads = (await loadSystemCalls()) !== undefined && process.env['GODWIT_SOCKET_ENGINE'] !== 'node'
@@ -96,6 +98,35 @@ describe.runIf(hasThreads)('I/O threads', () => {
     await once(socket, 'readable')
     order.push('reading')
     expect([(await readAll(socket)).length, order]).toEqual([30_016_300, ['reading', 'written']])
+  })
+
+  test('a DISCONNECT counts although the next connection is in another thread', async () => {
+    const broker = await startBroker({ config: { threads: 2 } })
+    const watcher = await RawClient.connect(broker, 5, { clientId: 'watcher' })
+    await watcher.subscribe('gone')
+    const options = { clientId: 'device', will: { topic: 'gone', payload: Buffer.from('will') } }
+    let old = await RawClient.connect(broker, 5, options)
+    for (let count = 0; count < 100; count++) {
+      const next = await RawClient.open(broker, 5)
+      old.send({ cmd: 'disconnect' })
+      await next.send(connectPacket(5, options)).expect('connack')
+      old = next
+    }
+    await watcher.expectQuiet()
+  })
+
+  test('an attempt that the client has given up does not replace its next connection', async () => {
+    const broker = await startBroker({ config: { threads: 2 } })
+    for (let count = 0; count < 50; count++) {
+      const packet = connectPacket(5, { clientId: `device-${count}` })
+      const abandoned = await dialed(broker, 'tcp')
+      const next = await RawClient.open(broker, 5)
+      await next.send(packet).expect('connack')
+      abandoned.write(mqttPacket.generate(packet, { protocolVersion: 5 }))
+      abandoned.destroy()
+      await expect.poll(() => broker.node.broker.connections, { interval: 1 }).toBe(count + 1)
+      await next.expectQuiet()
+    }
   })
 
   test('serves all transports, and leaves no descriptor open', async () => {
