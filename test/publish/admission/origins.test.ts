@@ -95,9 +95,7 @@ test('each origin has a row', () => expect(Object.keys(rows)).toEqual(Object.key
 
 test('only the admission, and the broker for its own topics, route a message without a connection', () => {
   const files = execFileSync('find', ['src', '-name', '*.ts'], { encoding: 'utf8' }).trim().split('\n')
-  const callers = files.flatMap((file) =>
-    [...readFileSync(file, 'utf8').matchAll(/router\.inject\(/g)].map(() => file),
-  )
+  const callers = files.flatMap((file) => [...readFileSync(file, 'utf8').matchAll(/router\.inject\(/g)].map(() => file))
   expect(callers.sort()).toEqual([
     ...Array<string>(2).fill('src/broker/broker.ts'),
     ...Array<string>(2).fill('src/publish/admission/admission.ts'),

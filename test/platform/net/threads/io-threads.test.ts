@@ -108,8 +108,10 @@ describe.runIf(hasThreads)('I/O threads', () => {
     let old = await RawClient.connect(broker, 5, options)
     for (let count = 0; count < 100; count++) {
       const next = await RawClient.open(broker, 5)
+      // Both have arrived before the core, which runs in this thread, handles the first.
+      next.send(connectPacket(5, options))
       old.send({ cmd: 'disconnect' })
-      await next.send(connectPacket(5, options)).expect('connack')
+      await next.expect('connack')
       old = next
     }
     await watcher.expectQuiet()
