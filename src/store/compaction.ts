@@ -225,6 +225,7 @@ export class SegmentCompaction {
     for (const { session, seq } of recipients) {
       message.find(session, seq, 0)
       this.#recipients.write(writer, session, seq, message.flags, true, message.ids(), message.filter())
+      this.#recipients.addDetails(writer, message.arrivalMs, message.note())
     }
     this.#recipients.trailer(writer, false, 0, 0)
     const { length } = writer

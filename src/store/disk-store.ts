@@ -24,6 +24,9 @@ import { RecordType, writeHead, writeSettled, writeSubscription } from './record
 import { copiesOf, type LogLoss, report } from './recovery/loss.ts'
 import { type RecoveredStore, recover } from './recovery/recover.ts'
 import type { StoreTime } from './store-time.ts'
+import type { TableName } from './tables/names.ts'
+import type { Codec, Table } from './tables/table.ts'
+import type { StoredTable, Tables } from './tables/tables.ts'
 import type { WriteAheadLog } from './wal/wal.ts'
 
 /**
@@ -38,7 +41,7 @@ export function openDiskStore(given: DiskStoreOptions): { store: DiskStore; reco
 }
 
 /**
- * Stores sessions, their queues and retained messages: a log of all changes, and an index that checkpoints update.
+ * Stores sessions, their queues, retained messages and tables: a log of all changes, and an index that checkpoints update.
  * Queued messages stay in the log, and the queue entries contain their lsn (`QueueView`).
  *
  *   change ─▶ record in the log ─▶ durable ─▶ acknowledgement               (`WriteAheadLog`)
@@ -57,6 +60,7 @@ export class DiskStore implements Store {
   #lastLocal: Lsn = 0
   readonly #options: DiskStoreOptions
   readonly #time: StoreTime
+  readonly #tables: Tables
   /** Changes of sessions are synced, not only written. */
   readonly #syncs: boolean
   readonly #waiters: DurabilityWaiters
@@ -69,8 +73,10 @@ export class DiskStore implements Store {
   #writer = new RecordWriter(0)
   /** Lsn of that record; 0: there is none. */
   #openMessage: Lsn = 0
-  /** That record must be synced whatever its durability, because a QoS 2 copy is sent only after a sync. */
-  #hasQos2Recipient = false
+  /** That record must be synced whatever its durability: a QoS 2 copy, for example, is sent only after a sync. */
+  #mustSync = false
+  /** Rows that have changed while that record is open. */
+  readonly #messageRows: (readonly [StoredTable, string])[] = []
   // The message that `read` decoded last. Its recipients usually read it one after the other.
   #lastLsn: Lsn = 0
   #lastBytes: Uint8Array | undefined = undefined
@@ -85,6 +91,8 @@ export class DiskStore implements Store {
     this.log = log
     this.dirtySessions = dirtySessions
     this.#time = time
+    this.#tables = replay.tables
+    this.#tables.record = (table, key) => this.#recordRow(table, key)
     this.offsetMs = time.offsetMs
     this.replica = options.replica
     this.#syncs = (options.durability ?? 'fsync') === 'fsync' || this.replica !== undefined
@@ -188,6 +196,14 @@ export class DiskStore implements Store {
     this.maintenance.setStateSource(source)
   }
 
+  table<T>(name: TableName, codec: Codec<T>): Table<T> {
+    return this.#tables.open(name, codec)
+  }
+
+  atomically<T>(changes: () => T): T {
+    return this.log.inOneFrame(changes)
+  }
+
   newSessionNumber(): number {
     return this.maintenance.newSessionNumber()
   }
@@ -238,8 +254,21 @@ export class DiskStore implements Store {
     const wide =
       tracked !== undefined && (seq - tracked.next > 0xffff || seq < tracked.next || seq < tracked.indexedNext)
     this.#recipients.write(this.#writer, session, seq, flags, wide, subscriptionIds, shared)
-    if ((flags & Entry.qos2) !== 0) this.#hasQos2Recipient = true
+    if ((flags & Entry.qos2) !== 0) this.#mustSync = true
     if (tracked !== undefined) this.dirtySessions.appended(tracked, seq)
+  }
+
+  internalRecipient(
+    message: Message,
+    session: number,
+    seq: number,
+    arrivalMs: number,
+    note: string | undefined,
+    mustSync: boolean,
+  ): void {
+    this.recipient(message, session, seq, 0, undefined, undefined)
+    this.#recipients.addDetails(this.#writer, arrivalMs, note)
+    if (mustSync) this.#mustSync = true
   }
 
   message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn {
@@ -254,7 +283,7 @@ export class DiskStore implements Store {
     this.#openMessage = 0
     if (retained) this.dirtySessions.dirtyTopics.add(message.topic.name)
     if (qos2Publisher !== 0) this.#queueChanged(qos2Publisher)
-    return this.#endRecord(durability)
+    return this.#messageRows.length === 0 ? this.#endRecord(durability) : this.#endRecordWithRows(durability)
   }
 
   endMessage(message: Message, durability: Durability): Lsn {
@@ -335,12 +364,30 @@ export class DiskStore implements Store {
   }
 
   #endRecord(durability: Durability): Lsn {
-    const syncs = durability === 'fsync' || this.#hasQos2Recipient || this.replica !== undefined
-    this.#hasQos2Recipient = false
+    const syncs = durability === 'fsync' || this.#mustSync || this.replica !== undefined
+    this.#mustSync = false
     const lsn = this.log.end(syncs)
     if (!syncs) this.log.commitSoon()
     else if (durability !== 'fsync') this.#lastLocal = lsn
     return lsn
+  }
+
+  #endRecordWithRows(durability: Durability): Lsn {
+    return this.atomically(() => {
+      const lsn = this.#endRecord(durability)
+      for (const [table, key] of this.#messageRows.splice(0)) this.#recordRow(table, key, false)
+      return lsn
+    })
+  }
+
+  #recordRow(table: StoredTable, key: string, syncs = this.#syncs): Lsn {
+    if (this.#openMessage !== 0) {
+      this.#messageRows.push([table, key])
+      return this.#openMessage
+    }
+    table.dirty.add(key)
+    table.writeRow(this.log.begin(RecordType.row), key)
+    return this.log.end(syncs)
   }
 
   #headChanged(session: number): Lsn {
@@ -393,7 +440,14 @@ export class DiskStore implements Store {
     const block = reader.find(session, seq, tracked?.recipientBlock ?? 0)
     if (block < 0) return undefined
     if (tracked) tracked.recipientBlock = block
-    return { message: this.#lastMessage, subscriptionIds: reader.ids(), shared: reader.filter() }
+    const { arrivalMs } = reader
+    return {
+      message: this.#lastMessage,
+      subscriptionIds: reader.ids(),
+      shared: reader.filter(),
+      arrivalMs,
+      note: reader.note(),
+    }
   }
 
   #notifyProgress(): void {

@@ -11,6 +11,7 @@ import type { Lsn, StateSource } from './port.ts'
 import { RecordType } from './records/records.ts'
 import { type RecoveredStore } from './recovery/recover.ts'
 import type { StoreTime } from './store-time.ts'
+import type { Tables } from './tables/tables.ts'
 import { keyOf } from './wal/frame-format.ts'
 import type { WriteAheadLog } from './wal/wal.ts'
 
@@ -45,6 +46,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   readonly log: WriteAheadLog
   readonly index: IndexWriter
   readonly dirtySessions: DirtySessions
+  readonly tables: Tables
   readonly space: DiskSpace
   readonly offsetMs: number
   readonly segmentBytes: number
@@ -91,6 +93,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.clock = options.clock
     this.log = log
     this.dirtySessions = dirtySessions
+    this.tables = replay.tables
     this.#time = time
     this.offsetMs = time.offsetMs
     this.segmentBytes = options.segmentBytes

@@ -1,4 +1,7 @@
 import type { Lsn, Store, StoredCopy } from './port.ts'
+import type { TableName } from './tables/names.ts'
+import type { Codec, Table } from './tables/table.ts'
+import { Tables } from './tables/tables.ts'
 
 /** For brokers without a data directory. It stores nothing, so no acknowledgement has to wait. */
 export class MemoryStore implements Store {
@@ -10,6 +13,7 @@ export class MemoryStore implements Store {
   readonly full = false
   readonly stalled: boolean = false
   readonly behind = false
+  readonly #tables = new Tables()
 
   onProgress(_listener: () => void): void {}
 
@@ -24,6 +28,14 @@ export class MemoryStore implements Store {
   }
 
   setStateSource(): void {}
+
+  table<T>(name: TableName, codec: Codec<T>): Table<T> {
+    return this.#tables.open(name, codec)
+  }
+
+  atomically<T>(changes: () => T): T {
+    return changes()
+  }
 
   newSessionNumber(): number {
     return 0
@@ -46,6 +58,8 @@ export class MemoryStore implements Store {
   }
 
   recipient(): void {}
+
+  internalRecipient(): void {}
 
   message(): Lsn {
     return 0

@@ -2,6 +2,8 @@ import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import type { PackedRetained } from './records/packed-message.ts'
 import type { PackedSubscriptions } from './records/subscriptions.ts'
+import type { TableName } from './tables/names.ts'
+import type { Codec, Table } from './tables/table.ts'
 
 /**
  * Log sequence number: the position of a record in the log, in bytes. Later changes have higher ones. 0: not in the
@@ -126,6 +128,9 @@ export interface StoredCopy {
   readonly subscriptionIds: readonly number[] | undefined
   /** The shared subscription that it matched: `$share/group/filter`. */
   readonly shared: string | undefined
+  /** As passed to `Store.internalRecipient`. */
+  readonly arrivalMs: number
+  readonly note: string | undefined
 }
 
 /** A copy of the store's files on other machines. */
@@ -168,7 +173,7 @@ export class StaleEpochError extends Error {
 }
 
 /**
- * Stores sessions, queues and retained messages. Each change returns the lsn of its record. The acknowledgement to the
+ * Stores sessions, queues, retained messages and tables. Each change returns the lsn of its record. The acknowledgement to the
  * client must wait until the record is durable: see `whenDurable`. While the disk is full, records wait in memory.
  */
 export interface Store {
@@ -205,6 +210,11 @@ export interface Store {
   /** Sets the state that checkpoints write. Must be called before any change. */
   setStateSource(source: StateSource): void
 
+  /** Opens a table with its recovered rows. The rows of a table that is never opened stay in the store. */
+  table<T>(name: TableName, codec: Codec<T>): Table<T>
+  /** After a crash, all records that `changes` has added are there, or none. `settled` is recorded later. */
+  atomically<T>(changes: () => T): T
+
   /** A number for a new session. */
   newSessionNumber(): number
   /** A session began, was resumed, went offline, or changed its expiry or will. @throws StaleEpochError */
@@ -215,7 +225,7 @@ export interface Store {
 
   /**
    * Adds a recipient of `message`, which gets the number `seq` in its queue. `message` or `endMessage` must follow the
-   * last recipient; any other change or commit before that fails an assertion. The record gets the lsn that `next` has before the first call.
+   * last recipient; a commit or another change, except of a table, before that fails an assertion. The record gets the lsn that `next` has before the first call.
    * @param flags `Entry.qos2`, `Entry.retain` and `Entry.shared`
    */
   recipient(
@@ -225,6 +235,19 @@ export interface Store {
     flags: number,
     subscriptionIds: readonly number[] | undefined,
     shared: string | undefined,
+  ): void
+  /**
+   * Like `recipient`, for a queue of the broker itself.
+   * @param arrivalMs a Unix time in whole milliseconds; 0: none
+   * @param mustSync the record is synced whatever its durability is
+   */
+  internalRecipient(
+    message: Message,
+    session: number,
+    seq: number,
+    arrivalMs: number,
+    note: string | undefined,
+    mustSync: boolean,
   ): void
   /**
    * Records a message with its recipients, the change of the retained message, and the publisher's QoS 2 packet id.

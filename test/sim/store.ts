@@ -91,6 +91,15 @@ export class RecordingStore implements Store {
     this.#store.setStateSource(source)
   }
 
+  table: Store['table'] = (name, codec) => this.#store.table(name, codec)
+
+  atomically: Store['atomically'] = (changes) => this.#store.atomically(changes)
+
+  internalRecipient: Store['internalRecipient'] = (message, session, ...details) => {
+    this.#recipients.push(this.#clientIds.get(session) ?? '')
+    this.#store.internalRecipient(message, session, ...details)
+  }
+
   newSessionNumber(): number {
     return this.#store.newSessionNumber()
   }

@@ -1,5 +1,6 @@
 import type { Clock, DiskFault } from '../../host.ts'
 import type { Lsn, StateSource } from '../port.ts'
+import type { StoredTable, Tables } from '../tables/tables.ts'
 import { chunkOf, type TrackedSession, type DirtySessions } from './dirty-sessions.ts'
 import { FrameWriter, type Meta } from './format.ts'
 import type { IndexWriter } from './writer.ts'
@@ -9,6 +10,7 @@ export interface CheckpointContext {
   readonly clock: Clock
   readonly index: IndexWriter
   readonly dirtySessions: DirtySessions
+  readonly tables: Tables
   readonly offsetMs: number
   /** A frame of this size is written. */
   readonly frameBytes: number
@@ -57,6 +59,8 @@ export class Checkpoint {
   /** Encoded in the current frame, and not written yet. */
   #sessions: TrackedSession[] = []
   #topics: string[] = []
+  /** The keys that were dirty at the start. */
+  readonly #rows = new Map<StoredTable, Set<string>>()
   /** Lsn of the mark that the last frame waits for; 0: it does not wait. */
   #mark: Lsn = 0
 
@@ -71,13 +75,17 @@ export class Checkpoint {
   /** Does nothing if a checkpoint is running. */
   start(): void {
     if (this.running) return
-    const { dirtySessions, next, index } = this.#context
+    const { dirtySessions, tables, next, index } = this.#context
     this.#context.checkpointStarted()
     this.#replayFrom = next
     this.#sessionsLeft = dirtySessions.dirty
     this.#topicsLeft = dirtySessions.dirtyTopics
     dirtySessions.dirty = []
     dirtySessions.dirtyTopics = new Set()
+    for (const table of tables.byNumber.values()) {
+      this.#rows.set(table, table.dirty)
+      table.dirty = new Set()
+    }
     try {
       this.#work = index.begin() ? this.#encodeAll() : this.#encodeChanges()
     } catch (fault) {
@@ -151,6 +159,7 @@ export class Checkpoint {
     for (const tracked of this.#sessionsLeft) dirtySessions.dirty.push(tracked)
     for (const topic of this.#topics) dirtySessions.dirtyTopics.add(topic)
     for (const topic of this.#topicsLeft) dirtySessions.dirtyTopics.add(topic)
+    for (const [table, keys] of this.#rows) for (const key of keys) table.dirty.add(key)
     this.#reset()
     this.#context.checkpointRefused(fault)
   }
@@ -161,6 +170,7 @@ export class Checkpoint {
     this.#topicsLeft = new Set()
     this.#sessions = []
     this.#topics = []
+    this.#rows.clear()
     // A large message may have enlarged its buffer.
     this.#frame = new FrameWriter()
   }
@@ -178,6 +188,7 @@ export class Checkpoint {
       this.#encodeRetained(topic)
       yield
     }
+    for (const [table, keys] of this.#rows) yield* this.#encodeRows(table, keys, keys.size)
   }
 
   /**
@@ -193,6 +204,16 @@ export class Checkpoint {
     }
     for (const topic of source.retainedTopics()) {
       this.#encodeRetained(topic)
+      yield
+    }
+    for (const table of this.#rows.keys()) yield* this.#encodeRows(table, table.keys(), table.size)
+  }
+
+  /** Ends after `count` rows, because a table may grow faster than it is encoded. Later rows are in the log. */
+  *#encodeRows(table: StoredTable, keys: Iterable<string>, count: number): Generator<void, void, void> {
+    for (const key of keys) {
+      if (count-- === 0) return
+      this.#frame.row(table, key)
       yield
     }
   }

@@ -5,9 +5,10 @@ import { type HeadRecord, readGrant, readHead, writeHead, writeSubscription } fr
 import { PackedSubscriptions } from '../records/subscriptions.ts'
 import { chunkSeqs } from './dirty-sessions.ts'
 import { CorruptRecordError, type RecordReader, RecordWriter } from '../records/codec.ts'
+import type { StoredTable } from '../tables/tables.ts'
 import { frameHead } from './frames.ts'
 
-// The index is a sequence of records. The last record about a session or topic is valid.
+// The index is a sequence of records. The last record about a session, topic or row is valid.
 //
 //   record       length of the whole record 4 · type 1 · content
 //
@@ -17,6 +18,7 @@ import { frameHead } from './frames.ts'
 //   ended        session's number
 //   retained     body of the message; if it is empty, it has a stamp, and the topic is cleared
 //   cleared      topic
+//   row          see `tables/tables.ts`
 //   checkpoint   format · lsn to replay from · next session number · time · recipients written to each segment · lead of the
 //                wall clock
 //
@@ -35,6 +37,7 @@ export const IndexRecord = {
   retained: 5,
   cleared: 6,
   checkpoint: 7,
+  row: 8,
 } as const
 
 /**
@@ -44,8 +47,9 @@ export const IndexRecord = {
  *   2   retained messages may have a stamp, and an empty one records that its topic was cleared
  *   3   times are those of `StoreTime`, and the log records changes of the wall clock
  *   4   segments of the log may have any size, and the index has its own files
+ *   5   tables; recipients may have an arrival time and a note
  */
-export const format = 4
+export const format = 5
 
 export interface Meta {
   readonly format: number
@@ -102,6 +106,11 @@ export class FrameWriter {
 
   cleared(topic: string): void {
     this.#begin(IndexRecord.cleared).text(topic)
+    this.#end()
+  }
+
+  row(table: StoredTable, key: string): void {
+    table.writeRow(this.#begin(IndexRecord.row), key)
     this.#end()
   }
 

@@ -15,6 +15,7 @@ import { readOnlyDisk } from '../recovery/read-only-disk.ts'
 import { RecordReplay, type SessionBuilder } from '../recovery/replay-records.ts'
 import { logFolder, Segments } from '../wal/segments.ts'
 import { MessagePacker } from '../records/packed-message.ts'
+import type { TableName } from '../tables/names.ts'
 
 /** Damaged or missing data. */
 export interface Damage {
@@ -58,6 +59,8 @@ export interface OfflineStore {
   /** By number. */
   readonly sessions: ReadonlyMap<number, OfflineSession>
   readonly retained: ReadonlyMap<string, Message>
+  /** The rows of each table by their keys. The values are encoded. */
+  readonly tables: ReadonlyMap<TableName, ReadonlyMap<string, unknown>>
   /** Number of records in the index, or of LMDB entries. */
   readonly indexEntries: number
   /** The index contains all changes before it. */
@@ -105,7 +108,8 @@ export function readStore(options: OfflineOptions): OfflineStore {
   const packer = new MessagePacker()
   const retained = new Map<string, Message>()
   for (const message of replay.retained.take()) if (!message.isEmpty) retained.set(message.name, packer.unpack(message))
-  const found = { sessions, retained, indexEntries, replayFrom, replayBytes, lastMs, aheadMs }
+  const tables = new Map([...replay.tables.byNumber.values()].map(({ name, rows }) => [name, rows]))
+  const found = { sessions, retained, tables, indexEntries, replayFrom, replayBytes, lastMs, aheadMs }
   return { disk, key, ...found, tornBytes, damage }
 }
 

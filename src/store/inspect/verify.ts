@@ -9,6 +9,7 @@ import { readGrant, readHead, RecordType } from '../records/records.ts'
 import { scanSegment } from '../wal/scan.ts'
 import { type Segment, Segments } from '../wal/segments.ts'
 import { CorruptRecordError, RecordReader } from '../records/codec.ts'
+import { readRow } from '../tables/tables.ts'
 
 export interface SegmentFigures {
   readonly name: string
@@ -223,6 +224,7 @@ const fields = new Map<number, (reader: RecordReader) => void>([
   [RecordType.unsubscribed, (reader) => [reader.varint(), reader.text()]],
   [RecordType.alive, () => undefined],
   [RecordType.clock, (reader) => reader.f64()],
+  [RecordType.row, readRow],
 ])
 
 function readNumberAndId(reader: RecordReader): void {

@@ -14,7 +14,7 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 //   stamp       ms varint · count varint · node         from format 2 on
 //   origin      node ('': this one) · serial varint                                                         from format 2 on
 //   recipients  blocks of 64: ( session: zigzag varint from the one before, from 0 at the start of a block · flags u8
-//               · seq u16 · [seq >> 16 varint] · [ids] · [filter] )…
+//               · seq u16 · [seq >> 16 varint] · [ids] · [filter] · [arrival varint] · [note] )…   the last two from format 5 on
 //   trailer     [where blocks 1 … n begin u32 · n u32] · [publishing session f64 · packet id u16] · flags u8
 //
 // The trailer is at the end because its content is known only after the last recipient. `seq` has the low 16 bits of
@@ -22,7 +22,7 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 // messages lost by damage. Blocks make it fast to find one recipient among thousands.
 
 const Body = { qos: 3, retain: 4, expires: 8, properties: 16, publisher: 32, stamp: 64, origin: 128 } as const
-const Recipient = { ids: 1, filter: 2, wide: 32 } as const
+const Recipient = { ids: 1, filter: 2, wide: 32, arrival: 64, note: 128 } as const
 const Trailer = { retains: 1, publisher: 2, blocks: 4 } as const
 const blockRecipients = 64
 
@@ -73,6 +73,8 @@ export class RecipientWriter {
   #before = 0
   /** Recipients in the current block. */
   #inBlock = 0
+  /** Offset of the last recipient's flags in the record. */
+  #flagsAt = 0
   /** Offsets of all blocks except the first. */
   readonly #blocks: number[] = []
 
@@ -102,6 +104,7 @@ export class RecipientWriter {
     const delta = session - this.#before
     this.#before = session
     writer.varint(delta >= 0 ? delta * 2 : delta * -2 - 1)
+    this.#flagsAt = writer.length
     writer.u8(
       (flags & recipientFlags) |
         (ids === undefined ? 0 : Recipient.ids) |
@@ -115,6 +118,14 @@ export class RecipientWriter {
       for (let i = 0; i < ids.length; i++) writer.varint(ids[i]!)
     }
     if (filter !== undefined) writer.text(filter)
+  }
+
+  /** Adds to the last recipient. @param arrivalMs 0: none */
+  addDetails(writer: RecordWriter, arrivalMs: number, note: string | undefined): void {
+    const flags = (arrivalMs > 0 ? Recipient.arrival : 0) | (note === undefined ? 0 : Recipient.note)
+    writer.buffer[writer.start + this.#flagsAt]! |= flags
+    if (arrivalMs > 0) writer.varint(arrivalMs)
+    if (note !== undefined) writer.text(note)
   }
 
   /** @param publisher 0: there is no QoS 2 packet id */
@@ -155,6 +166,7 @@ export class MessageReader {
   /** The low 16 bits of its number in the queue, or all bits if `wide` is set. */
   seq = 0
   wide = false
+  arrivalMs = 0
   readonly #reader = new RecordReader()
   #topicStart = 0
   #topicEnd = 0
@@ -176,6 +188,7 @@ export class MessageReader {
   #lastBlock = 0
   #idsAt = -1
   #filterAt = -1
+  #noteAt = -1
 
   /**
    * Reads a record's body and trailer; `next` then goes through its recipients.
@@ -214,8 +227,9 @@ export class MessageReader {
     if (this.wide) this.seq += reader.varint() * 0x1_0000
     this.#idsAt = flags & Recipient.ids ? reader.at : -1
     if (flags & Recipient.ids) for (let left = reader.varint(); left > 0; left--) reader.varint()
-    this.#filterAt = flags & Recipient.filter ? reader.at : -1
-    if (flags & Recipient.filter) reader.bytes(reader.varint())
+    this.#filterAt = flags & Recipient.filter ? this.#skipText() : -1
+    this.arrivalMs = flags & Recipient.arrival ? reader.varint() : 0
+    this.#noteAt = flags & Recipient.note ? this.#skipText() : -1
     return true
   }
 
@@ -250,13 +264,11 @@ export class MessageReader {
 
   /** The shared subscription of the recipient. */
   filter(): string | undefined {
-    if (this.#filterAt < 0) return undefined
-    const reader = this.#reader
-    const back = reader.at
-    reader.at = this.#filterAt
-    const filter = reader.text()
-    reader.at = back
-    return filter
+    return this.#textAt(this.#filterAt)
+  }
+
+  note(): string | undefined {
+    return this.#textAt(this.#noteAt)
   }
 
   /** @throws MqttError when the topic name is not valid */
@@ -410,9 +422,25 @@ export class MessageReader {
     return node ?? name
   }
 
-  #skipOrigin(): number {
+  #textAt(at: number): string | undefined {
+    if (at < 0) return undefined
+    const reader = this.#reader
+    const back = reader.at
+    reader.at = at
+    const text = reader.text()
+    reader.at = back
+    return text
+  }
+
+  /** Skips a text, and returns its position. */
+  #skipText(): number {
     const start = this.#reader.at
     this.#skipBlock()
+    return start
+  }
+
+  #skipOrigin(): number {
+    const start = this.#skipText()
     this.#reader.varint()
     return start
   }

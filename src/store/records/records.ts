@@ -17,6 +17,7 @@ import type { RecordReader, RecordWriter } from './codec.ts'
 //   unsubscribed   number varint · filter text
 //   alive          empty: its frame contains the time
 //   clock          lead of the wall clock f64              from format 3 on
+//   row            see `tables/tables.ts`                  from format 5 on
 
 /** Types of records. The numbers are on disk and are never reused. */
 export const RecordType = {
@@ -35,6 +36,8 @@ export const RecordType = {
   alive: 11,
   /** The wall clock was set. */
   clock: 12,
+  /** A row of a table was set or deleted. */
+  row: 13,
 } as const
 
 /** `SessionHead` on disk: its times are those of the store. */

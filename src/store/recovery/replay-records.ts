@@ -14,6 +14,7 @@ import { dropSeconds } from '../store-time.ts'
 import { PackedSubscriptions } from '../records/subscriptions.ts'
 import { TrackedSession } from '../index/dirty-sessions.ts'
 import { CorruptRecordError, RecordReader } from '../records/codec.ts'
+import { Tables } from '../tables/tables.ts'
 
 /** The store has a newer format than this version can read. */
 export class StoreFormatError extends Error {
@@ -66,6 +67,7 @@ export class RecordReplay implements WalVisitor {
   readonly sessions = new Map<number, SessionBuilder>()
   /** Expiries are in the store's time. */
   readonly retained = new RecoveredRetained()
+  readonly tables = new Tables()
   /** Topics whose retained message the log has changed. */
   readonly dirtyTopics = new Set<string>()
   /** Sessions that have ended but are still in the index. */
@@ -120,6 +122,8 @@ export class RecordReplay implements WalVisitor {
         return this.loadRetained(reader)
       case IndexRecord.cleared:
         return this.retained.clear(reader.text())
+      case IndexRecord.row:
+        return this.tables.load(reader, true)
       case IndexRecord.checkpoint:
         return this.loadMeta(readMeta(reader))
       default:
@@ -262,6 +266,8 @@ export class RecordReplay implements WalVisitor {
         restored?.subscriptions.delete(reader.text())
         return
       }
+      case RecordType.row:
+        return this.tables.load(reader, false)
       case RecordType.alive:
         return
       case RecordType.clock:

@@ -73,6 +73,8 @@ export class WalAppendBuffer {
   /** The record between `begin` and `end`. */
   #recordStart: Lsn = 0
   #isRecordOpen = false
+  /** Running calls of `inOneFrame`. */
+  #frameHolds = 0
   /** Complete records in the current frame. */
   #frameRecords = 0
   /** The current batch contains a record that must be synced. */
@@ -156,8 +158,19 @@ export class WalAppendBuffer {
     this.#end = page.end = lsn + length
     this.#frameRecords++
     this.#sync ||= sync
-    if (this.#end - this.#frameStart >= frameBytes || this.#isFull()) this.#sealFrame()
+    this.#sealIfLarge()
     return lsn
+  }
+
+  /** Puts all records that `append` adds into one frame. A start reads a frame completely or not at all. */
+  inOneFrame<T>(append: () => T): T {
+    this.#frameHolds++
+    try {
+      return append()
+    } finally {
+      this.#frameHolds--
+      if (this.#frameRecords > 0 && !this.#isRecordOpen) this.#sealIfLarge()
+    }
   }
 
   /** Begins a new segment, at `first` or at the end of this one. Does nothing if this one is empty. */
@@ -186,8 +199,13 @@ export class WalAppendBuffer {
     return this.#end - this.#segment.first >= this.#parts.segmentBytes
   }
 
+  #sealIfLarge(): void {
+    if (this.#frameHolds === 0 && (this.#end - this.#frameStart >= frameBytes || this.#isFull())) this.#sealFrame()
+  }
+
   /** Completes the current frame, and the segment if it is full. */
   #sealFrame(): void {
+    assert(this.#frameHolds === 0, 'a frame ended within atomic changes')
     const { time, durable, key } = this.#parts
     const { base, buffer } = this.#page
     const unsynced = this.#frameStart - durable()

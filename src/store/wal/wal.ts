@@ -158,6 +158,11 @@ export class WriteAheadLog implements GroupCommitSource {
     return lsn
   }
 
+  /** After a crash, all records that `append` adds are there, or none. */
+  inOneFrame<T>(append: () => T): T {
+    return this.#appendBuffer.inOneFrame(append)
+  }
+
   /** Calls `listener` before each write. It may append records that do not need a commit of their own. */
   onCommit(listener: () => void): void {
     this.#commitListeners.push(listener)

@@ -1,0 +1,19 @@
+import type { Codec } from './table.ts'
+
+export const numberCodec: Codec<number> = {
+  write: (writer, value) => writer.f64(value),
+  read: (reader) => reader.f64(),
+}
+
+export const textCodec: Codec<string> = {
+  write: (writer, value) => writer.text(value),
+  read: (reader) => reader.text(),
+}
+
+/** For values that change rarely. Later releases can add optional fields. */
+export function jsonCodec<T>(): Codec<T> {
+  return {
+    write: (writer, value) => writer.text(JSON.stringify(value)),
+    read: (reader) => JSON.parse(reader.text()) as T,
+  }
+}

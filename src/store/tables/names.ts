@@ -1,0 +1,34 @@
+/** All tables of the store, with the numbers that stand for them on disk. A number is never reused. */
+export const tableNumbers = {
+  /** Definitions of queues and streams. */
+  destinations: 1,
+  /** Positions of the groups and readers of streams. */
+  'stream-offsets': 2,
+  /** Summaries of the packed messages of queues and streams. */
+  segments: 3,
+  /** Ids of recent messages, for deduplication. */
+  'message-ids': 4,
+  transactions: 5,
+  /** Conditions of subscriptions on user properties. */
+  'property-filters': 6,
+  'retained-owners': 7,
+  /** The incarnation of this node. */
+  'cluster-node': 8,
+  /** The serial of the last message that was received from each node. */
+  'received-serials': 9,
+  /** Messages that other nodes may send again. */
+  'incoming-streams': 10,
+  /** The persistent part of the gossip tables of other nodes, and their versions. */
+  'peer-tables': 11,
+  'peer-versions': 12,
+  /** Messages that a moved session has received. */
+  'session-notes': 13,
+  /** Sessions that were sent to another node, until it confirms. */
+  'session-exports': 14,
+  /** Packet ids of the outgoing QoS 2 messages of Aedes. */
+  'aedes-packet-ids': 15,
+} as const
+
+export type TableName = keyof typeof tableNumbers
+
+export const tableNames = Object.keys(tableNumbers) as TableName[]

@@ -1,0 +1,112 @@
+import type { Lsn } from '../port.ts'
+import { CorruptRecordError, RecordReader, type RecordWriter } from '../records/codec.ts'
+import { type TableName, tableNames, tableNumbers } from './names.ts'
+import type { Codec, Table } from './table.ts'
+
+// A row has the same form in the log and in the index:
+//
+//   number of the table varint · key text · 1 and the value, or 0 if the row is deleted
+
+/** Keeps values encoded until their table is opened. A string takes less memory than a buffer. */
+const encoded: Codec<string> = {
+  write: (writer, value) => writer.bytes(Buffer.from(value, 'latin1'), 0, value.length),
+  read: (reader) => reader.buffer.toString('latin1', reader.at, (reader.at = reader.end)),
+}
+
+export class StoredTable implements Table<unknown> {
+  readonly rows = new Map<string, unknown>()
+  /** Keys that have changed since the last checkpoint began. */
+  dirty = new Set<string>()
+  #codec: Codec<unknown> = encoded
+  readonly #tables: Tables
+
+  constructor(
+    readonly name: TableName,
+    tables: Tables,
+  ) {
+    this.#tables = tables
+  }
+
+  get size(): number {
+    return this.rows.size
+  }
+
+  [Symbol.iterator](): Iterator<[string, unknown]> {
+    return this.rows.entries()
+  }
+
+  get(key: string): unknown {
+    return this.rows.get(key)
+  }
+
+  has(key: string): boolean {
+    return this.rows.has(key)
+  }
+
+  keys(): Iterable<string> {
+    return this.rows.keys()
+  }
+
+  set(key: string, value: unknown): Lsn {
+    this.rows.set(key, value)
+    return this.#tables.record(this, key)
+  }
+
+  delete(key: string): Lsn {
+    return this.rows.delete(key) ? this.#tables.record(this, key) : 0
+  }
+
+  /** Decodes the recovered rows, at the first call. @throws CorruptRecordError */
+  open(codec: Codec<unknown>): void {
+    if (this.#codec !== encoded) return
+    this.#codec = codec
+    const reader = new RecordReader()
+    for (const [key, value] of this.rows) {
+      const bytes = Buffer.from(value as string, 'latin1')
+      this.rows.set(key, codec.read(reader.over(bytes, 0, bytes.length)))
+    }
+  }
+
+  /** Writes the current state of a row. */
+  writeRow(writer: RecordWriter, key: string): void {
+    const exists = this.rows.has(key)
+    writer.varint(tableNumbers[this.name])
+    writer.text(key)
+    writer.u8(exists ? 1 : 0)
+    if (exists) this.#codec.write(writer, this.rows.get(key))
+  }
+}
+
+/** The tables of a store. */
+export class Tables {
+  readonly byNumber = new Map<number, StoredTable>(
+    tableNames.map((name) => [tableNumbers[name], new StoredTable(name, this)]),
+  )
+  /** Records a changed row. A store with a disk sets it. */
+  record: (table: StoredTable, key: string) => Lsn = () => 0
+
+  open<T>(name: TableName, codec: Codec<T>): Table<T> {
+    const table = this.byNumber.get(tableNumbers[name]) as StoredTable
+    table.open(codec)
+    return table as Table<T>
+  }
+
+  /**
+   * Applies a row of the index or the log, before its table is opened.
+   * @param isIndexed the next checkpoint need not write it
+   * @throws CorruptRecordError
+   */
+  load(reader: RecordReader, isIndexed: boolean): void {
+    const { number, key, value } = readRow(reader)
+    const table = this.byNumber.get(number)
+    if (table === undefined) throw new CorruptRecordError(`table ${number} is not known`)
+    if (value === undefined) table.rows.delete(key)
+    else table.rows.set(key, value)
+    if (!isIndexed) table.dirty.add(key)
+  }
+}
+
+/** The value stays encoded. @throws CorruptRecordError */
+export function readRow(reader: RecordReader): { number: number; key: string; value: string | undefined } {
+  return { number: reader.varint(), key: reader.text(), value: reader.u8() === 0 ? undefined : encoded.read(reader) }
+}
