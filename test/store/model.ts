@@ -440,7 +440,7 @@ export class StoreSimulation implements StateSource {
       expectNear(willDueMs, same.willDueMs)
     } else {
       // The store has recorded since when the session is offline. If that record is lost, it assumes the time again.
-      if (endDueMs !== diedMs + expirySeconds * 1000) expectNear(endDueMs, same.presumed.endDueMs)
+      if (!isNear(endDueMs, diedMs + expirySeconds * 1000)) expectNear(endDueMs, same.presumed.endDueMs)
       const presumed = { endDueMs, willDueMs, online: false, presumed: { endDueMs, willDueMs } }
       this.changes.push({ lsn: 0, apply: (state) => void Object.assign(state.sessions.get(number) ?? {}, presumed) })
       Object.assign(same, presumed)
@@ -534,8 +534,12 @@ function comparable(message: Message): object {
 }
 
 /** Equal except for rounding errors. */
+function isNear(a: number, b: number): boolean {
+  return a === b || Math.abs(a - b) < 0.01
+}
+
 function expectNear(a: number, b: number): void {
-  if (a !== b) assert(Math.abs(a - b) < 0.01, `expected ${a} to be close to ${b}`)
+  if (!isNear(a, b)) assert.fail(`expected ${a} to be close to ${b}`)
 }
 
 /** Copies a disk. */
