@@ -71,8 +71,13 @@ export function randomFaults(seed: number): string[] {
       const credit = node.links.credit(peer)
       if (credit !== creditBytes) faults.add(`${node.name} has ${credit} bytes of credit at ${peer}`)
     }
-    for (const end of ['malformed', 'overfull', 'refused'] as const)
+    for (const end of ['malformed', 'overfull'] as const)
       if (node.links.endCounts[end] > 0) faults.add(`${node.name} has called a link ${end}`)
+    // The hello of a process that has ended can arrive after that of its successor, and must be refused.
+    const lateHellos = nodes
+      .filter(({ incarnation }) => incarnation > 1)
+      .flatMap(({ name }) => node.log.filter(({ why }) => why?.startsWith(`it is an earlier start of ${name}:`)))
+    if (node.links.endCounts.refused > lateHellos.length) faults.add(`${node.name} has called a link refused`)
   })
   const open = net.ends.filter((end) => !end.over && !end.other.over).length
   if (open !== names.length * (names.length - 1)) faults.add(`${open / 2} connections are open`)
