@@ -7,6 +7,7 @@ import { parseTopicName, Topic, topicMatches } from '../mqtt/topic.ts'
 import { isSourceKey } from '../destinations/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { selectPageInSlices, shortKey } from './pages.ts'
 import { malformed, parseField } from './problem.ts'
@@ -66,14 +67,15 @@ export class SubscriptionAdmin {
     const topic = topicOf(request.topic, request.tenant)
     const match = this.#broker.tree.match(topic)
     const order = {
-      value: ({ subscriber }: Delivery<Session>) => clientOf(subscriber),
-      id: ({ subscriber, group }: Delivery<Session>) => shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
+      value: ({ subscriber }: Delivery<LocalSubscriber>) => clientOf(subscriber),
+      id: ({ subscriber, group }: Delivery<LocalSubscriber>) =>
+        shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
     }
-    const show = (delivery: Delivery<Session>): Recipient => this.#recipient(delivery, topic)
+    const show = (delivery: Delivery<LocalSubscriber>): Recipient => this.#recipient(delivery, topic)
     return selectPageInSlices(deliveriesOf(match), request, order, show, this.#broker.parts.clock)
   }
 
-  #recipient(delivery: Delivery<Session>, topic: Topic): Recipient {
+  #recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Recipient {
     const { subscriber, qos, retainAsPublished, subscriptionIds = [], group } = delivery
     const filters = group ? [group.name] : [...subscriber.subscriptions.keys()].filter((one) => matches(one, topic))
     return {
@@ -88,12 +90,12 @@ export class SubscriptionAdmin {
     }
   }
 
-  #subscriber({ clientId, tenant }: Session): SubscriberSummary {
+  #subscriber({ clientId, tenant }: LocalSubscriber): SubscriberSummary {
     return { client: clientIdOf(clientId), node: this.#node, tenant: tenant?.name }
   }
 }
 
-const clientOf = ({ clientId }: Session): string => shortKey(clientIdOf(clientId))
+const clientOf = ({ clientId }: LocalSubscriber): string => shortKey(clientIdOf(clientId))
 
 /** The matching subscriptions of a session in the order of the list. */
 function subscriptionsOf(session: Session, search: SubscriptionSearch) {
@@ -108,7 +110,7 @@ function subscriptionsOf(session: Session, search: SubscriptionSearch) {
     .sort((a, b) => (a.key[1] < b.key[1] ? -1 : 1))
 }
 
-function* deliveriesOf({ deliveries, groups }: Match<Session>): Generator<Delivery<Session>> {
+function* deliveriesOf({ deliveries, groups }: Match<LocalSubscriber>): Generator<Delivery<LocalSubscriber>> {
   yield* deliveries
   for (const group of groups) yield* group.deliveries
 }

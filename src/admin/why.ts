@@ -16,6 +16,7 @@ import { parseSourceFilter } from '../destinations/address.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
 import { anonymous, ownerText } from '../store/quotas.ts'
@@ -264,14 +265,14 @@ function subscriptionText(subscribed: string, packed: number): string {
 }
 
 /** Each node prefers its own members of a shared group for messages that are published there. */
-function conditionOf({ group }: SharedGroup<Session>): Pick<Check, 'condition'> {
+function conditionOf({ group }: SharedGroup<LocalSubscriber>): Pick<Check, 'condition'> {
   return { condition: `if it is published on the same node: group ${group} has members on other nodes, too` }
 }
 
 /** @param isOnly the client gets the message only through a shared subscription */
 function sharedCheck(
-  group: SharedGroup<Session>,
-  next: Delivery<Session> | undefined,
+  group: SharedGroup<LocalSubscriber>,
+  next: Delivery<LocalSubscriber> | undefined,
   session: Session,
   isOnly: boolean,
 ): Check {
@@ -302,7 +303,7 @@ function* transferChecks(
   broker: Broker,
   session: Session,
   message: Message,
-  { qos: granted, subscriptionIds }: Delivery<Session>,
+  { qos: granted, subscriptionIds }: Delivery<LocalSubscriber>,
 ): Generator<Check, void, void> {
   const { connection } = session
   const qos = Math.min(message.qos, granted) as QoS

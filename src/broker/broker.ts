@@ -23,6 +23,7 @@ import type { SubscriptionTree } from '../routing/tree.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { SessionEffects } from '../sessions/session-context.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, Recovered, RecoveredSession, StateSource } from '../store/port.ts'
@@ -79,7 +80,7 @@ export interface BrokerSettings extends Pick<
 export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly parts: BrokerParts
   readonly sessions: Sessions
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   readonly tenants: Tenants
   readonly ledger: Ledger

@@ -12,7 +12,7 @@ import { RetainedStore } from '../retain/retained.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import { Ledger } from '../sessions/ledger.ts'
 import type { SessionEffects } from '../sessions/session-context.ts'
-import type { Session } from '../sessions/session.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { Sessions } from '../sessions/sessions.ts'
 import { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
@@ -61,7 +61,7 @@ export interface BrokerParts {
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   readonly topics: TopicTable
   readonly tenants: Tenants

@@ -19,6 +19,7 @@ import type { Observer } from '../services/observer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import { isPropertyEntry, maxEntryLength, propertyEntry } from '../sessions/property-filters.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import { type Lsn, whyFull, type Store } from '../store/port.ts'
@@ -36,7 +37,7 @@ interface SubscribeParts {
   readonly observer: Observer
   readonly limits: Limits
   readonly sessions: Sessions
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   readonly ledger: Ledger
   readonly events: EventLog

@@ -13,6 +13,7 @@ import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter } from '../mqtt/topic.ts'
 import type { OpenChannel } from '../services/channel.ts'
 import type { Match } from '../routing/delivery.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'
 import { Channels } from './channels.ts'
@@ -261,7 +262,7 @@ export class ClusterNode implements Cluster {
     this.forwarding.internalSessions.get(number)?.moved(seq, lsn)
   }
 
-  subscriptionChanged(session: Session, filter: ParsedFilter, present: boolean): void {
+  subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void {
     if (!this.handover.isHidden(session)) this.#subscriptions.changed(filter, session.persistent, present)
   }
 
@@ -314,11 +315,11 @@ export class ClusterNode implements Cluster {
     this.forwarding.assignSerial(message)
   }
 
-  refusal(message: Message, durability: Durability, local: Match<Session>): string | undefined {
+  refusal(message: Message, durability: Durability, local: Match<LocalSubscriber>): string | undefined {
     return this.forwarding.refusal(message, durability, local)
   }
 
-  forward(message: Message, durability: Durability, local: Match<Session>, isAwaited: boolean): Forwarded {
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, isAwaited: boolean): Forwarded {
     const forwarded = this.forwarding.forward(message, durability, local, isAwaited)
     if (message.stamp !== undefined)
       this.retained.replicate(message, (node) => this.forwarding.wasSentTo(node, message))

@@ -10,7 +10,7 @@ import { type Source, sourcePrefix } from './source.ts'
 import { StoredMessages } from '../services/stored/stored-messages.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { sourceKey } from './address.ts'
-import { Session } from '../sessions/session.ts'
+import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
@@ -22,7 +22,7 @@ export interface HostedSourceParts {
   readonly limits: Limits
   readonly sessions: Sessions
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly ledger: Ledger
 }
 
@@ -54,10 +54,10 @@ export interface HostContext {
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
 /**
- * A queue or stream on this node. To the router and the cluster it is a persistent session that has subscribed to its
+ * A queue or stream on this node. To the router and the cluster it is a persistent subscriber that has subscribed to its
  * address and its filter. So it gets each message once, from all nodes, also those published while this node is down.
  */
-export class HostedSource extends Session {
+export class HostedSource extends InternalSubscriber {
   readonly source: Source
   state: SourceState
   readonly #context: HostContext
@@ -74,7 +74,7 @@ export class HostedSource extends Session {
 
   /** @param sessions what the store has of it */
   constructor(address: string, state: SourceState, context: HostContext, sessions: readonly RecoveredSession[]) {
-    super(sourceKey(address), Infinity, context.parts.sessions)
+    super(sourceKey(address), true)
     this.#context = context
     this.state = state
     this.#usedMs = context.parts.now()
@@ -211,12 +211,12 @@ export class HostedSource extends Session {
   #subscribeTo(filters: readonly string[]): void {
     const { tree } = this.#context.parts
     for (const filter of filters) {
-      this.subscribe(filter, grant.qos)
+      this.subscriptions.add(filter)
       tree.subscribe(this, parseFilter(filter), grant)
     }
     for (const filter of [...this.subscriptions.keys()]) {
       if (filters.includes(filter)) continue
-      this.unsubscribe(filter)
+      this.subscriptions.delete(filter)
       tree.unsubscribe(this, parseFilter(filter))
     }
   }

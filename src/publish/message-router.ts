@@ -11,6 +11,7 @@ import type { TopicActivity } from '../services/monitoring/topic-activity.ts'
 import type { Tracing } from '../services/monitoring/trace.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { DeliveryOptions } from '../sessions/outbox-context.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, type Store, whyFull } from '../store/port.ts'
 import type { AddReceipt } from './receipts.ts'
@@ -22,7 +23,7 @@ export interface RouterParts {
   readonly limits: Pick<DurabilityPolicy, 'overflow'>
   readonly durabilityPolicy: DurabilityPolicy
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   readonly ledger: Ledger
   readonly packetTrace: Tracing
@@ -104,7 +105,7 @@ export class MessageRouter {
     from: Session,
   ): boolean {
     const { tree, now, ledger, store, cluster } = this.#parts
-    const group = filter === undefined ? (options as Delivery<Session>).group : tree.group(parseFilter(filter))
+    const group = filter === undefined ? (options as Delivery<LocalSubscriber>).group : tree.group(parseFilter(filter))
     // An expired message must not be delivered to another member [MQTT-3.3.2-5].
     if (message.expiresAtMs <= now()) return false
     const next = group?.pick(message.topic, from)
@@ -216,7 +217,7 @@ export class MessageRouter {
   }
 
   /** Forwards a message to other nodes. True: the store's record of the message has begun. */
-  #forward(message: Message, durability: Durability, match: Match<Session>, isAwaited: boolean): boolean {
+  #forward(message: Message, durability: Durability, match: Match<LocalSubscriber>, isAwaited: boolean): boolean {
     this.forwarded = this.#parts.cluster.forward(message, durability, match, isAwaited)
     return this.forwarded.recorded
   }
@@ -238,7 +239,7 @@ export class MessageRouter {
   }
 
   /** Delivers to one member of each shared subscription. True: the store's record of the message has begun. */
-  #share(message: Message, groups: Match<Session>['groups']): boolean {
+  #share(message: Message, groups: Match<LocalSubscriber>['groups']): boolean {
     let recorded = false
     this.#unserved = false
     for (let i = 0; i < groups.length; i++) {
@@ -250,7 +251,7 @@ export class MessageRouter {
   }
 
   /** Shared subscriptions without a member here that may receive the message: another node may have one. */
-  #serveElsewhere(message: Message, groups: Match<Session>['groups'], durability: Durability): void {
+  #serveElsewhere(message: Message, groups: Match<LocalSubscriber>['groups'], durability: Durability): void {
     const { ledger, cluster } = this.#parts
     for (const group of groups) {
       if (group.peek(message.topic) !== undefined) continue
@@ -264,7 +265,7 @@ export class MessageRouter {
    * Reads the queues of the next recipients, so that the CPU loads them in parallel. For thousands of offline sessions this saves a
    * third of the time.
    */
-  #prefetch(deliveries: readonly Delivery<Session>[], from: number): void {
+  #prefetch(deliveries: readonly Delivery<LocalSubscriber>[], from: number): void {
     const end = Math.min(from + prefetchCount, deliveries.length)
     for (let i = from; i < end; i++) this.#prefetched = (this.#prefetched + deliveries[i]!.subscriber.prefetch()) | 0
   }
@@ -308,7 +309,7 @@ export class MessageRouter {
     const needsDisk = store.full && durability !== 'memory'
     if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return whyFull(store)
     const { deliveries, groups } = match
-    const refusedBy = ({ subscriber, qos }: Match<Session>['deliveries'][number]): string | undefined => {
+    const refusedBy = ({ subscriber, qos }: Match<LocalSubscriber>['deliveries'][number]): string | undefined => {
       const copyQos = Math.min(message.qos, qos)
       // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
       if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return whyFull(store)
@@ -331,7 +332,7 @@ export class MessageRouter {
 }
 
 /** True: the store's record of the message has begun and must be completed. */
-function deliver(message: Message, delivery: Delivery<Session>): boolean {
+function deliver(message: Message, delivery: Delivery<LocalSubscriber>): boolean {
   return delivery.subscriber.deliver(message, delivery, delivery.retainAsPublished && message.retain)
 }
 

@@ -4,10 +4,10 @@ import { asError } from '../mqtt/reason.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import type { Client } from '../services/client.ts'
-import type { Session } from '../sessions/session.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 
 export interface SlowMatchParts {
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly pace: Pace
   readonly clock: Clock
 }

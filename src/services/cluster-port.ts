@@ -5,6 +5,7 @@ import type { OpenChannel } from './channel.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'
@@ -63,7 +64,7 @@ export interface ForwardedMessage {
 /** What the cluster needs from the broker. */
 export interface BrokerSide {
   readonly sessions: Sessions
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   /** Users are verified, so a session belongs to its user. */
   readonly requiresLogIn: boolean
@@ -110,7 +111,7 @@ export interface Cluster {
   moved(number: number, seq: number, lsn: Lsn): void
 
   /** A subscription was added or removed. */
-  subscriptionChanged(session: Session, filter: ParsedFilter, present: boolean): void
+  subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void
   /**
    * Brings the session of a client here if another node has it. `then` is always called, at once or later.
    */
@@ -135,14 +136,14 @@ export interface Cluster {
   /** Gives a message that is published here an id that is unique in the cluster. */
   assignSerial(message: Message): void
   /** Why a message cannot be queued for another node; undefined: it can. Called before the message is delivered to any session. */
-  refusal(message: Message, durability: Durability, local: Match<Session>): string | undefined
+  refusal(message: Message, durability: Durability, local: Match<LocalSubscriber>): string | undefined
   /**
    * Forwards a message that was published here to the nodes with matching subscriptions.
    * @param local the matching subscriptions of this node
    * @param isAwaited the publisher waits for an acknowledgement and repeats the message otherwise. If not, this node stores the message
    *   until the other nodes have it
    */
-  forward(message: Message, durability: Durability, local: Match<Session>, isAwaited: boolean): Forwarded
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, isAwaited: boolean): Forwarded
   /** Whether another node has members of this shared subscription (`$share/group/filter`). */
   sharesWith(group: string): boolean
   /** Moves a message of a shared subscription to another node. False: no other node has a member. */

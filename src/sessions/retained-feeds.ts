@@ -2,6 +2,7 @@ import type { Message } from '../mqtt/message.ts'
 import type { Output } from '../mqtt/output.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { RetainedFeed, SessionContext } from './session-context.ts'
+import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
 
 /** Retained messages that one call of `pump` looks at before other clients are served. */
@@ -54,7 +55,7 @@ export class RetainedFeeds {
     }
   }
 
-  #deliver(message: Message, delivery: Delivery<Session>): void {
+  #deliver(message: Message, delivery: Delivery<LocalSubscriber>): void {
     const { store, ledger, effects } = this.#context
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++

@@ -6,6 +6,7 @@ import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
 import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './outbox-context.ts'
 import type { Rights } from './rights.ts'
+import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
 import type { Tenant } from './tenant.ts'
 
@@ -30,7 +31,7 @@ export interface SessionEffects {
   /** Gives a message of an ended session to another member of its shared group. False when there is none. */
   redeliver(message: Message, options: DeliveryOptions | undefined, filter: string | undefined, from: Session): boolean
   /** `deliverUnfiltered` for a retained message of a new subscription. */
-  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean
+  deliverRetained(session: Session, message: Message, delivery: Delivery<LocalSubscriber>): boolean
   /** The session has become persistent, or is no longer persistent. */
   persistenceChanged(session: Session): void
   /** The session's rights under the current rules. `before`: its rights under the previous ones. */
@@ -71,7 +72,7 @@ export type SessionSubscriptions = Pick<
 /** Retained messages that are still to be sent for a new subscription. */
 export interface RetainedFeed {
   readonly filter: string
-  readonly delivery: Delivery<Session>
+  readonly delivery: Delivery<LocalSubscriber>
   /** Yields undefined when the search should continue in another turn. */
   readonly messages: Iterator<Message | undefined, void>
 }

@@ -3,6 +3,7 @@ import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import { protocolError } from '../mqtt/reader.ts'
 import { parseFilter, type PermissionKey, type Topic } from '../mqtt/topic.ts'
+import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionState } from '../store/port.ts'
 import { anonymous } from '../store/quotas.ts'
@@ -31,7 +32,7 @@ const unrestricted = {}
 const noSubscriptions = new PackedSubscriptions()
 
 /** The state of one client's session, whether the client is connected or not (MQTT 5.0, 4.1). */
-export class Session implements Timed, SessionState {
+export class Session implements LocalSubscriber, Timed, SessionState {
   // Fields that each message reads come first, so that they share cache lines: those for the publisher, then for receivers.
   readonly #context: SessionContext
   /** The version of the rules that `#rights` was computed from; 0: not computed yet. */
@@ -50,7 +51,7 @@ export class Session implements Timed, SessionState {
   #lastReceivedTopic: PermissionKey = noTopic
   connection: Connection<Session> | undefined = undefined
   /** False drops the message. Set after a handover, while the session may get a message from two nodes. */
-  deliveryFilter: ((message: Message, delivery: Delivery<Session>) => boolean) | undefined = undefined
+  deliveryFilter: ((message: Message, delivery: Delivery<LocalSubscriber>) => boolean) | undefined = undefined
   propertyFilters: PropertyFilters | undefined = undefined
   #outbox: Outbox | undefined = undefined
   #retainedFeeds: RetainedFeeds | undefined = undefined
@@ -265,13 +266,13 @@ export class Session implements Timed, SessionState {
    * a session that is not persistent.
    * @returns true when the copy was added to the store's record, which the caller must then complete with `store.message`
    */
-  deliver(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
+  deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
     if (this.deliveryFilter !== undefined && !this.deliveryFilter(message, delivery)) return false
     return this.deliverUnfiltered(message, delivery, retain)
   }
 
   /** `deliver` for messages that may be repeated, or that `deliveryFilter` has accepted already. */
-  deliverUnfiltered(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
+  deliverUnfiltered(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
     if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
     const { ledger } = this.#context
     ledger.copies++
@@ -296,7 +297,7 @@ export class Session implements Timed, SessionState {
   }
 
   /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
-  #deliverToOutbox(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
+  #deliverToOutbox(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
     const connection = this.#connected()
     const outbox = this.openOutbox()
@@ -312,7 +313,7 @@ export class Session implements Timed, SessionState {
     return true
   }
 
-  #enqueue(outbox: Outbox, message: Message, qos: 1 | 2, delivery: Delivery<Session>, retain: boolean): number {
+  #enqueue(outbox: Outbox, message: Message, qos: 1 | 2, delivery: Delivery<LocalSubscriber>, retain: boolean): number {
     const full = outbox.full && !this.#holdPublisher(message)
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
@@ -334,7 +335,11 @@ export class Session implements Timed, SessionState {
   }
 
   /** Sends retained messages for a new subscription as fast as the client takes them. */
-  sendRetained(filter: string, delivery: Delivery<Session>, messages: Iterator<Message | undefined, void>): void {
+  sendRetained(
+    filter: string,
+    delivery: Delivery<LocalSubscriber>,
+    messages: Iterator<Message | undefined, void>,
+  ): void {
     ;(this.#retainedFeeds ??= new RetainedFeeds(this, this.#context)).add({ filter, delivery, messages })
     this.pump()
   }

@@ -4,7 +4,7 @@ import type { Client } from '../../services/client.ts'
 import type { HeldMemory, MemoryGuard } from '../../services/memory.ts'
 import type { Watchdog } from '../../services/watchdog.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
-import type { Session } from '../../sessions/session.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { BrokerCoreOptions } from '../options.ts'
 import type { SysFigures } from './sys.ts'
@@ -13,7 +13,7 @@ import { totalTraffic, type TrafficParts } from './traffic-rates.ts'
 interface FigureParts extends TrafficParts {
   readonly sessions: Sessions
   readonly retained: RetainedStore
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly watchdogs: ReadonlyMap<Client, Watchdog>
   readonly ledger: Ledger
   readonly memory: MemoryGuard

@@ -5,6 +5,7 @@ import type { Topic, TopicTable } from '../../mqtt/topic.ts'
 import type { Delivery, Match, Subscriber } from '../../routing/delivery.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
 import { Ledger } from '../../sessions/ledger.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import { QueueEntryPages } from '../../store/queue-entry-pages.ts'
 import { type Durability, type Lsn, type RecoveredSession, type Store, whyFull } from '../../store/port.ts'
@@ -230,7 +231,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** The reason why a node with a subscriber cannot get the message; undefined if all can. */
-  refusal(message: Message, durability: Durability, local: Match<Session>): string | undefined {
+  refusal(message: Message, durability: Durability, local: Match<LocalSubscriber>): string | undefined {
     if (message.qos === 0 || isLocal(message.topic)) return undefined
     const { deliveries, groups } = this.#subscriptions.match(message.topic)
     if (deliveries.length === 0 && groups.length === 0) return undefined
@@ -257,7 +258,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Sends a message that was published here to the nodes with subscribers. See `Cluster.forward`. */
-  forward(message: Message, durability: Durability, local: Match<Session>, isAwaited: boolean): Forwarded {
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, isAwaited: boolean): Forwarded {
     const forwarded = this.#forwarded
     forwarded.nodes = 0
     forwarded.recorded = false
@@ -325,7 +326,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Selects a node for each shared subscription without a member on this node. */
-  #selectNodes(groups: readonly SharedGroup<NodeQueue>[], local: readonly SharedGroup<Session>[]): void {
+  #selectNodes(groups: readonly SharedGroup<NodeQueue>[], local: readonly SharedGroup<LocalSubscriber>[]): void {
     for (const { name } of groups) {
       if (isAmong(local, name)) continue
       const group = this.#subscriptions.group(name)
@@ -513,7 +514,7 @@ function isLocal(topic: Topic): boolean {
   return topic.bytes[0] === dollar && isOfNode(topic.name)
 }
 
-function isAmong(groups: readonly SharedGroup<Session>[], name: string): boolean {
+function isAmong(groups: readonly SharedGroup<LocalSubscriber>[], name: string): boolean {
   for (let i = 0; i < groups.length; i++) if (groups[i]!.name === name) return true
   return false
 }

@@ -3,6 +3,7 @@ import type { Clock, Log } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import { type ParsedFilter, parseFilter, type TopicTable } from '../../mqtt/topic.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { Store } from '../../store/port.ts'
@@ -95,7 +96,7 @@ export class HandoverContext {
   /** For imported sessions: the serial of each node after which all its messages come directly to this node. */
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
   /** Sessions whose subscriptions are not in this node's table. */
-  readonly #hidden = new Set<Session>()
+  readonly #hidden = new Set<LocalSubscriber>()
   readonly #startedMs: number
   #lastId = 0
 
@@ -246,7 +247,7 @@ export class HandoverContext {
     for (const filter of session.subscriptions.keys()) this.parts.changeSubscription(session, parseFilter(filter), true)
   }
 
-  isHidden(session: Session): boolean {
+  isHidden(session: LocalSubscriber): boolean {
     return this.#hidden.has(session)
   }
 

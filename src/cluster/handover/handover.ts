@@ -1,5 +1,6 @@
 import type { SessionDecision, SessionRequest } from '../../services/cluster-port.ts'
 import { Reason } from '../../mqtt/reason.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
@@ -171,7 +172,7 @@ export class Handover implements ClusterModule {
   }
 
   /** Are the subscriptions of the session left out of this node's table? */
-  isHidden(session: Session): boolean {
+  isHidden(session: LocalSubscriber): boolean {
     return this.#context.isHidden(session)
   }
 

@@ -2,6 +2,7 @@ import type { Message } from '../../mqtt/message.ts'
 import { type ParsedFilter, parseFilter } from '../../mqtt/topic.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
 import type { SubscriptionTree } from '../../routing/tree.ts'
+import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type Lsn, type QueueView } from '../../store/port.ts'
@@ -25,18 +26,18 @@ interface BufferedMessage {
 }
 
 /** Holds messages that are published for a session while its queue is imported: they belong after that queue. */
-export class ImportBuffer extends Session {
+export class ImportBuffer extends InternalSubscriber {
   readonly messages: BufferedMessage[] = []
   overflowed = false
   #bytes = 0
   readonly #shared: SessionContext
 
   constructor(clientId: string, expirySeconds: number, context: SessionContext) {
-    super(clientId, expirySeconds, context)
+    super(clientId, expirySeconds > 0)
     this.#shared = context
   }
 
-  override deliver(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
+  override deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
     const qos = Math.min(message.qos, delivery.qos)
     const { ledger, slab } = this.#shared
     if (qos === 0) {
@@ -91,7 +92,7 @@ export class ImportedSession {
   readonly session: Session
   readonly partial: InternalSession
   readonly #buffer: ImportBuffer
-  readonly #tree: SubscriptionTree<Session>
+  readonly #tree: SubscriptionTree<LocalSubscriber>
   readonly #snapshot: SessionSnapshot
   readonly #self: NodeId
   readonly #filters: readonly { readonly filter: string; readonly parsed: ParsedFilter; readonly grant: number }[]

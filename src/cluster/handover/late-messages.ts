@@ -1,6 +1,7 @@
 import { parseFilter } from '../../mqtt/topic.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type RecoveredSession } from '../../store/port.ts'
@@ -49,7 +50,7 @@ class RelayedSession extends Session {
     return this.clientId.slice(prefix.length)
   }
 
-  override deliver(message: Message, delivery: Delivery<Session>, retain: boolean): boolean {
+  override deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
     return this.#isLate(message) && super.deliver(message, delivery, retain)
   }
 

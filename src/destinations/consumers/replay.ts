@@ -4,6 +4,7 @@ import type { Ledger } from '../../sessions/ledger.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { Store } from '../../store/port.ts'
 import { Outcome } from '../consumer.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Feed, FeedTarget } from './feed.ts'
 
@@ -11,7 +12,7 @@ export interface SessionReplayParts {
   readonly now: () => number
   readonly store: Store
   readonly sessions: Sessions
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly ledger: Ledger
 }
 

@@ -7,7 +7,7 @@ import { withoutUserProperties } from '../../mqtt/user-properties.ts'
 import { deadLetterProperties } from '../../destinations/dead-letters.ts'
 import type { SubscriptionTree } from '../../routing/tree.ts'
 import type { Cluster } from '../../services/cluster-port.ts'
-import type { Session } from '../../sessions/session.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { withTopic, type DelayedMessages } from '../delayed/delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
 import { type Durability, whyFull, type Store } from '../../store/port.ts'
@@ -23,7 +23,7 @@ export interface AdmissionParts extends PublisherParts {
   readonly hooks: Hooks
   readonly delayed: DelayedMessages
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<Session>
+  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly topics: TopicTable
 }
 

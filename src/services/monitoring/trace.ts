@@ -8,7 +8,8 @@ import { clientIdOf } from '../../sessions/client-key.ts'
 import { losses, type MessageProblem } from '../../sessions/ledger.ts'
 import type { LossCounts } from '../../sessions/losses.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
-import type { Session } from '../../sessions/session.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import { Session } from '../../sessions/session.ts'
 import { Entry, type Store } from '../../store/port.ts'
 import type { Client } from '../client.ts'
 
@@ -194,16 +195,17 @@ export class Tracing {
    * Runs `route`, and records what happens to each recipient.
    * @param from undefined: the broker itself or another node
    */
-  route<T>(message: Message, from: Session | undefined, match: Match<Session>, route: () => T): T {
+  route<T>(message: Message, from: Session | undefined, match: Match<LocalSubscriber>, route: () => T): T {
     const { topic, qos, retain, payloadLength, origin } = message
     const recipients: TracedRecipient[] = []
     for (const { subscriber, own, qos: granted } of match.deliveries) {
       if (recipients.length >= maxRecipients) break
-      if (subscriber !== from || own !== undefined) recipients.push(recipientOf(subscriber, Math.min(qos, granted)))
+      if (subscriber instanceof Session && (subscriber !== from || own !== undefined))
+        recipients.push(recipientOf(subscriber, Math.min(qos, granted)))
     }
     for (const group of match.groups) {
       const member = group.peek(topic)
-      if (member && recipients.length < maxRecipients)
+      if (member?.subscriber instanceof Session && recipients.length < maxRecipients)
         recipients.push(recipientOf(member.subscriber, Math.min(qos, member.qos)))
     }
     const common = { topic: topic.shown, qos }
@@ -233,7 +235,7 @@ export class Tracing {
   }
 
   /** Gives a retained message to a new subscription, and records what happens to it. See `Session.deliver`. */
-  deliverRetained(session: Session, message: Message, delivery: Delivery<Session>): boolean {
+  deliverRetained(session: Session, message: Message, delivery: Delivery<LocalSubscriber>): boolean {
     if (!this.active) return session.deliverUnfiltered(message, delivery, true)
     const [topic, qos] = [message.topic.shown, Math.min(message.qos, delivery.qos)]
     const recipient = recipientOf(session, qos)
