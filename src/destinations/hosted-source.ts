@@ -4,10 +4,9 @@ import type { SubscriptionTree } from '../routing/tree.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Sessions } from '../sessions/sessions.ts'
-import type { Definition } from './definition.ts'
 import type { FullQueues } from './full-queues.ts'
-import { type Source, sourcePrefix } from './source.ts'
-import { StoredMessages } from '../services/stored/stored-messages.ts'
+import type { Source } from './source.ts'
+import type { SourceState } from './tables.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { sourceKey } from './address.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -24,21 +23,6 @@ export interface HostedSourceParts {
   readonly fullQueues: FullQueues
   readonly tree: SubscriptionTree<LocalSubscriber>
   readonly ledger: Ledger
-}
-
-/** Who has defined a source. */
-export type SourceOrigin = 'configuration' | 'api' | 'client'
-
-/** Stored as JSON. */
-export interface SourceState {
-  readonly definition: Definition
-  readonly origin: SourceOrigin
-  /** Of the client that has created it. Earlier releases did not store it. */
-  readonly owner?: string | undefined
-  /** Unix time. */
-  readonly createdSeconds: number
-  /** Another node takes the new messages. This one keeps those that it has until they are gone. */
-  readonly isRetired: boolean
 }
 
 export interface HostContext {
@@ -61,7 +45,6 @@ export class HostedSource extends InternalSubscriber {
   readonly source: Source
   state: SourceState
   readonly #context: HostContext
-  readonly #record: StoredMessages
   /** The size of its messages in the store. */
   readonly #stored = { bytes: 0 }
   /** The part of it that `#share` has counted. */
@@ -72,22 +55,18 @@ export class HostedSource extends InternalSubscriber {
   #isFull = false
   #usedMs: number
 
-  /** @param sessions what the store has of it */
+  /** @param sessions those of its logs */
   constructor(address: string, state: SourceState, context: HostContext, sessions: readonly RecoveredSession[]) {
     super(sourceKey(address), true)
     this.#context = context
     this.state = state
     this.#usedMs = context.parts.now()
     const sources = { ...context.sources, queues: { ...context.sources.queues, queued: this.#stored } }
-    this.#record = new StoredMessages(sourcePrefix + address, context.sources)
-    const own = sessions.find(({ clientId }) => clientId === this.#record.clientId)
-    if (own) this.#record.restore(own)
-    const others = sessions.filter((session) => session !== own)
     const { definition } = state
     this.source =
       definition.kind === 'queue'
-        ? new WorkQueue(address, definition, sources, others)
-        : new MessageStream(address, definition, sources, others)
+        ? new WorkQueue(address, definition, sources, sessions)
+        : new MessageStream(address, definition, sources, sessions)
     if (this.source instanceof WorkQueue) this.source.sizeChanged = () => this.checkFull()
     this.update({})
   }
@@ -126,8 +105,9 @@ export class HostedSource extends InternalSubscriber {
     const { definition, isRetired } = (this.state = { ...this.state, ...changes })
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(source.definition)) source.configure(definition)
-    const text = JSON.stringify(this.state)
-    if (text !== this.#record.username) this.#record.save(text)
+    const { states } = source.context.tables
+    if (JSON.stringify(this.state) !== JSON.stringify(states.get(source.address)))
+      states.set(source.address, this.state)
     this.#subscribeTo(isRetired ? [] : [source.address, definition.filter ?? source.address])
     this.#context.directory.publish(source.address, this.state)
     this.checkFull()
@@ -138,7 +118,7 @@ export class HostedSource extends InternalSubscriber {
     this.#setFull(false)
     this.#subscribeTo([])
     this.#context.directory.publish(this.source.address, undefined)
-    this.#record.delete()
+    this.source.context.tables.states.delete(this.source.address)
     this.source.delete()
     this.#countBytes()
     this.#releaseShares()

@@ -7,22 +7,12 @@ import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import { type LogContext, type LogOwner, MessageLog } from './log/message-log.ts'
+import { keyOfSession } from './tables.ts'
 
 export interface SourceContext extends LogContext {
   readonly deadLetters: DeadLetters
   readonly properties: AddedProperties
 }
-
-/**
- * The internal sessions of a source have these client ids:
- *
- *   \0source/ADDRESS                   its definition
- *   \0source/ADDRESS/log/N/tail        the newest messages of priority N
- *   \0source/ADDRESS/log/N/OFFSET      a segment
- *   \0source/ADDRESS/group/NAME        the offset of a consumer group
- *   \0source/ADDRESS/client/KEY        the offset of a reader with a persistent session
- */
-export const sourcePrefix = '\0source/'
 
 /** What queues and streams have in common. */
 export abstract class Source<Kind extends Definition = Definition> implements LogOwner {
@@ -97,8 +87,8 @@ export abstract class Source<Kind extends Definition = Definition> implements Lo
 
   /** Opens the log of the next priority. */
   protected addLog(sessions: readonly RecoveredSession[]): MessageLog {
-    const name = `${sourcePrefix}${this.address}/log/${this.logs.length}`
-    const own = sessions.filter(({ clientId }) => clientId.startsWith(`${name}/`))
+    const name = `${this.address}/log/${this.logs.length}`
+    const own = sessions.filter((session) => keyOfSession(session).startsWith(`${name}/`))
     const log = new MessageLog(name, this.context, this, own)
     this.logs.push(log)
     return log

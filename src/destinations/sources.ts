@@ -13,7 +13,15 @@ import type { DeadLetters } from './dead-letters.ts'
 import { type Definition, type Definitions, queueDefaults, streamDefaults } from './definition.ts'
 import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
-import { sourcePrefix } from './source.ts'
+import { convertSession } from './format-4.ts'
+import {
+  addressOfKey,
+  keyOfSession,
+  openSourceTables,
+  type SourceOrigin,
+  sourcePrefix,
+  type SourceState,
+} from './tables.ts'
 import { StoredMessages } from '../services/stored/stored-messages.ts'
 import { Tasks } from '../services/tasks.ts'
 import { type RecoveredSession, whyFull } from '../store/port.ts'
@@ -21,13 +29,7 @@ import { anonymous, type Quota } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import { Directory } from './remote/directory.ts'
 import { type Attach, type Attached, Frame } from './remote/frames.ts'
-import {
-  type HostContext,
-  HostedSource,
-  type SourceOrigin,
-  type SourceState,
-  type HostedSourceParts,
-} from './hosted-source.ts'
+import { type HostContext, HostedSource, type HostedSourceParts } from './hosted-source.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteSources } from './remote/remote-sources.ts'
 
@@ -279,16 +281,23 @@ export class Sources {
     return hosted
   }
 
-  #restore(sessions: readonly RecoveredSession[]): void {
-    const byAddress = new Map<string, RecoveredSession[]>()
+  /** Also deletes the parts that a crash during a deletion, or damage, has left. */
+  #restore(recovered: readonly RecoveredSession[]): void {
+    const { tables } = this.#context.sources
+    const sessions = recovered.filter((session) => convertSession(session, this.#parts.store, tables))
+    const byAddress = new Map<string, RecoveredSession[]>([...tables.states.keys()].map((address) => [address, []]))
+    const unusedRows = new Set(tables.segments.keys())
     for (const session of sessions) {
-      const address = session.clientId.slice(sourcePrefix.length).split('/', 2).join('/')
-      if (!byAddress.get(address)?.push(session)) byAddress.set(address, [session])
+      const key = keyOfSession(session)
+      if (byAddress.get(addressOfKey(key))?.push(session)) unusedRows.delete(key)
+      else this.#deleteStored(session)
     }
-    for (const [address, own] of byAddress) {
-      const state = own.find(({ clientId }) => clientId === sourcePrefix + address)?.username
-      if (state !== undefined) this.#host(address, JSON.parse(state) as SourceState, own)
-      else for (const session of own) this.#deleteStored(session)
+    for (const key of unusedRows) tables.segments.delete(key)
+    for (const [address, state] of [...tables.states]) this.#host(address, state, byAddress.get(address)!)
+    for (const [key, offset] of [...tables.offsets]) {
+      const stream = this.hosted.get(addressOfKey(key))?.source
+      if (stream instanceof MessageStream) stream.restoreReader(key, offset)
+      else tables.offsets.delete(key)
     }
     this.configure(this.configured)
   }
@@ -321,6 +330,7 @@ function sourceContext({ sessions, stored, topics, clock, deadLetters, limits }:
   const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
   return {
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
+    tables: openSourceTables(store),
     ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
     ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
   }

@@ -1,6 +1,7 @@
+import { addressOfKey, keyOfSession, segmentCodec, sourcePrefix } from '../../destinations/tables.ts'
 import { overheadBytes } from '../../mqtt/message.ts'
-import { sourcePrefix } from '../../destinations/source.ts'
 import type { OfflineSession, OfflineStore } from '../../store/inspect/offline.ts'
+import { RecordReader } from '../../store/records/codec.ts'
 import type { FigureVolume } from './figures.ts'
 
 export interface ListedSession {
@@ -10,37 +11,39 @@ export interface ListedSession {
 }
 
 /** The stored sessions. A queue or stream consists of many, and is listed as one with all its messages. */
-export function listedSessions({ sessions }: OfflineStore): ListedSession[] {
+export function listedSessions({ sessions, tables }: OfflineStore): ListedSession[] {
   const listed: ListedSession[] = []
-  const sources = new Map<string, ListedSession>()
-  const parts: OfflineSession[] = []
+  const byAddress = new Map<string, ListedSession>()
+  const defined = new Set(tables.get('destinations')?.keys())
   for (const session of sessions.values()) {
     const { head, queue } = session
-    const entry = { session, messages: queue.messages, bytes: queue.bytes }
-    const source = sourceOf(session)
-    if (source === head.clientId) sources.set(source, entry)
-    if (source === undefined || source === head.clientId) listed.push(entry)
-    else parts.push(session)
+    if (!head.clientId.startsWith(sourcePrefix)) {
+      listed.push({ session, messages: queue.messages, bytes: queue.bytes })
+      continue
+    }
+    const key = keyOfSession(head)
+    const address = addressOfKey(key)
+    // Up to format 4, the definition is a session.
+    if (key === address) defined.add(address)
+    const whole = { ...session, head: { ...head, clientId: sourcePrefix + address, username: undefined } }
+    const entry = byAddress.get(address) ?? { session: whole, messages: 0, bytes: 0 }
+    const { messages, bytes } = sizeOfPart(session, tables.get('segments')?.get(key))
+    entry.messages += messages
+    entry.bytes += bytes
+    byAddress.set(address, entry)
   }
-  for (const part of parts) {
-    const source = sources.get(sourceOf(part)!)
-    // A start deletes the parts of a deleted source.
-    if (source === undefined) continue
-    const { messages, bytes } = volumeOf(part)
-    source.messages += messages
-    source.bytes += bytes
-  }
+  // A start deletes the parts without a definition.
+  for (const [address, entry] of byAddress) if (defined.has(address)) listed.push(entry)
   return listed
 }
 
-/** The client id of the session with the definition; see `sourcePrefix`. */
-function sourceOf({ head: { clientId } }: OfflineSession): string | undefined {
-  return clientId.startsWith(sourcePrefix) ? clientId.split('/', 3).join('/') : undefined
-}
-
-/** A segment is stored as one message, with a summary of those that it contains. */
-function volumeOf({ head, queue }: OfflineSession): FigureVolume {
-  if (queue.messages === 0 || head.clientId.endsWith('/tail')) return queue
-  const { messages, bytes } = JSON.parse(head.username!) as FigureVolume
+/** A segment is stored as one message, with a summary in its row, or in the user name up to format 4. */
+function sizeOfPart({ head: { username }, queue }: OfflineSession, row: unknown): FigureVolume {
+  const text = typeof row === 'string' ? row : username
+  if (queue.messages === 0 || text === undefined) return queue
+  const { messages, bytes } =
+    row === undefined
+      ? (JSON.parse(text) as FigureVolume)
+      : segmentCodec.read(new RecordReader().over(Buffer.from(text, 'latin1'), 0, text.length)).summary
   return { messages, bytes: bytes + messages * overheadBytes }
 }

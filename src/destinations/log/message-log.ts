@@ -6,11 +6,13 @@ import type { AddedProperties } from '../added-properties.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import type { Tasks } from '../../services/tasks.ts'
+import { keyOfSession, sourcePrefix, type SourceTables } from '../tables.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { SourceSegment, type SegmentCache } from './segment.ts'
 import { Tail } from './tail.ts'
 
 export interface LogContext extends StoredContext {
+  readonly tables: SourceTables
   readonly topics: TopicTable
   readonly clock: Clock
   readonly tasks: Tasks
@@ -69,14 +71,14 @@ export class MessageLog {
   #recent = 0
   #packing: Generator<void, void> | undefined = undefined
 
-  /** @param sessions those of the store whose client ids begin with `name` and a slash */
+  /** @param sessions those of the store whose keys begin with `name` and a slash */
   constructor(name: string, context: LogContext, owner: LogOwner, sessions: readonly RecoveredSession[]) {
     this.#name = name
     this.#context = context
     this.#store = context.queues.store
     this.#owner = owner
     this.#wake = context.tasks.create(() => this.#run())
-    this.tail = new Tail(`${name}/tail`, context)
+    this.tail = new Tail(`${sourcePrefix}${name}/tail`, context)
     for (const session of sessions) this.#restore(session)
     this.segments.sort((a, b) => a.summary.first - b.summary.first)
     this.#removePackedFromTail()
@@ -246,10 +248,10 @@ export class MessageLog {
 
   #restore(session: RecoveredSession): void {
     if (session.clientId === this.tail.clientId) return this.tail.restore(session)
-    const segment = new SourceSegment(session.clientId, this.#context)
+    const segment = new SourceSegment(keyOfSession(session), this.#context)
     segment.restore(session)
-    // The broker stopped before the content was written. The tail still has the messages.
-    if (segment.size === 0) segment.delete()
+    // Its deletion was interrupted, or damage has removed its content.
+    if (segment.size === 0 || segment.summary === undefined) segment.delete()
     else this.#add(segment)
   }
 
@@ -316,7 +318,7 @@ export class MessageLog {
     const { tail } = this
     const segment = new SourceSegment(`${this.#name}/${first}`, this.#context)
     const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs, nextExpiry: 0 })
-    segment.present = Buffer.alloc(Math.ceil((end - first) / 8))
+    segment.present = new Uint8Array(Math.ceil((end - first) / 8))
     for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1)) {
       segment.include(offset, tail.sizeAt(offset))
       summary.nextExpiry = earlierExpiry(summary.nextExpiry, tail.expiryOf(offset))

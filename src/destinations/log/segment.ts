@@ -1,22 +1,9 @@
 import { Message } from '../../mqtt/message.ts'
 import type { Topic } from '../../mqtt/topic.ts'
-import type { RecoveredSession } from '../../store/port.ts'
-import { StoredMessages } from '../../services/stored/stored-messages.ts'
+import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { keyOfSession, type SegmentSummary, sourcePrefix, type SourceTables } from '../tables.ts'
 import { SegmentContent } from './segment-content.ts'
-
-/** What is known of a segment without reading it. Stored as JSON. */
-interface SegmentSummary {
-  /** The offsets [first, end). */
-  readonly first: number
-  readonly end: number
-  /** Of the messages that are not removed. */
-  messages: number
-  bytes: number
-  /** Arrival time of the last message. */
-  readonly lastMs: number
-  /** No message expires before this second of the store's time; 0: none expires. */
-  nextExpiry: number
-}
 
 /**
  * Up to 4,096 consecutive messages of a log, packed into the only message of an internal session. A message is removed
@@ -25,30 +12,46 @@ interface SegmentSummary {
 export class SourceSegment extends StoredMessages {
   summary!: SegmentSummary
   /** One bit for each offset. */
-  present!: Buffer
+  present!: Uint8Array
   /** Set while it is in the `SegmentCache`. */
   content: SegmentContent | undefined = undefined
+  readonly #rows: SourceTables['segments']
+
+  constructor(key: string, context: StoredContext & { readonly tables: SourceTables }) {
+    super(sourcePrefix + key, context)
+    this.#rows = context.tables.segments
+  }
 
   override restore(session: RecoveredSession): void {
     super.restore(session)
-    const { present, ...summary } = JSON.parse(session.username!) as SegmentSummary & { present: string }
-    this.summary = summary
-    this.present = Buffer.from(present, 'base64')
+    this.username = undefined
     this.#keepNewest()
+    const row = this.#rows.get(keyOfSession(this))
+    if (row === undefined) return
+    this.summary = { ...row.summary }
+    this.present = row.present.slice()
   }
 
   /** Records which messages are left. */
   saveSummary(): void {
-    this.save(JSON.stringify({ ...this.summary, present: this.present.toString('base64') }))
+    this.#rows.set(keyOfSession(this), { summary: { ...this.summary }, present: this.present.slice() })
   }
 
   /** Stores the content, or replaces it. */
   write(content: Uint8Array, topic: Topic): void {
-    this.saveSummary()
+    const { store } = this.context
     const message = new Message(topic, 1, false, content)
-    message.persistent = this.number !== 0
-    if (this.addMessage(message, 0)) this.context.store.endMessage(message, 'fsync')
+    message.persistent = store.hasDisk
+    store.atomically(() => {
+      this.saveSummary()
+      if (this.addMessage(message, 0)) store.endMessage(message, 'fsync')
+    })
     this.#keepNewest()
+  }
+
+  override delete(): Lsn {
+    this.#rows.delete(keyOfSession(this))
+    return super.delete()
   }
 
   /** @param blocks reads from the disk if necessary */

@@ -1,18 +1,17 @@
 import { type Message, overheadBytes } from '../../mqtt/message.ts'
-import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { Entry } from '../../store/port.ts'
 import { dropSeconds } from '../../store/store-time.ts'
-import { StoredMessages } from '../../services/stored/stored-messages.ts'
+import { type KeptCopy, StoredMessages } from '../../services/stored/stored-messages.ts'
 
 /**
  * The newest messages of a log. Each is a recipient in the store's record of its PUBLISH, so it is stored together with
- * the copies for sessions. The recipient has the arrival time in the place of a subscription id.
+ * the copies for sessions.
  */
 export class Tail extends StoredMessages {
   /** Arrival time of the message that `at` returned last. */
   atMs = 0
   /** Shared by the messages of one millisecond. */
-  #arrival = { subscriptionIds: [0] } satisfies DeliveryOptions
+  #arrival: KeptCopy = { subscriptionIds: undefined, arrivalMs: 0, note: undefined }
 
   get contentBytes(): number {
     return this.bytes - this.size * overheadBytes
@@ -25,7 +24,7 @@ export class Tail extends StoredMessages {
   /** @returns true when the message was added to the store's record, which the caller must then complete */
   add(message: Message, atMs: number): boolean {
     const { store } = this.context
-    if (atMs > this.#arrival.subscriptionIds[0]!) this.#arrival = { subscriptionIds: [atMs] }
+    if (atMs > this.#arrival.arrivalMs) this.#arrival = { ...this.#arrival, arrivalMs: atMs }
     const seq = this.next
     const slot = this.append(Entry.waiting)
     this.size++
@@ -35,8 +34,8 @@ export class Tail extends StoredMessages {
       return false
     }
     this.setStored(slot, message)
-    // Consumers get only synced messages. The store syncs a record with this flag whatever its durability class is.
-    store.recipient(message, this.number, seq, Entry.qos2, this.#arrival.subscriptionIds, undefined)
+    // Consumers get only synced messages, so the record is synced whatever its durability class is.
+    store.internalRecipient(message, this.number, seq, this.#arrival.arrivalMs, undefined, true)
     return true
   }
 
@@ -46,11 +45,12 @@ export class Tail extends StoredMessages {
     const lsn = this.lsnOf(seq)
     if (lsn === 0) {
       const { message, options } = this.messageAt(seq)!
-      this.atMs = options.subscriptionIds![0]!
+      this.atMs = (options as KeptCopy).arrivalMs
       return message
     }
     const copy = blocks ? store.readNow(lsn, this.number, seq) : store.read(lsn, this.number, seq)
-    if (copy !== undefined) this.atMs = copy.subscriptionIds![0]!
+    // A record of format 4 has the time as a subscription id.
+    if (copy !== undefined) this.atMs = copy.subscriptionIds?.[0] ?? copy.arrivalMs
     return copy?.message
   }
 }

@@ -10,7 +10,8 @@ import { findExpired } from '../log/expired.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
-import { Source, type SourceContext, sourcePrefix } from '../source.ts'
+import { Source, type SourceContext } from '../source.ts'
+import { keyOfSession } from '../tables.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 
 const priorityName = Buffer.from('priority')
@@ -40,7 +41,7 @@ export class WorkQueue extends Source<QueueDefinition> implements DispatchPolicy
   ) {
     super(address, definition, context)
     this.dispatcher = new Dispatcher([], this, context)
-    const hadPriorities = sessions.some(({ clientId }) => !clientId.startsWith(`${sourcePrefix}${address}/log/0/`))
+    const hadPriorities = sessions.some((session) => !keyOfSession(session).startsWith(`${address}/log/0/`))
     this.#addLanes(hadPriorities ? priorities : 1, sessions)
     this.configure(definition)
   }

@@ -1,6 +1,6 @@
 import type { Channel } from '../../services/channel.ts'
 import type { FullQueues } from '../full-queues.ts'
-import type { SourceState } from '../hosted-source.ts'
+import type { SourceState } from '../tables.ts'
 
 // What a node announces to the others:
 //

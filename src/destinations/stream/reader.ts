@@ -4,25 +4,15 @@ import type { Redelivery, Strategy } from '../definition.ts'
 import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
 import type { MessageLog } from '../log/message-log.ts'
-import { sourcePrefix } from '../source.ts'
-import type { StoredMessages } from '../../services/stored/stored-messages.ts'
 import type { MessageStream } from './stream.ts'
-
-/** What is stored of a position, as JSON. */
-export interface StoredOffset {
-  readonly offset: number
-  /** For a client: how long the offset is kept after it has left. */
-  readonly keepSeconds?: number | undefined
-  readonly owner?: string | undefined
-}
 
 /** A position in a stream: that of a consumer group, or of a single client. */
 export class StreamReader implements DispatchPolicy {
   readonly dispatcher: Dispatcher
   readonly keyPrefetch = Infinity
   readonly strategy: Strategy
-  /** Where the offset is stored. Undefined: it ends with its consumer. */
-  record: StoredMessages | undefined = undefined
+  /** The key of its stored offset. Undefined: it ends with its consumer. */
+  key: string | undefined = undefined
   keepSeconds: number | undefined = undefined
   /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
   owner: string | undefined = undefined
@@ -36,7 +26,6 @@ export class StreamReader implements DispatchPolicy {
   readonly #lane: Lane
   /** Consumers from which a later one of the same client has taken the position. */
   readonly #displaced = new Set<Consumer>()
-  #saved: StoredOffset | undefined = undefined
   /** Removals before this offset were counted. */
   #removedTo = 0
 
@@ -60,8 +49,7 @@ export class StreamReader implements DispatchPolicy {
 
   /** The session key of a single client. */
   get client(): string {
-    const stored = this.record?.clientId.slice(`${sourcePrefix}${this.#stream.address}/`.length)
-    return stored?.slice(stored.indexOf('/') + 1) ?? this.dispatcher.members.all[0]?.request.client ?? ''
+    return this.key?.split('/').slice(3).join('/') ?? this.dispatcher.members.all[0]?.request.client ?? ''
   }
 
   /** Makes a consumer the only one. The node of an earlier connection may not have reported its end yet. */
@@ -108,10 +96,11 @@ export class StreamReader implements DispatchPolicy {
 
   /** Records the offset if it has changed. */
   save(): void {
-    const { offset, keepSeconds } = this
-    if (offset === this.#saved?.offset && keepSeconds === this.#saved.keepSeconds) return
-    this.#saved = { offset, keepSeconds, owner: this.owner }
-    this.record?.save(JSON.stringify(this.#saved))
+    const { key, offset, keepSeconds, owner } = this
+    if (key === undefined) return
+    const { offsets } = this.#stream.context.tables
+    const saved = offsets.get(key)
+    if (offset !== saved?.offset || keepSeconds !== saved.keepSeconds) offsets.set(key, { offset, keepSeconds, owner })
   }
 
   // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────

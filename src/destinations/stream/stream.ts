@@ -7,20 +7,18 @@ import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
-import { Source, type SourceContext, sourcePrefix } from '../source.ts'
-import { StoredMessages } from '../../services/stored/stored-messages.ts'
+import { Source, type SourceContext } from '../source.ts'
+import type { StoredOffset } from '../tables.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
-import { type StoredOffset, StreamReader } from './reader.ts'
+import { StreamReader } from './reader.ts'
 
 const offsetName = propertyName('stream-offset')
 /** In microseconds, as in EMQX. */
 const timeName = propertyName('ts')
 
-const groupPrefix = 'group/'
-const clientPrefix = 'client/'
 /** Consumer groups and readers with a persistent session, in one stream. */
 const maxStoredOffsets = 10_000
 
@@ -38,8 +36,9 @@ export class MessageStream extends Source<StreamDefinition> {
   readonly log: MessageLog
   readonly readers = new Set<StreamReader>()
   keyOf!: KeyOf
-  /** Readers whose offset is stored, by `group/NAME` or `client/KEY`. */
+  /** Readers whose offset is stored, by the key of the row. */
   readonly #stored = new Map<string, StreamReader>()
+  readonly #groupPrefix = `${this.address}/group/`
   readonly #context: StreamContext
   readonly #offsets: Quota
   readonly #maintain: () => void
@@ -61,7 +60,6 @@ export class MessageStream extends Source<StreamDefinition> {
       const isCompacting = this.#compaction?.step(context.clock.wall()) === true
       if (this.#applyRetention() || isCompacting) this.#maintain()
     })
-    for (const session of sessions) this.#restoreReader(session)
     this.configure(definition)
   }
 
@@ -101,7 +99,7 @@ export class MessageStream extends Source<StreamDefinition> {
   }
 
   group(name: string): StreamReader | undefined {
-    return this.#stored.get(groupPrefix + name)
+    return this.#stored.get(this.#groupPrefix + name)
   }
 
   /**
@@ -110,7 +108,7 @@ export class MessageStream extends Source<StreamDefinition> {
    * @throws MqttError when there are too many
    */
   seekGroup(name: string, start: StreamStart, owner?: string): StreamReader {
-    const reader = this.group(name) ?? this.#newReader(groupPrefix + name, 0, owner)
+    const reader = this.group(name) ?? this.#newReader(this.#groupPrefix + name, 0, owner)
     reader.seek(this.offsetOf(start))
     return reader
   }
@@ -120,11 +118,16 @@ export class MessageStream extends Source<StreamDefinition> {
     if (!this.readers.delete(reader)) return
     reader.detachDisplaced(why)
     reader.dispatcher.stop(why)
-    if (reader.record === undefined) return
-    this.#stored.delete(this.#nameOf(reader.record))
-    reader.record.delete()
-    this.#offsets.release(reader.owner ?? this.address, 1)
-    this.#context.sessionQuota.release(reader.owner ?? this.address, offsetSize + reader.record.clientId.length)
+    const { key, owner = this.address } = reader
+    if (key === undefined) return
+    this.#stored.delete(key)
+    this.context.tables.offsets.delete(key)
+    this.#offsets.release(owner, 1)
+    this.#context.sessionQuota.release(owner, offsetSize + key.length)
+  }
+
+  restoreReader(key: string, { offset, keepSeconds, owner }: StoredOffset): void {
+    this.#addReader(key, Math.min(offset, this.log.end), owner).keepSeconds = keepSeconds
   }
 
   present(message: Message, offset: number, failures: number): Message {
@@ -174,56 +177,40 @@ export class MessageStream extends Source<StreamDefinition> {
     keepSeconds,
     isFinite,
   }: AttachRequest): StreamReader {
-    const name = keepSeconds === undefined ? undefined : clientPrefix + client
-    const known = name === undefined ? undefined : this.#stored.get(name)
+    const key = keepSeconds === undefined ? undefined : `${this.address}/client/${client}`
+    const known = key === undefined ? undefined : this.#stored.get(key)
     const offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
-    const reader = known ?? this.#newReader(name, offset, owner)
+    const reader = known ?? this.#newReader(key, offset, owner)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
     if (isFinite === true) reader.end = this.log.end
     return reader
   }
 
-  /** @param name undefined: the offset is not stored */
-  #newReader(name: string | undefined, offset: number, owner: string | undefined): StreamReader {
-    const why = name === undefined ? undefined : this.#offsetRefusal(name, owner)
+  /** @param key undefined: the offset is not stored */
+  #newReader(key: string | undefined, offset: number, owner: string | undefined): StreamReader {
+    const why = key === undefined ? undefined : this.#offsetRefusal(key, owner)
     if (why !== undefined) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why)
-    return this.#addReader(name, offset, owner)
+    return this.#addReader(key, offset, owner)
   }
 
-  #offsetRefusal(name: string, owner: string | undefined): string | undefined {
+  #offsetRefusal(key: string, owner: string | undefined): string | undefined {
     if (this.#stored.size >= maxStoredOffsets) return `a stream stores ${maxStoredOffsets} offsets at most`
     if (owner === undefined) return undefined
-    return this.#offsets.refusal(owner) ?? this.#context.sessionQuota.refuse(owner, offsetSize + name.length)
+    return this.#offsets.refusal(owner) ?? this.#context.sessionQuota.refuse(owner, offsetSize + key.length)
   }
 
-  #addReader(name: string | undefined, offset: number, owner: string | undefined): StreamReader {
-    const reader = new StreamReader(
-      this,
-      name?.startsWith(groupPrefix) ? name.slice(groupPrefix.length) : undefined,
-      offset,
-    )
+  #addReader(key: string | undefined, offset: number, owner: string | undefined): StreamReader {
+    const group = key?.startsWith(this.#groupPrefix) ? key.slice(this.#groupPrefix.length) : undefined
+    const reader = new StreamReader(this, group, offset)
     this.readers.add(reader)
-    if (name === undefined) return reader
-    reader.record = new StoredMessages(`${sourcePrefix}${this.address}/${name}`, this.context)
+    if (key === undefined) return reader
+    reader.key = key
     reader.owner = owner
-    this.#stored.set(name, reader)
+    this.#stored.set(key, reader)
     this.#offsets.take(owner ?? this.address, 1)
-    this.#context.sessionQuota.take(owner ?? this.address, offsetSize + reader.record.clientId.length)
+    this.#context.sessionQuota.take(owner ?? this.address, offsetSize + key.length)
     return reader
-  }
-
-  #restoreReader(session: RecoveredSession): void {
-    const name = this.#nameOf(session)
-    if (!name.startsWith(groupPrefix) && !name.startsWith(clientPrefix)) return
-    const { offset, keepSeconds, owner } = JSON.parse(session.username!) as StoredOffset
-    const reader = this.#addReader(name, Math.min(offset, this.log.end), owner)
-    reader.keepSeconds = keepSeconds
-    reader.record!.restore(session)
-  }
-
-  #nameOf({ clientId }: { readonly clientId: string }): string {
-    return clientId.slice(sourcePrefix.length + this.address.length + 1)
   }
 
   /** Removes the oldest messages while a limit is exceeded. True: there is more to do. */

@@ -10,7 +10,11 @@ export interface StoredContext {
   readonly stored: StoredSessions
 }
 
-const noOptions: DeliveryOptions = { subscriptionIds: undefined }
+/** What `Store.internalRecipient` records, for a message that is only in memory. */
+export interface KeptCopy extends DeliveryOptions {
+  readonly arrivalMs: number
+  readonly note: string | undefined
+}
 
 /**
  * Messages of the broker itself, which the store keeps as the queue of an internal session. Each has a number, and any
@@ -98,7 +102,7 @@ export class StoredMessages extends Ring implements SessionState {
 
   /**
    * @param dueSeconds stored with the message, and known after a start without reading it; 0: none
-   * @param note stored with the message, in the place of the name of a shared subscription
+   * @param note stored with the message
    * @returns true when the message was added to the store's record, which the caller must then complete with `store.message`
    */
   protected addMessage(message: Message, dueSeconds: number, note?: string): boolean {
@@ -106,12 +110,13 @@ export class StoredMessages extends Ring implements SessionState {
     if (message.persistent && this.number === 0) this.save()
     const seq = this.next
     const slot = this.append(Entry.waiting)
+    const kept: KeptCopy = { subscriptionIds: undefined, arrivalMs: 0, note }
     if (message.persistent) this.setStored(slot, message)
-    else this.setInMemory(slot, message, note === undefined ? noOptions : { subscriptionIds: undefined, shared: note })
+    else this.setInMemory(slot, message, kept)
     if (dueSeconds !== 0) this.page.setExpiry(slot, dueSeconds)
     this.size++
     this.added(seq)
-    if (message.persistent) store.recipient(message, this.number, seq, 0, undefined, note)
+    if (message.persistent) store.internalRecipient(message, this.number, seq, 0, note, false)
     return message.persistent
   }
 
@@ -146,10 +151,11 @@ export class StoredMessages extends Ring implements SessionState {
     const lsn = this.lsnOf(seq)
     if (lsn === 0) {
       const kept = this.messageAt(seq)
-      return kept && { message: kept.message, note: kept.options.shared }
+      return kept && { message: kept.message, note: (kept.options as KeptCopy).note }
     }
     const copy = store.read(lsn, this.number, seq) ?? (blocks ? store.readNow(lsn, this.number, seq) : undefined)
-    return copy && { message: copy.message, note: copy.shared }
+    // A record of format 4 has the note as the name of a shared subscription.
+    return copy && { message: copy.message, note: copy.note ?? copy.shared }
   }
 
   /** The size of a message, as limits count it. */

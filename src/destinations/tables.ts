@@ -1,0 +1,90 @@
+import type { Store } from '../store/port.ts'
+import { jsonCodec } from '../store/tables/codecs.ts'
+import type { Codec, Table } from '../store/tables/table.ts'
+import type { Definition } from './definition.ts'
+
+// What the store has of a queue or stream. The client id of an internal session is `sourcePrefix` and the key.
+//
+//   key                      row of           internal session
+//   ADDRESS                  destinations                               its definition
+//   ADDRESS/log/N/tail                        many messages             the newest messages of priority N
+//   ADDRESS/log/N/OFFSET     segments         one message: the content  a segment
+//   ADDRESS/group/NAME       stream-offsets                             the offset of a consumer group
+//   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
+
+export const sourcePrefix = '\0source/'
+
+export function keyOfSession({ clientId }: { readonly clientId: string }): string {
+  return clientId.slice(sourcePrefix.length)
+}
+
+export function addressOfKey(key: string): string {
+  return key.split('/', 2).join('/')
+}
+
+/** Who has defined a source. */
+export type SourceOrigin = 'configuration' | 'api' | 'client'
+
+export interface SourceState {
+  readonly definition: Definition
+  readonly origin: SourceOrigin
+  /** Of the client that has created it. Earlier releases did not store it. */
+  readonly owner?: string | undefined
+  /** Unix time. */
+  readonly createdSeconds: number
+  /** Another node takes the new messages. This one keeps those that it has until they are gone. */
+  readonly isRetired: boolean
+}
+
+export interface StoredOffset {
+  readonly offset: number
+  /** For a client: how long the offset is kept after it has left. */
+  readonly keepSeconds?: number | undefined
+  readonly owner?: string | undefined
+}
+
+/** What is known of a segment without reading it. */
+export interface SegmentSummary {
+  /** The offsets [first, end). */
+  readonly first: number
+  readonly end: number
+  /** Of the messages that are not removed. */
+  messages: number
+  bytes: number
+  /** Arrival time of the last message. */
+  readonly lastMs: number
+  /** No message expires before this second of the store's time; 0: none expires. */
+  nextExpiry: number
+}
+
+interface SegmentRow {
+  readonly summary: Readonly<SegmentSummary>
+  /** One bit for each offset. */
+  readonly present: Uint8Array
+}
+
+export const segmentCodec: Codec<SegmentRow> = {
+  write(writer, { summary: { first, end, messages, bytes, lastMs, nextExpiry }, present }) {
+    for (const value of [first, end, messages, bytes, lastMs, nextExpiry]) writer.varint(value)
+    writer.block(present, 0, present.length)
+  },
+  read(reader) {
+    const next = (): number => reader.varint()
+    const summary = { first: next(), end: next(), messages: next(), bytes: next(), lastMs: next(), nextExpiry: next() }
+    return { summary, present: new Uint8Array(reader.block()) }
+  },
+}
+
+export interface SourceTables {
+  readonly states: Table<SourceState>
+  readonly offsets: Table<StoredOffset>
+  readonly segments: Table<SegmentRow>
+}
+
+export function openSourceTables(store: Store): SourceTables {
+  return {
+    states: store.table('destinations', jsonCodec<SourceState>()),
+    offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
+    segments: store.table('segments', segmentCodec),
+  }
+}
