@@ -1,4 +1,4 @@
-import type { Session } from './session.ts'
+import type { SessionDelivery } from './session-delivery.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
 /** Longest time for which a full subscriber pauses its publishers. */
@@ -43,7 +43,7 @@ class FullSubscriber extends Timer {
 export class Backpressure {
   readonly #wheel: TimingWheel
   readonly #now: () => number
-  readonly #subscribers = new Map<Session, FullSubscriber>()
+  readonly #subscribers = new Map<SessionDelivery, FullSubscriber>()
 
   constructor(wheel: TimingWheel, now: () => number) {
     this.#wheel = wheel
@@ -54,7 +54,7 @@ export class Backpressure {
    * Pauses the publisher of a message that finds no room in `full`. True when it is paused and the message should be
    * queued.
    */
-  hold(full: Session, publisher: HeldPublisher | undefined): boolean {
+  hold(full: SessionDelivery, publisher: HeldPublisher | undefined): boolean {
     const connection = publisher?.connection
     // A client that waits for itself would never continue.
     if (connection === undefined || publisher === full || full.connection === undefined) return false
@@ -70,14 +70,14 @@ export class Backpressure {
   }
 
   /** Whether `hold` would pause a publisher. @param publisher undefined: any other client */
-  accepts(full: Session, publisher: HeldPublisher | undefined): boolean {
+  accepts(full: SessionDelivery, publisher: HeldPublisher | undefined): boolean {
     if (publisher === full || full.connection === undefined) return false
     if (publisher !== undefined && publisher.connection === undefined) return false
     return this.#subscribers.get(full)?.timedOut !== true
   }
 
   /** `session` has room again, or its connection is closed. */
-  release(session: Session): void {
+  release(session: SessionDelivery): void {
     const subscriber = this.#subscribers.get(session)
     if (subscriber === undefined || subscriber.timedOut) return
     this.#subscribers.delete(session)
@@ -85,7 +85,7 @@ export class Backpressure {
     subscriber.release()
   }
 
-  #holdEnded(session: Session): void {
+  #holdEnded(session: SessionDelivery): void {
     const subscriber = this.#subscribers.get(session)!
     if (subscriber.timedOut) return void this.#subscribers.delete(session)
     subscriber.timedOut = true

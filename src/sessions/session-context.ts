@@ -7,6 +7,7 @@ import type { Backpressure } from './backpressure.ts'
 import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './outbox-context.ts'
 import type { Rights } from './rights.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
+import type { SessionDelivery } from './session-delivery.ts'
 import type { Session } from './session.ts'
 import type { Tenant } from './tenant.ts'
 
@@ -53,11 +54,11 @@ export interface SessionContext extends OutboxContext {
   /** Changes with each reload of the rules; above 0. */
   readonly rulesVersion: number
   /** Calls `dropExpired` of the session when this time has come, in seconds of the store's clock. */
-  scheduleQueueExpiry(session: Session, atSeconds: number): void
+  scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
   /** Calls `pump` of the session once more records are durable. */
-  pumpWhenDurable(session: Session): void
+  pumpWhenDurable(session: SessionDelivery): void
   atEndOfTurn(run: () => void): void
   /** The session's will or its end may be due. */
   timerDue(session: Session, nowMs: number): void

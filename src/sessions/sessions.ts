@@ -12,6 +12,7 @@ import { tenantOf } from './client-key.ts'
 import type { Ledger } from './ledger.ts'
 import { Session } from './session.ts'
 import { type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
+import type { SessionDelivery } from './session-delivery.ts'
 import { sessionSize, subscriptionsSize } from './session-size.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
@@ -57,8 +58,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly #byId = new Map<string, Session>()
   readonly #byNumber = new PagedArray<Session>()
   /** For the next message that expires in each queue. */
-  readonly #expiries = new Map<Session, Timer>()
-  #awaitingStore = new Set<Session>()
+  readonly #expiries = new Map<SessionDelivery, Timer>()
+  #awaitingStore = new Set<SessionDelivery>()
   readonly #changeListeners: ((key: string) => void)[] = []
   readonly #wheel: TimingWheel
   /** The session whose messages are being reported as lost, after it was removed. */
@@ -91,7 +92,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.effects = effects
   }
 
-  scheduleQueueExpiry(session: Session, atSeconds: number): void {
+  scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void {
     let expiry = this.#expiries.get(session)
     if (expiry === undefined) {
       const due = (nowMs: number) => {
@@ -152,7 +153,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.outbox?.chargeTo(this.queueQuota, session.owner)
   }
 
-  pumpWhenDurable(session: Session): void {
+  pumpWhenDurable(session: SessionDelivery): void {
     this.#awaitingStore.add(session)
   }
 

@@ -1,0 +1,247 @@
+import type { Connection } from '../mqtt/connection.ts'
+import type { Message } from '../mqtt/message.ts'
+import { protocolError } from '../mqtt/reader.ts'
+import type { Delivery } from '../routing/delivery.ts'
+import { Entry, type Lsn } from '../store/port.ts'
+import type { HeldPublisher } from './backpressure.ts'
+import type { LocalSubscriber } from './local-subscriber.ts'
+import type { LossCounts, MessageLoss } from './losses.ts'
+import { type Outbox, PushResult } from './outbox.ts'
+import type { PropertyFilters } from './property-filters.ts'
+import type { RetainedFeeds } from './retained-feeds.ts'
+import { SessionRights } from './session-rights.ts'
+import type { Session } from './session.ts'
+
+/** The part of a `Session` that sends or queues messages for the client, and handles its acknowledgements. */
+export abstract class SessionDelivery extends SessionRights implements LocalSubscriber {
+  // Fields that each message reads come first, so that they share cache lines.
+  connection: Connection<Session> | undefined = undefined
+  /** False drops the message. Set after a handover, while the session may get a message from two nodes. */
+  deliveryFilter: ((message: Message, delivery: Delivery<LocalSubscriber>) => boolean) | undefined = undefined
+  propertyFilters: PropertyFilters | undefined = undefined
+  /** Created for the first message with QoS 1 or 2. */
+  outbox: Outbox | undefined = undefined
+  protected retainedFeeds: RetainedFeeds | undefined = undefined
+  /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
+  copies = 0
+  /** The last time that an acknowledgement came or nothing was in flight; see `SessionContext.seconds`. */
+  lastAckSeconds = 0
+  losses: LossCounts | undefined = undefined
+  /** Names the session in the store; 0 until something of it must survive a restart. */
+  number = 0
+  #fetchingLsn: Lsn = 0
+  #window = 0
+  abstract readonly clientId: string
+  abstract readonly persistent: boolean
+
+  abstract openOutbox(): Outbox
+
+  get online(): boolean {
+    return this.connection !== undefined
+  }
+
+  /** Most messages in flight to the client: the smaller of its receive maximum and our own limit. */
+  get window(): number {
+    return this.#window
+  }
+
+  /**
+   * How many more messages the session can take, for shared groups. The base is the same for all clients, so that one
+   * with a small receive maximum gets its share. A client whose window is full ranks behind those with free window.
+   */
+  get room(): number {
+    const { queueMessages, inflightMessages } = this.context.limits
+    const outbox = this.outbox
+    if (outbox === undefined) return queueMessages + inflightMessages
+    return queueMessages + (outbox.unacked < outbox.window ? inflightMessages : 0) - outbox.unacked - outbox.waiting
+  }
+
+  /** Drops queued messages that have expired by `nowSeconds` of the store's clock. */
+  dropExpired(nowSeconds: number): void {
+    const outbox = this.outbox
+    if (outbox === undefined) return
+    outbox.dropExpired(nowSeconds)
+    if (outbox.nextExpiry !== 0) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
+  }
+
+  /** Whether the queue is full and the overflow policy is to refuse the publish. */
+  rejectsOverflow(qos: number): boolean {
+    return qos > 0 && this.context.limits.overflow === 'reject' && this.outbox?.full === true
+  }
+
+  /** Queued and in-flight messages. */
+  get pending(): number {
+    return this.outbox?.pending ?? 0
+  }
+
+  /**
+   * Sends or queues one copy of a message. A copy from a shared subscription is kept until it is acknowledged, even in
+   * a session that is not persistent.
+   * @returns true when the copy was added to the store's record, which the caller must then complete with `store.message`
+   */
+  deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
+    if (this.deliveryFilter !== undefined && !this.deliveryFilter(message, delivery)) return false
+    return this.deliverUnfiltered(message, delivery, retain)
+  }
+
+  /** `deliver` for messages that may be repeated, or that `deliveryFilter` has accepted already. */
+  deliverUnfiltered(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
+    if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
+    const { ledger } = this.context
+    ledger.copies++
+    this.copies++
+    if (!this.mayReceive(message.topic)) return this.#drop('not-allowed', message)
+    // A hook may have delayed the message [MQTT-3.3.2-5].
+    if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
+      return this.#drop('expired', message)
+    if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain)
+    const connection = this.#connected()
+    if (connection === undefined) return this.#drop('offline', message)
+    if (connection.sender.congested && !this.#holdPublisher(message)) return this.#drop('congested', message)
+    if (!connection.sender.send(message, 0, retain, false, 0, delivery.subscriptionIds))
+      return this.#drop('too-large', message)
+    ledger.delivered++
+    return false
+  }
+
+  /** Whether the user properties of a message fail the conditions of the subscriptions. */
+  excludes(message: Message): boolean {
+    return this.propertyFilters?.excludes(message) === true
+  }
+
+  /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
+  #deliverToOutbox(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
+    const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
+    const connection = this.#connected()
+    const outbox = this.openOutbox()
+    const { group } = delivery
+    if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
+    let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
+    if (seq === PushResult.waits) seq = this.#enqueue(outbox, message, qos, delivery, retain)
+    if (seq <= PushResult.kept) return false
+    const { store } = this.context
+    const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
+    store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
+    if (qos === 2 && connection !== undefined) this.context.pumpWhenDurable(this)
+    return true
+  }
+
+  #enqueue(outbox: Outbox, message: Message, qos: 1 | 2, delivery: Delivery<LocalSubscriber>, retain: boolean): number {
+    const full = outbox.full && !this.#holdPublisher(message)
+    const expiry = outbox.nextExpiry
+    const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
+    if (outbox.nextExpiry !== expiry) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
+    return seq
+  }
+
+  #drop(loss: MessageLoss, message: Message): false {
+    this.context.ledger.lose(loss, this, message)
+    return false
+  }
+
+  /**
+   * Reads the memory that `deliver` will need, so that it is in the cache. The result keeps V8 from removing the reads
+   * as dead code.
+   */
+  prefetch(): number {
+    return this.outbox === undefined ? 0 : this.outbox.prefetch()
+  }
+
+  /** Continues the session on a connection: unacknowledged messages are sent again, then queued ones. */
+  attach(connection: Connection<Session>, receiveMaximum: number): void {
+    this.connection = connection
+    this.#window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
+    // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
+    if (this.retainedFeeds) this.retainedFeeds.holds = 0
+    this.outbox?.resume(this.#window, connection.sender)
+    this.pump()
+  }
+
+  /** The client's socket has room again. This follows each write, and usually nothing waits for it. */
+  drained(): void {
+    if (this.context.backpressure.full > 0) this.pump()
+    else this.#pumpIfBehind()
+  }
+
+  /** Sends as many messages as the client's receive maximum and its socket allow. */
+  pump(): void {
+    const connection = this.#connected()
+    if (connection === undefined) return
+    const nowMs = this.context.now()
+    const outbox = this.outbox
+    if (outbox !== undefined) {
+      if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
+      const missing = outbox.pump(connection.sender, nowMs)
+      if (missing > 0) this.#fetch(missing, outbox)
+      if (outbox.waitsForStore) {
+        outbox.waitsForStore = false
+        this.context.pumpWhenDurable(this)
+      }
+    }
+    const { unsentBytes } = this.context.limits
+    if (connection.output.waitingBytes * 2 < unsentBytes && this.outbox?.halfEmpty !== false)
+      this.context.backpressure.release(this)
+    this.retainedFeeds?.pump(connection.output, nowMs)
+    if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
+  }
+
+  /** Reads the next message of the queue from the disk, then continues. */
+  #fetch(lsn: Lsn, outbox: Outbox): void {
+    if (this.#fetchingLsn !== 0) return
+    this.#fetchingLsn = lsn
+    this.context.store.fetch(lsn, (found) => {
+      this.#fetchingLsn = 0
+      // The lsn can be read, but has no copy for this session: it is damaged.
+      if (!found || !outbox.readable(lsn)) outbox.dropDamaged(lsn)
+      this.pump()
+    })
+  }
+
+  puback(packetId: number, reason: number): boolean {
+    const known = this.outbox?.puback(packetId, reason) ?? false
+    this.lastAckSeconds = this.context.seconds
+    if (!known) this.#rejectWrongAck('PUBACK', packetId)
+    this.#pumpIfBehind()
+    return known
+  }
+
+  /** @returns the lsn that must be durable before PUBREL is sent; -1 when no such message is in flight */
+  pubrec(packetId: number, reason: number): Lsn {
+    const lsn = this.outbox?.pubrec(packetId, reason) ?? -1
+    this.lastAckSeconds = this.context.seconds
+    if (lsn < 0) this.#rejectWrongAck('PUBREC', packetId)
+    else if (reason >= 0x80) this.#pumpIfBehind()
+    return lsn
+  }
+
+  pubcomp(packetId: number): boolean {
+    const known = this.outbox?.pubcomp(packetId) ?? false
+    this.lastAckSeconds = this.context.seconds
+    if (!known) this.#rejectWrongAck('PUBCOMP', packetId)
+    this.#pumpIfBehind()
+    return known
+  }
+
+  /** An acknowledgement for an unknown packet id is harmless. One of the wrong type is a protocol error. */
+  #rejectWrongAck(type: string, packetId: number): void {
+    if (this.outbox?.isInFlight(packetId) === true)
+      throw protocolError('MQTT-4.13.1-1', `${type} for packet id ${packetId}, whose message awaits another answer`)
+  }
+
+  /**
+   * The connection, once CONNACK was sent. CONNACK waits for the store, and nothing may be sent before it
+   * [MQTT-3.2.0-1].
+   */
+  #connected(): Connection<Session> | undefined {
+    return this.connection?.state === 'connected' ? this.connection : undefined
+  }
+
+  /** Pauses the publisher until this session has room again. False when it cannot be paused. */
+  #holdPublisher(message: Message): boolean {
+    return this.context.backpressure.hold(this, message.publisher as HeldPublisher | undefined)
+  }
+
+  #pumpIfBehind(): void {
+    if (this.retainedFeeds !== undefined || this.outbox?.hasUnsent === true) this.pump()
+  }
+}

@@ -1,0 +1,119 @@
+import { parseFilter, type PermissionKey, type Topic } from '../mqtt/topic.ts'
+import type { Rights } from './rights.ts'
+import type { SessionContext, SessionSubscriptions } from './session-context.ts'
+
+/** With more subscriptions, each message is checked instead: checking all filters would take longer. */
+const maxCheckedSubscriptions = 16
+
+/** Equals the permission key of no topic. */
+const noTopic: PermissionKey = { owner: {} }
+/** The token of sessions without restrictions. It is never set on a topic. */
+const unrestricted = {}
+
+/**
+ * The part of a `Session` that checks its permissions, and caches the results for the PUBLISH path. It is a base class, and
+ * has no methods with `#`, because a separate object or such a method would take more memory for each session.
+ */
+export abstract class SessionRights {
+  protected readonly context: SessionContext
+  /** The version of the rules that `#rights` was computed from; 0: not computed yet. */
+  #rulesVersion = 0
+  #rights: Rights | undefined = undefined
+  /** Rights to check for each delivery; undefined when everything that the subscriptions match is allowed. */
+  #deliveryRights: Rights | undefined = undefined
+  /** Stands for these rights in `Topic.lastReceiverToken` and `lastPublisherToken`. New rights have a new token. */
+  #permissionToken: object = unrestricted
+  /**
+   * The topics that were last allowed for receiving and publishing, for when another session's token is on the topic.
+   * Keys, not names, as a name may have 64 KiB.
+   */
+  #lastReceivedTopic: PermissionKey = noTopic
+  /** Whether `#deliveryRights` already takes the current subscriptions into account. */
+  #subscriptionsChecked = false
+  #lastPublishedTopic: PermissionKey = noTopic
+  abstract readonly subscriptions: SessionSubscriptions
+
+  constructor(context: SessionContext) {
+    this.context = context
+  }
+
+  /** What the client may do under the current rules; undefined: everything. */
+  get rights(): Rights | undefined {
+    this.refreshRights()
+    return this.#rights
+  }
+
+  set rights(rights: Rights | undefined) {
+    this.#rights = rights
+    this.#rulesVersion = this.context.rulesVersion
+    this.#lastReceivedTopic = this.#lastPublishedTopic = noTopic
+    this.#permissionToken = rights === undefined ? unrestricted : {}
+    this.resetDeliveryRights()
+  }
+
+  /**
+   * Whether the client may be sent messages on the topic. Called for each delivery, so the last results are tried
+   * first.
+   */
+  mayReceive(topic: Topic): boolean {
+    this.refreshRights()
+    const rights = this.#deliveryRights
+    if (
+      rights === undefined ||
+      topic.lastReceiverToken === this.#permissionToken ||
+      topic.permissionKey === this.#lastReceivedTopic
+    )
+      return true
+    return this.mayReceiveByRules(topic, rights)
+  }
+
+  /** Whether the client may publish to the topic without the retain flag. Called for each message. */
+  mayPublish(topic: Topic): boolean {
+    this.refreshRights()
+    const rights = this.#rights
+    if (
+      rights === undefined ||
+      topic.lastPublisherToken === this.#permissionToken ||
+      topic.permissionKey === this.#lastPublishedTopic
+    )
+      return true
+    return this.mayPublishByRules(topic, rights)
+  }
+
+  /** The rights under the current rules. @param before those under the previous ones */
+  protected abstract computeRights(before: Rights | undefined): Rights | undefined
+
+  /** Computes the rights again on first use after a reload of the rules. */
+  private refreshRights(): void {
+    if (this.#rulesVersion !== this.context.rulesVersion) this.rights = this.computeRights(this.#rights)
+  }
+
+  /** Call it when the subscriptions change. */
+  protected resetDeliveryRights(): void {
+    this.#deliveryRights = this.#rights
+    this.#subscriptionsChecked = false
+  }
+
+  private mayReceiveByRules(topic: Topic, rights: Rights): boolean {
+    if (!this.#subscriptionsChecked) this.checkSubscriptions(rights)
+    if (this.#deliveryRights === undefined) return true
+    if (!rights.receives(topic)) return false
+    topic.lastReceiverToken = this.#permissionToken
+    this.#lastReceivedTopic = topic.permissionKey ?? noTopic
+    return true
+  }
+
+  private mayPublishByRules(topic: Topic, rights: Rights): boolean {
+    if (!rights.publishes(topic)) return false
+    topic.lastPublisherToken = this.#permissionToken
+    this.#lastPublishedTopic = topic.permissionKey ?? noTopic
+    return true
+  }
+
+  private checkSubscriptions(rights: Rights): void {
+    this.#subscriptionsChecked = true
+    if (this.subscriptions.size > maxCheckedSubscriptions) return
+    for (const filter of this.subscriptions.keys()) if (!rights.receivesAll(parseFilter(filter).filter)) return
+    this.#deliveryRights = undefined
+  }
+}
