@@ -1,5 +1,7 @@
 import type { TopicTable } from '../mqtt/topic.ts'
 import { Entry, type Lsn, type Store } from '../store/port.ts'
+import { numberCodec } from '../store/tables/codecs.ts'
+import type { Table } from '../store/tables/table.ts'
 import { type AedesPacket, type AedesPubrel, identityOf, messageOf, queuedPacket } from './packet.ts'
 import type { AedesQueueItem } from './queue.ts'
 import { readPacket } from './read-packet.ts'
@@ -25,21 +27,29 @@ export class AedesOutgoing {
   readonly #store: Store
   readonly #sessions: AedesSessions
   readonly #topics: TopicTable
+  /** The packet ids of QoS 2 messages, by `idKey`. */
+  readonly #ids: Table<number>
 
   constructor(store: Store, sessions: AedesSessions, topics: TopicTable) {
     this.#store = store
     this.#sessions = sessions
     this.#topics = topics
+    this.#ids = store.table('aedes-packet-ids', numberCodec)
   }
 
-  /** Assigns the stored packet ids to the messages of a client's queue. */
-  restore(clientId: string, inFlight: AedesSession): void {
-    const session = this.#sessions.get(clientId)
-    for (const [name, id] of inFlight.subscriptions) {
-      const item = session?.queue.get(Number(name))
-      if (session && item) session.queue.assign(item, id)
-      else this.#forgetId(inFlight, name)
-    }
+  /** Assigns the stored packet ids to their messages, and deletes those of messages that are gone. */
+  restore(): void {
+    const unused = new Set(this.#ids.keys())
+    for (const [, session] of this.#sessions.clients())
+      for (const item of session.queue.items()) {
+        const key = idKey(session, item.seq)
+        if (unused.delete(key)) session.queue.assign(item, this.#ids.get(key)!)
+      }
+    for (const key of unused) this.#ids.delete(key)
+  }
+
+  storeId(session: AedesSession, seq: number, messageId: number): void {
+    session.lastChange = this.#ids.set(idKey(session, seq), messageId)
   }
 
   /**
@@ -77,7 +87,7 @@ export class AedesOutgoing {
     const item = await this.#find(session, identityOf(packet as AedesPacket))
     if (item === undefined) throw new NoSuchPacketError()
     const { messageId } = packet
-    return messageId === undefined ? 0 : this.#assign(clientId, session, item, messageId)
+    return messageId === undefined ? 0 : this.#assign(session, item, messageId)
   }
 
   /** Settles a packet, and returns it or its PUBREL. */
@@ -91,9 +101,8 @@ export class AedesOutgoing {
     if (item === undefined) return undefined
     queue.beginRemoval(item)
     const cleared = await this.#packet(session, item)
-    const inFlight = this.#sessions.getInFlight(clientId)
     this.#sessions.settle(session, item)
-    if (inFlight) this.#forgetId(inFlight, String(item.seq))
+    this.#ids.delete(idKey(session, item.seq))
     this.#sessions.endIfEmpty(session)
     return cleared
   }
@@ -127,17 +136,12 @@ export class AedesOutgoing {
     return undefined
   }
 
-  #assign(clientId: string, session: AedesSession, item: AedesQueueItem, messageId: number): Lsn {
+  #assign(session: AedesSession, item: AedesQueueItem, messageId: number): Lsn {
     const isNew = item.messageId !== messageId
     if (isNew) session.queue.assign(item, messageId)
     if ((item.entry & Entry.qos2) === 0) return 0
-    const inFlight = this.#sessions.getOrCreateInFlight(clientId)
-    if (isNew) {
-      const name = String(item.seq)
-      inFlight.subscriptions.set(name, messageId)
-      inFlight.lastChange = this.#store.subscribed(inFlight.number, name, messageId)
-    }
-    return inFlight.lastChange
+    if (isNew) this.storeId(session, item.seq, messageId)
+    return session.lastChange
   }
 
   #release(session: AedesSession, messageId: number | undefined): Lsn {
@@ -150,10 +154,6 @@ export class AedesOutgoing {
     return session.lastChange
   }
 
-  #forgetId(inFlight: AedesSession, name: string): void {
-    if (inFlight.subscriptions.delete(name)) inFlight.lastChange = this.#store.unsubscribed(inFlight.number, name)
-  }
-
   /** The packet to send for an item; undefined: it is damaged. */
   async #packet(session: AedesSession, item: AedesQueueItem): Promise<AedesPacket | AedesPubrel | undefined> {
     if (isReleased(item)) return { cmd: 'pubrel', messageId: item.messageId! }
@@ -163,6 +163,10 @@ export class AedesOutgoing {
     packet.messageId = item.messageId
     return packet
   }
+}
+
+function idKey({ number }: AedesSession, seq: number): string {
+  return `${number} ${seq}`
 }
 
 function isReleased({ entry }: AedesQueueItem): boolean {

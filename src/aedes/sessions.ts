@@ -47,8 +47,7 @@ export class AedesSession implements SessionState {
 // A client may have two sessions in the store, because it has two queues:
 //
 //   <client id>            subscriptions, will, and the queue of messages to the client
-//   0 in-flight 0 <id>     the queue of QoS 2 messages from the client that wait for PUBREL, and their packet ids. Its
-//                          subscriptions are the packet ids of QoS 2 messages to the client, by number in the other queue
+//   0 in-flight 0 <id>     the queue of QoS 2 messages from the client that wait for PUBREL, and their packet ids
 //
 // 0 stands for U+0000. If a client id begins with it, the name in the store has another one before it.
 const zero = '\0'

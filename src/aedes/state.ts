@@ -3,6 +3,7 @@ import type { TopicFilter, TopicTable } from '../mqtt/topic.ts'
 import { RetainedStore } from '../retain/retained.ts'
 import type { DiskStore } from '../store/disk-store.ts'
 import type { Lsn, Recovered, SessionState, StateSource } from '../store/port.ts'
+import { convertPacketIds } from './format-4.ts'
 import { AedesIncoming } from './incoming.ts'
 import { AedesOutgoing } from './outgoing.ts'
 import { type AedesPacket, messageOf, packetOf, packetOfWill, willOf } from './packet.ts'
@@ -28,10 +29,9 @@ export class AedesState implements StateSource {
     this.incoming = new AedesIncoming(store, sessions, topics)
     for (const message of recovered.retained) this.#retained.restore(message)
     store.setStateSource(this)
-    for (const [clientId, inFlight] of sessions.clientsInFlight()) {
-      this.outgoing.restore(clientId, inFlight)
-      this.incoming.restore(inFlight)
-    }
+    convertPacketIds(store, sessions, this.outgoing)
+    this.outgoing.restore()
+    for (const [, inFlight] of sessions.clientsInFlight()) this.incoming.restore(inFlight)
     for (const [, session] of sessions.clients()) this.outgoing.settleAcknowledged(session)
     for (const session of sessions.all()) sessions.endIfEmpty(session)
   }

@@ -8,7 +8,9 @@ import {
   NotOpenError,
 } from '../../src/aedes/index.ts'
 import { messageOf, packetOf, packetOfWill, willOf } from '../../src/aedes/packet.ts'
+import { AedesSession } from '../../src/aedes/sessions.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
+import { numberCodec } from '../../src/store/tables/codecs.ts'
 import { temporary } from '../support/program.ts'
 import { PersistenceSimulation } from './simulation.ts'
 
@@ -72,6 +74,27 @@ test('after a restart, a packet is found by its broker and counter', async () =>
   })
   const unknown = persistence.outgoingUpdate(client, { ...second, brokerCounter: 7 })
   await expect(simulation.answer(unknown)).rejects.toThrow(NoSuchPacketError)
+})
+
+test.each([0, 1, 2, 3, 50])('packet ids of format 4 survive a power cut %i steps after the start', async (steps) => {
+  const simulation = await opened()
+  for (const brokerCounter of [1, 2]) {
+    const packet = { ...origin, topic: 't', payload: '', qos: 2 as const, brokerCounter }
+    await simulation.answer(simulation.persistence.outgoingEnqueue({ clientId: 'c' }, packet))
+  }
+  const { store } = simulation
+  const inFlight = new AedesSession(store.newSessionNumber(), '\0in-flight\0c')
+  store.session(inFlight)
+  // The queue has no message 5.
+  for (const seq of [0, 1, 5]) store.subscribed(inFlight.number, String(seq), 40_000 + seq)
+  await simulation.answer(new Promise<void>((resolve) => store.whenDurable(store.sync(), resolve)))
+  await simulation.restart()
+  await simulation.goOn(steps)
+  await simulation.restart()
+  const packets = await simulation.read(simulation.persistence.outgoingStream(client))
+  expect(packets).toMatchObject([{ messageId: 40_000 }, { messageId: 40_001 }])
+  expect(simulation.store.table('aedes-packet-ids', numberCodec).size).toBe(2)
+  expect(simulation.store.dirtySessions.owner(inFlight.clientId)).toBeUndefined()
 })
 
 test('invalid topics and client ids cause no errors', async () => {

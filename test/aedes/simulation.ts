@@ -129,19 +129,24 @@ export class PersistenceSimulation {
   }
 
   /** Ends the process or cuts the power, and opens the persistence again. */
-  async crash(how: 'kill' | 'crash' | 'close'): Promise<void> {
+  async restart(how: 'kill' | 'crash' | 'close' = 'crash'): Promise<void> {
     const { random } = this
     if (how === 'close') await this.answer(this.persistence.destroy())
     this.disk = how === 'crash' ? this.disk.crash(random) : this.disk.kill(random)
     const nowMs = this.#time.now()
     this.#time = new SimulatedClock(random)
     this.#time.stall(Math.max(0, nowMs - this.#time.now()))
+    await this.open()
+  }
+
+  /** Restarts, and checks the contents. */
+  async crash(how: 'kill' | 'crash' | 'close'): Promise<void> {
+    await this.restart(how)
     // Calls that have not completed may or may not have had an effect. Late callbacks belong to the previous process.
     const facts = this.#facts
     const sent = this.#sent
     this.#facts = new Map<string, KeyHistory>()
     this.#sent = new Map<string, OutgoingPacket[]>()
-    await this.open()
     await this.#checkFacts(facts)
     for (const client of clients) this.#sent.set(client.id, await this.#checkSent(client, sent.get(client.id)!))
   }
