@@ -14,7 +14,6 @@ import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, type Store, whyFull } from '../store/port.ts'
-import type { AddReceipt } from './receipts.ts'
 
 export interface RouterParts {
   readonly now: () => number
@@ -61,7 +60,7 @@ export class MessageRouter {
 
   /** Routes a message that no connection waits for. It must have passed `Admission`, unless it is the broker's own. */
   inject(message: Message, durability: Durability): void {
-    this.route(message, undefined, 0, durability, undefined)
+    this.route(message, undefined, 0, durability, false)
   }
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
@@ -133,6 +132,7 @@ export class MessageRouter {
   /**
    * Delivers a message to all matching subscriptions. Rare cases are separate methods, so that V8 can inline this one into
    * `PublishHandler`.
+   * @param isAwaited see `Cluster.forward`. False for a message with an id, because a second attempt would be dropped
    * @returns the lsn that must be durable before the acknowledgement
    */
   route(
@@ -140,11 +140,11 @@ export class MessageRouter {
     publisher: Session | undefined,
     packetId: number,
     durability: Durability,
-    addReceipt: AddReceipt | undefined,
+    isAwaited: boolean,
   ): Lsn {
     const { tree, ledger, cluster, packetTrace, activity } = this.#parts
     if (packetTrace.active && !this.#isTracing)
-      return this.#traceRoute(message, publisher, packetId, durability, addReceipt)
+      return this.#traceRoute(message, publisher, packetId, durability, isAwaited)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
@@ -171,8 +171,6 @@ export class MessageRouter {
     }
     if (groups.length > 0 && this.#share(message, groups)) recorded = true
     if (this.#clustered) {
-      // With a receipt a second attempt would be dropped, so the record must have the copies for other nodes.
-      const isAwaited = publisher !== undefined && addReceipt === undefined
       if (this.#forward(message, durability, match, isAwaited)) recorded = true
       copies += this.forwarded.nodes
     }
@@ -182,7 +180,7 @@ export class MessageRouter {
       account.unmatched++
     }
     let lsn = 0
-    if (isPersistent) lsn = this.record(message, recorded, retains, publisher, packetId, durability, addReceipt)
+    if (isPersistent) lsn = this.record(message, recorded, retains, publisher, packetId, durability)
     else if (recorded) lsn = this.#parts.store.endMessage(message, durability)
     if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
     account.copies += ledger.copies - copiesBefore
@@ -195,9 +193,9 @@ export class MessageRouter {
     publisher: Session | undefined,
     packetId: number,
     durability: Durability,
-    addReceipt: AddReceipt | undefined,
+    isAwaited: boolean,
   ): Lsn {
-    const deliver = (): Lsn => this.route(message, publisher, packetId, durability, addReceipt)
+    const deliver = (): Lsn => this.route(message, publisher, packetId, durability, isAwaited)
     return this.#trace(message, message.publisher as Session | undefined, deliver)
   }
 
@@ -222,7 +220,7 @@ export class MessageRouter {
     return this.forwarded.recorded
   }
 
-  /** Completes the store's record of the message, if a queue, a receipt, a retained message or a QoS 2 packet id needs one. */
+  /** Completes the store's record of the message, if a queue, a retained message or a QoS 2 packet id needs one. */
   record(
     message: Message,
     recorded: boolean,
@@ -230,11 +228,9 @@ export class MessageRouter {
     publisher: Session | undefined,
     packetId: number,
     durability: Durability,
-    addReceipt: AddReceipt | undefined,
   ): Lsn {
     const owner = message.qos === 2 && publisher?.persistent === true ? publisher.number : 0
-    if (addReceipt !== undefined) addReceipt(message)
-    else if (!recorded && !retains && owner === 0) return 0
+    if (!recorded && !retains && owner === 0) return 0
     return this.#parts.store.message(message, retains, owner, owner === 0 ? 0 : packetId, durability)
   }
 

@@ -79,10 +79,9 @@ export class PublishHandler {
       refusals: this.refusals,
       admission: this.admission,
       refusal: (message, publisher) => this.router.refusal(message, publisher, 'fsync'),
-      route: (message, from, packetId, addReceipt) =>
-        this.router.route(message, from?.session, packetId, 'fsync', addReceipt),
+      route: (message, from, packetId) => this.router.route(message, from?.session, packetId, 'fsync', false),
       record: (from, message, packetId, durability, hasRecipients) =>
-        this.router.record(message, hasRecipients, false, from.session, packetId, durability, undefined),
+        this.router.record(message, hasRecipients, false, from.session, packetId, durability),
       acknowledge: (from, message, packetId, durability, lsn, wait) => {
         if (lsn > 0 && store.behind) this.#slow(from)
         if (memory.slowsPublishers) memory.slow(from)
@@ -183,7 +182,7 @@ export class PublishHandler {
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
     const copies = ledger.copies
-    const lsn = this.router.route(message, session, packetId, durability, undefined)
+    const lsn = this.router.route(message, session, packetId, durability, true)
     if (lsn > 0 && store.behind) this.#slow(from)
     if (memory.slowsPublishers) memory.slow(from)
     if (message.qos === 0) return

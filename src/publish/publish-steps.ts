@@ -1,5 +1,4 @@
 import type { Message } from '../mqtt/message.ts'
-import type { AddReceipt } from './receipts.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, Lsn } from '../store/port.ts'
 import type { Admission } from './admission/admission.ts'
@@ -13,8 +12,8 @@ export interface PublishSteps {
   readonly admission: Admission
   /** Why a synced message cannot be stored for all its recipients. */
   refusal(message: Message, publisher: Session | undefined): string | undefined
-  /** Delivers a message. Its record is synced, and has the receipt and the copies for other nodes. */
-  route(message: Message, from: Client | undefined, packetId: number, addReceipt: AddReceipt): Lsn
+  /** Delivers a message. Its record is synced, and has the copies for other nodes. */
+  route(message: Message, from: Client | undefined, packetId: number): Lsn
   /** Completes the record of a message that is not delivered now, with the packet id if it has QoS 2. */
   record(from: Client, message: Message, packetId: number, durability: Durability, hasRecipients: boolean): Lsn
   /** Reports success when `lsn` is durable and `wait` is over. Slows the client if disk or memory require it. */

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Limits } from '../../src/services/limits.ts'
+import { textCodec } from '../../src/store/tables/codecs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import {
@@ -54,7 +55,7 @@ describe('on one node', () => {
     }
     expect(payloads(subscriber)).toEqual(['a', 'c'])
     server.advance(20_000)
-    expect(server.broker.sessions.queued.bytes).toBe(0)
+    expect(server.broker.parts.store.table('message-ids', textCodec).size).toBe(0)
   })
 
   test('the oldest ids are forgotten when there are too many', () => {
@@ -94,6 +95,24 @@ describe('on one node', () => {
 })
 
 describe('in a cluster', () => {
+  test('a node that connects does not get an id whose message is not durable', () => {
+    const cluster = new TestCluster(['a', 'b'], { limits })
+    const received = offlineSubscriber(cluster, 'a')
+    const producer = new Producer(cluster, 'a')
+    const { disk } = cluster.machine('a')
+    disk.capacity = 0
+    producer.start('t', 'lost'.padEnd(10_000), withId('1'))
+    cluster.run(100)
+    expect(cluster.machine('a').store.table('message-ids', textCodec).size).toBe(1)
+    cluster.breakLinks('a', 'b')
+    cluster.run(5000)
+    rejoin(cluster)
+    disk.capacity = Infinity
+    powerCut(cluster, 'a')
+    new Producer(cluster, 'b').send('t', 'second', withId('1'))
+    expect(received()).toEqual(['second'])
+  })
+
   test('an acknowledged id is known on other nodes, also when its node is down', () => {
     const cluster = new TestCluster(['a', 'b'], { limits })
     const received = offlineSubscriber(cluster, 'b')

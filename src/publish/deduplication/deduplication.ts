@@ -1,14 +1,16 @@
 import type { Message } from '../../mqtt/message.ts'
 import { userPropertyOf } from '../../mqtt/user-properties.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
-import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import type { Lsn } from '../../store/port.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { ChannelKind } from '../../services/channel.ts'
+import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
+import { convertMessageIds } from '../format-4.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
-import { type AddReceipt, Receipts } from '../receipts.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 
 interface DeduplicationContext extends RecentKeysContext, NodeCallsContext {
+  readonly stored: StoredSessions
   readonly limits: { readonly deduplicationSeconds: number; readonly deduplicationIds: number }
 }
 
@@ -26,40 +28,35 @@ const confirmMs = 1000
 const idsPerCall = 1000
 
 /**
- * The ids of recent messages. An id is never stored, or sent to another node, before its message is durable: the
- * producer's next attempt would be dropped although the message is lost.
+ * The ids of recent messages. An id is stored atomically with its message, and is not sent to another node before both
+ * are durable: the producer's next attempt would be dropped although the message is lost.
  *
- *   receipt in the record of the message ─ synced ─▶ `RecentKeys` ─ block stored ─▶ receipt removed, payload freed
- *                                                └─▶ other nodes: ( key (text) · seconds left (f64) )…
+ *   message and row of its id ─ synced ─▶ other nodes: ( key (text) · seconds left (f64) )…
  *
  * With -Infinity seconds, the text is the scope (tenant and user) of the following keys.
  */
 export class Deduplication {
   readonly #context: DeduplicationContext
-  readonly #receipts: Receipts
   readonly #known: RecentKeys
   readonly #calls: NodeCalls
   /** Ids whose message is not durable yet, in the order of the log. */
   readonly #pending = new Map<string, PendingId>()
-  /** The ids of receipts before this number were added to `#known`. */
-  #copiedTo = 0
 
   constructor(context: DeduplicationContext) {
     this.#context = context
-    const receipts = (this.#receipts = new Receipts('\0dedup/new', context))
-    const removeCopied = (): void => {
-      while (receipts.size > 0 && receipts.head < this.#copiedTo) receipts.remove(receipts.head)
-    }
-    this.#known = new RecentKeys('\0dedup/known', context, () => context.limits.deduplicationIds, removeCopied)
+    this.#known = new RecentKeys('message-ids', context, () => context.limits.deduplicationIds)
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
       called: (reader, answer) => {
         this.#receive(reader)
         answer(0)
       },
-      linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.keyCount),
+      linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.size),
     })
-    context.stored.onRestore('\0dedup/', (sessions) => this.#restore(sessions))
-    context.queues.store.onProgress(() => {
+    context.stored.onRestore('\0dedup/', (sessions) => {
+      this.#known.restore()
+      convertMessageIds(sessions, context.store, this.#known)
+    })
+    context.store.onProgress(() => {
       if (this.#pending.size > 0) this.#shareDurable()
     })
   }
@@ -83,27 +80,28 @@ export class Deduplication {
 
   /**
    * Remembers a new id.
-   * @param publish records the message with the receipt, to be synced, and returns the lsn. Without a disk it uses no receipt
+   * @param publish records the message, to be synced, and returns the lsn; 0: it needs no record
    * @param shared called when the message is durable and the reachable nodes know the id
    */
-  remember(key: string, scope: string, publish: (addReceipt: AddReceipt) => Lsn, shared?: () => void): Lsn {
-    if (this.#receipts.number === 0) this.#receipts.save()
-    const expirySeconds = Math.ceil(this.#known.nowSeconds) + this.#context.limits.deduplicationSeconds
-    const lsn = publish((message) => this.#receipts.addReceipt(message, `${key} ${expirySeconds} ${scope}`))
+  remember(key: string, scope: string, publish: () => Lsn, shared?: () => void): Lsn {
+    const { store, limits } = this.#context
+    const expirySeconds = Math.ceil(this.#known.nowSeconds) + limits.deduplicationSeconds
+    const lsn = store.atomically(() => {
+      this.#known.add(key, expirySeconds, scope)
+      return publish() || store.sync()
+    })
     this.#pending.set(key, { lsn, expirySeconds, scope, shared })
-    if (lsn < this.#context.queues.store.durable) this.#shareDurable()
+    if (lsn < store.durable) this.#shareDurable()
     return lsn
   }
 
   #shareDurable(): void {
-    const { durable } = this.#context.queues.store
+    const { durable } = this.#context.store
     const ids: RecentKey[] = []
     const waiting: (() => void)[] = []
     for (const [key, { lsn, expirySeconds, scope, shared }] of this.#pending) {
       if (lsn >= durable) break
       this.#pending.delete(key)
-      this.#copiedTo++
-      this.#known.add(key, expirySeconds, scope)
       ids.push([key, expirySeconds, scope])
       if (shared) waiting.push(shared)
     }
@@ -121,7 +119,8 @@ export class Deduplication {
     while (ids.length < Math.min(left, idsPerCall)) {
       const next = all.next()
       if (next.done) break
-      ids.push(next.value)
+      // `#shareDurable` sends the others later.
+      if (!this.#pending.has(next.value[0])) ids.push(next.value)
     }
     if (ids.length === 0) return
     const write = (writer: RecordWriter): void => this.#write(writer, ids)
@@ -151,16 +150,5 @@ export class Deduplication {
       if (seconds === -Infinity) scope = key
       else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }
-  }
-
-  #restore(sessions: readonly RecoveredSession[]): void {
-    const receipts = this.#receipts
-    for (const session of sessions) (session.clientId === receipts.clientId ? receipts : this.#known).restore(session)
-    for (const seq of receipts.numbers()) {
-      const [key, expirySeconds, ...scope] = receipts.textOf(seq)?.split(' ') ?? []
-      this.#copiedTo = seq + 1
-      if (key !== undefined) this.#known.add(key, Number(expirySeconds), scope.join(' '))
-    }
-    this.#copiedTo = receipts.next
   }
 }

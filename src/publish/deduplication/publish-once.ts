@@ -1,14 +1,11 @@
 import type { Clock } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
 import type { ClientIdentities } from '../../services/access/identities.ts'
 import type { Limits } from '../../services/limits.ts'
 import type { Observer } from '../../services/observer.ts'
 import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
 import type { TimingWheel } from '../../sessions/wheel.ts'
 import { Deduplication } from './deduplication.ts'
-import type { AddReceipt } from '../receipts.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type Lsn, whyFull, type Store } from '../../store/port.ts'
 import type { Client } from '../../services/client.ts'
@@ -21,9 +18,7 @@ export interface PublishOnceParts {
   readonly cluster: Cluster
   readonly observer: Observer
   readonly limits: Limits
-  readonly sessions: Sessions
   readonly stored: StoredSessions
-  readonly topics: TopicTable
   readonly wheel: TimingWheel
   readonly identities: ClientIdentities
 }
@@ -37,7 +32,7 @@ export class PublishOnce {
   constructor(parts: PublishOnceParts, steps: PublishSteps) {
     this.#parts = parts
     this.#steps = steps
-    this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })
+    this.deduplication = new Deduplication({ ...parts, channel: parts.cluster.channel })
   }
 
   /** Each tenant and user has separate message ids. A user name that is not verified counts as none. */
@@ -58,7 +53,7 @@ export class PublishOnce {
     if (why !== undefined) return this.#steps.refusals.reject(from, message, packetId, why)
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
-    this.accept(from, message, packetId, key, (addReceipt) => this.#steps.route(message, from, packetId, addReceipt))
+    this.accept(from, message, packetId, key, () => this.#steps.route(message, from, packetId))
   }
 
   /** False: the message is no duplicate. */
@@ -71,7 +66,7 @@ export class PublishOnce {
   }
 
   /** Stores a message with its new id, and acknowledges it. */
-  accept(from: Client, message: Message, packetId: number, key: string, store: (addReceipt: AddReceipt) => Lsn): void {
+  accept(from: Client, message: Message, packetId: number, key: string, store: () => Lsn): void {
     const wait = this.#parts.cluster.alone ? undefined : new RemoteAckCounter()
     wait?.hold()
     const lsn = this.deduplication.remember(key, this.scopeOf(from), store, wait && (() => wait.release()))

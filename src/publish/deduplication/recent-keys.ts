@@ -1,178 +1,148 @@
 import type { Clock } from '../../host.ts'
-import { Message } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
 import { Timer, type TimingWheel } from '../../sessions/wheel.ts'
-import type { RecoveredSession } from '../../store/port.ts'
-import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { Lsn, Store } from '../../store/port.ts'
+import type { Codec, Table } from '../../store/tables/table.ts'
 import { OwnerCounts } from '../owner-counts.ts'
-import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
 
-export interface RecentKeysContext extends StoredContext {
-  readonly topics: TopicTable
+export interface RecentKeysContext {
+  readonly store: Store
   readonly wheel: TimingWheel
   readonly clock: Clock
 }
 
-const blockKeys = 1000
-const flushMs = 10_000
-/** Bounds the work of one call when many blocks expire together. */
-const blocksPerTrim = 20
+const trimMs = 10_000
+// These bound the work of one call when many keys expire together, or belong to owners within their share.
+const stepsPerKey = 16
+const stepsPerTick = 5000
 
 export type RecentKey = readonly [key: string, expirySeconds: number, owner: string]
 
-class Block {
-  readonly keys: string[] = []
-  /** For each key, in seconds of the store's time. */
-  readonly expiries: number[] = []
-  readonly owners: string[] = []
+interface KeyRow {
+  /** In the store's time. */
+  readonly expirySeconds: number
+  readonly owner: string
 }
 
 /**
- * A set of short texts that expire. They are stored and forgotten in blocks, each of which is one stored message:
- *
- *   payload   ( key (text) · expiry (varint) )…       with expiry 0, the text is the owner of the following keys
- *
+ * A set of short texts that expire, as the rows of a table. When there are too many, the oldest are forgotten early.
  * Half of the capacity is divided equally among the owners. One that is within its share loses no key before its expiry.
- *
- * The newest block is only in memory, so the owner keeps its own record of a key until `flushed` is called.
  */
-export class RecentKeys extends StoredMessages {
+export class RecentKeys {
   readonly #context: RecentKeysContext
+  readonly #rows: Table<KeyRow>
   readonly #maxKeys: () => number
-  readonly #flushed: () => void
-  readonly #expiries = new Map<string, number>()
   readonly #owners = new OwnerCounts()
-  /** By the number of their message. */
-  readonly #blocks = new Map<number, Block>()
-  #newest = new Block()
-  readonly #timer = new Timer(() => this.#flush())
+  /** The keys of the rows, in the order in which `#trim` checks them. */
+  readonly #order = new Set<string>()
+  /** At the key after `#oldest`. It is kept, because a new iterator would have to skip all deleted entries. */
+  readonly #cursor = this.#order.values()
+  /** The first key of `#order`; undefined: it was not read from the cursor yet. */
+  #oldest: string | undefined = undefined
+  /** Consecutive keys usually have equal rows, and share one object. */
+  #lastRow: KeyRow = { expirySeconds: 0, owner: '' }
+  readonly #timer: Timer = new Timer(() => {
+    this.#context.wheel.cancel(this.#timer)
+    this.#trim(stepsPerTick)
+  })
 
-  /** @param flushed all keys are in the log, so they are durable before any later change */
-  constructor(clientId: string, context: RecentKeysContext, maxKeys: () => number, flushed: () => void) {
-    super(clientId, context)
+  constructor(table: 'message-ids' | 'transaction-outcomes', context: RecentKeysContext, maxKeys: () => number) {
     this.#context = context
+    this.#rows = context.store.table(table, keyRowCodec())
     this.#maxKeys = maxKeys
-    this.#flushed = flushed
   }
 
   /** In the store's time. */
   get nowSeconds(): number {
-    return (this.#context.clock.now() + this.context.store.offsetMs) / 1000
+    return (this.#context.clock.now() + this.#context.store.offsetMs) / 1000
   }
 
   /** The number of keys that `all` yields. */
-  get keyCount(): number {
-    return this.#expiries.size
+  get size(): number {
+    return this.#order.size
   }
 
-  /** Includes expired keys whose block is not removed yet. */
+  /** Takes over the stored keys. Must be called before the first `add`. */
+  restore(): void {
+    for (const [key, { owner }] of [...this.#rows].sort((a, b) => a[1].expirySeconds - b[1].expirySeconds)) {
+      this.#order.add(key)
+      this.#owners.add(owner)
+    }
+    this.#trim(0)
+  }
+
+  /** Includes expired keys that are not removed yet. */
   *all(): Generator<RecentKey, void> {
-    for (const block of this.#blocks.values()) yield* this.#entriesOf(block)
-    yield* this.#entriesOf(this.#newest)
+    for (const key of this.#order) {
+      const { expirySeconds, owner } = this.#rows.get(key)!
+      yield [key, expirySeconds, owner]
+    }
   }
 
   includes(key: string): boolean {
-    const expiry = this.#expiries.get(key)
-    return expiry !== undefined && expiry > this.nowSeconds
+    const row = this.#rows.get(key)
+    return row !== undefined && row.expirySeconds > this.nowSeconds
   }
 
-  /** Not while the record of a message is being written. */
-  add(key: string, expirySeconds: number, owner: string): void {
-    this.#insert(this.#newest, key, Math.ceil(expirySeconds), owner)
-    if (this.#newest.keys.length >= Math.min(blockKeys, this.#maxKeys() / 10)) return this.#flush()
-    if (this.#expiries.size > this.#maxKeys()) this.#trim()
-    if (this.#timer.dueMs === Infinity) this.#schedule(flushMs)
+  /** @returns the lsn of its row */
+  add(key: string, expirySeconds: number, owner: string): Lsn {
+    const before = this.#rows.get(key)
+    if (before !== undefined) this.#remove(key, before)
+    const row = { expirySeconds: Math.ceil(expirySeconds), owner: this.#owners.add(owner) }
+    if (row.expirySeconds !== this.#lastRow.expirySeconds || row.owner !== this.#lastRow.owner) this.#lastRow = row
+    const lsn = this.#rows.set(key, this.#lastRow)
+    this.#order.add(key)
+    this.#trim(stepsPerKey)
+    return lsn
   }
 
-  override restore(session: RecoveredSession): void {
-    super.restore(session)
-    for (const seq of this.numbers()) {
-      const payload = this.message(seq)?.payload() ?? new Uint8Array()
-      const reader = new RecordReader().over(payload, 0, payload.length)
-      const block = new Block()
-      for (let owner = ''; reader.left > 0;) {
-        const [text, expirySeconds] = [reader.text(), reader.varint()]
-        if (expirySeconds === 0) owner = text
-        else this.#insert(block, text, expirySeconds, owner)
+  /** Removes the oldest keys while they have expired or there are too many. The timer continues after `steps` keys. */
+  #trim(steps: number): void {
+    const { nowSeconds } = this
+    const maxKeys = this.#maxKeys()
+    // A cursor that has reached the end would not see later keys, so it is never read for an empty set.
+    while (this.size > 0) {
+      const key = (this.#oldest ??= this.#cursor.next().value!)
+      const row = this.#rows.get(key)!
+      const isExpired = row.expirySeconds <= nowSeconds
+      if (!isExpired && this.size <= maxKeys) return this.#trimWithin(trimMs)
+      if (steps-- === 0) return this.#trimWithin(0)
+      if (isExpired || this.#owners.of(row.owner) > maxKeys / 2 / this.#owners.size) this.#remove(key, row)
+      else {
+        this.#dequeue(key)
+        this.#order.add(key)
       }
-      this.#blocks.set(seq, block)
     }
-    this.#schedule(0)
   }
 
-  *#entriesOf({ keys, expiries, owners }: Block): Generator<RecentKey, void> {
-    // A key that was added again belongs to a later block.
-    for (const [at, key] of keys.entries())
-      if (this.#expiries.get(key) === expiries[at]) yield [key, expiries[at]!, owners[at]!]
+  #trimWithin(ms: number): void {
+    const { wheel, clock } = this.#context
+    if (ms === 0 || this.#timer.dueMs === Infinity) wheel.schedule(this.#timer, clock.now() + ms)
   }
 
-  #insert(block: Block, key: string, expirySeconds: number, owner: string): void {
-    block.owners.push(this.#owners.add(owner))
-    this.#expiries.set(key, expirySeconds)
-    block.keys.push(key)
-    block.expiries.push(expirySeconds)
+  #remove(key: string, { owner }: KeyRow): void {
+    this.#dequeue(key)
+    this.#owners.remove(owner)
+    this.#rows.delete(key)
   }
 
-  #schedule(afterMs: number): void {
-    this.#context.wheel.schedule(this.#timer, this.#context.clock.now() + afterMs)
+  #dequeue(key: string): void {
+    this.#order.delete(key)
+    if (key === this.#oldest) this.#oldest = undefined
   }
+}
 
-  #flush(): void {
-    if (this.#newest.keys.length > 0) {
-      this.#store(this.#newest)
-      this.#newest = new Block()
-      this.#flushed()
-    }
-    if (!this.#trim()) this.#schedule(0)
-    else this.#schedule(this.size > 0 ? flushMs : Infinity)
-  }
-
-  #store(block: Block): void {
-    const { store } = this.context
-    const { keys, expiries, owners } = block
-    const writer = new RecordWriter()
-    for (const [at, key] of keys.entries()) {
-      if (owners[at] !== owners[at - 1]) {
-        writer.text(owners[at]!)
-        writer.varint(0)
-      }
-      writer.text(key)
-      writer.varint(expiries[at]!)
-    }
-    const topic = this.#context.topics.named('$keys')
-    const message = new Message(topic, 1, false, writer.view(), 0, writer.length)
-    message.persistent = store.hasDisk
-    this.#blocks.set(this.next, block)
-    if (this.addMessage(message, 0)) store.endMessage(message, 'fsync')
-  }
-
-  /** Removes the oldest blocks while they have expired or there are too many keys. False: more are left to remove. */
-  #trim(): boolean {
-    for (let count = 0; this.size > 0; count++) {
-      const { expiries } = this.#blocks.get(this.head)!
-      if (this.#expiries.size <= this.#maxKeys() && Math.max(...expiries) > this.nowSeconds) break
-      // Storing keys again takes longer than removing them, so that ends the call.
-      if (count === blocksPerTrim || this.#removeOldest() > 0) return false
-    }
-    return true
-  }
-
-  /** Removes the oldest block, after storing the keys of owners within their share again. @returns their number */
-  #removeOldest(): number {
-    const { head, nowSeconds } = this
-    const block = this.#blocks.get(head)!
-    const share = this.#maxKeys() / 2 / this.#owners.size
-    const remaining: RecentKey[] = []
-    for (const [key, expirySeconds, owner] of this.#entriesOf(block)) {
-      this.#expiries.delete(key)
-      if (expirySeconds > nowSeconds && this.#owners.of(owner) <= share) remaining.push([key, expirySeconds, owner])
-    }
-    for (const owner of block.owners) this.#owners.remove(owner)
-    const kept = new Block()
-    for (const entry of remaining) this.#insert(kept, ...entry)
-    if (remaining.length > 0) this.#store(kept)
-    this.#blocks.delete(head)
-    this.remove(head)
-    return remaining.length
+function keyRowCodec(): Codec<KeyRow> {
+  // The rows of an owner share one text, to save memory.
+  const owners = new Map<string, string>()
+  return {
+    write(writer, { expirySeconds, owner }) {
+      writer.varint(expirySeconds)
+      writer.text(owner)
+    },
+    read(reader) {
+      const [expirySeconds, owner] = [reader.varint(), reader.text()]
+      if (!owners.has(owner)) owners.set(owner, owner)
+      return { expirySeconds, owner: owners.get(owner)! }
+    },
   }
 }

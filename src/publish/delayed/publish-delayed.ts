@@ -2,7 +2,6 @@ import type { Message } from '../../mqtt/message.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
 import type { DurabilityPolicy } from '../../services/durability.ts'
 import type { DueMessage } from './delayed-schedule.ts'
-import type { AddReceipt } from '../receipts.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Address } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
@@ -50,11 +49,8 @@ export class PublishDelayed {
     const publisher = steps.admission.publishers.remember(from, target.topic)
     const stored = steps.admission.delayable(message, publisher, durability)
     if (stored instanceof MqttError) return steps.refusals.reject(from, target, packetId, stored.message, stored.reason)
-    const keep = (addReceipt?: AddReceipt): Lsn => {
-      if (!delayed.add(stored, publisher)) return 0
-      addReceipt?.(stored)
-      return steps.record(from, stored, packetId, durability, true)
-    }
+    const keep = (): Lsn =>
+      delayed.add(stored, publisher) ? steps.record(from, stored, packetId, durability, true) : 0
     if (key === undefined) steps.acknowledge(from, target, packetId, durability, keep())
     else this.#once.accept(from, target, packetId, key, keep)
   }

@@ -1,17 +1,22 @@
 import { Message } from '../../mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
+import type { TopicTable } from '../../mqtt/topic.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { Quota, Quotas } from '../../store/quotas.ts'
+import { jsonCodec } from '../../store/tables/codecs.ts'
+import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
+import { convertTransactions } from '../format-4.ts'
 import { OwnerCounts } from '../owner-counts.ts'
-import type { AddReceipt } from '../receipts.ts'
 import { RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
+import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
 import { parsePublisher, type StoredPublisher, type PublishVerdict } from '../../services/stored/stored-publisher.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
-import { sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
+import { outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 
-interface TransactionContext extends RecentKeysContext {
+interface TransactionContext extends RecentKeysContext, StoredContext {
+  readonly topics: TopicTable
   readonly limits: {
     readonly transactions: number
     readonly transactionsPerUser: number
@@ -35,11 +40,10 @@ interface TransactionContext extends RecentKeysContext {
     then: (verdict: PublishVerdict) => void,
   ): void
   hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
-  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, addReceipt: AddReceipt): Lsn
+  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): Lsn
   sendCheck(message: Message): void
 }
 
-const outcomeSeconds = 24 * 3600
 const maxOutcomes = 100_000
 
 /**
@@ -50,14 +54,13 @@ const maxOutcomes = 100_000
  */
 export class LocalTransactions {
   readonly #context: TransactionContext
+  readonly #states: Table<TransactionState>
   readonly #byKey = new Map<string, Transaction>()
   readonly #byScope = new OwnerCounts()
   readonly #countQuota: Quota
   readonly #bytesQuota: Quota
   /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
   readonly #outcomes: RecentKeys
-  /** Ended transactions whose session is still the only record of their outcome. */
-  readonly #ended: Transaction[] = []
   /** The lsn of the last change that an answer may depend on. */
   #lsn: Lsn = 0
 
@@ -66,8 +69,8 @@ export class LocalTransactions {
     const { quotas, limits } = context
     this.#countQuota = quotas.create('limits.transactions', () => limits.transactions)
     this.#bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
-    const deleteEnded = (): void => this.#ended.splice(0).forEach((transaction) => transaction.delete())
-    this.#outcomes = new RecentKeys(`${sessionPrefix}outcomes`, context, () => maxOutcomes, deleteEnded)
+    this.#states = context.store.table('transactions', jsonCodec<TransactionState>())
+    this.#outcomes = new RecentKeys('transaction-outcomes', context, () => maxOutcomes)
     context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
   }
 
@@ -89,7 +92,7 @@ export class LocalTransactions {
   }
 
   #isOpen(transaction: Transaction): boolean {
-    return transaction.current.phase === 'open'
+    return this.#byKey.get(transaction.key) === transaction && transaction.current.phase === 'open'
   }
 
   /** Checks the half messages from `first` on, also those that are added meanwhile. Hooks that answer at once run in a loop. */
@@ -160,7 +163,7 @@ export class LocalTransactions {
   }
 
   #handle(request: TransactionRequest): TransactionOutcome {
-    const { store } = this.#context.queues
+    const { store } = this.#context
     const { action } = request
     if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message, 'fsync'))
     const key = keyOf(request)
@@ -173,12 +176,12 @@ export class LocalTransactions {
   }
 
   #begin(key: string, { scope, id, client }: TransactionRequest): Transaction {
-    const empty = { checkTopic: '', checks: 0, messages: 0, isRelayed: false, needsCount: false }
+    const empty = { checkTopic: '', checks: 0, messages: 0, published: 0, isRelayed: false, needsCount: false }
     return this.#create(key, { scope, id, client, phase: 'open', ...empty })
   }
 
   #create(key: string, state: TransactionState): Transaction {
-    const transaction = new Transaction(key, state, this.#context, this.#timedOut)
+    const transaction = new Transaction(key, state, this.#states, this.#context, this.#timedOut)
     this.#byKey.set(key, transaction)
     this.#byScope.add(state.scope)
     this.#countQuota.take(state.scope, 1)
@@ -194,12 +197,12 @@ export class LocalTransactions {
   }
 
   #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
-    const { limits, queues } = this.#context
+    const { limits, store } = this.#context
     if (size === 0 && this.#countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
     if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
       return TransactionOutcome.tooLarge
-    return queues.store.full || this.#bytesQuota.refuse(current.scope, message.bytes) !== undefined
+    return store.full || this.#bytesQuota.refuse(current.scope, message.bytes) !== undefined
       ? TransactionOutcome.storeFull
       : undefined
   }
@@ -226,62 +229,46 @@ export class LocalTransactions {
 
   #publishAll(transaction: Transaction): void {
     if (!this.#context.cluster.ready) return this.#wait(transaction, 0)
-    const { messages } = transaction.current
-    for (let seq = Math.max(0, transaction.next - messages); seq < messages; seq++) {
-      const message = transaction.message(seq)
-      if (message !== undefined) this.#publish(transaction, message)
-      else {
-        const { ledger } = this.#context.queues
-        ledger.copies++
-        ledger.lose('damaged', transaction, undefined)
-        this.#skip(transaction)
-      }
-    }
-    transaction.change({ phase: 'committed' })
-    this.#end(transaction)
+    const { published, messages } = transaction.current
+    for (let seq = published; seq < messages; seq++)
+      this.#context.store.atomically(() => {
+        transaction.change({ published: seq + 1 })
+        this.#publish(transaction, transaction.message(seq))
+      })
+    this.#end(transaction, '+')
   }
 
-  #publish(transaction: Transaction, message: Message): void {
-    const { deduplication } = this.#context
-    const publish = (addId?: AddReceipt): Lsn =>
-      this.#context.publish(message, transaction.current, (published) => {
-        transaction.addReceipt(published)
-        addId?.(published)
-      })
+  /** @param message undefined: it is damaged */
+  #publish(transaction: Transaction, message: Message | undefined): void {
+    const { deduplication, queues } = this.#context
+    if (message === undefined) {
+      queues.ledger.copies++
+      return queues.ledger.lose('damaged', transaction, undefined)
+    }
+    const publish = (): Lsn => this.#context.publish(message, transaction.current)
     const key = deduplication.keyOf(message, transaction, scopeOf)
     if (key === undefined) publish()
     else if (deduplication.original(key) === undefined) deduplication.remember(key, scopeOf(transaction), publish)
-    else this.#skip(transaction)
-  }
-
-  /** Records the receipt of a message that is not published. */
-  #skip(transaction: Transaction): void {
-    const { topics, queues } = this.#context
-    const empty = new Message(topics.named('$tx'), 1, false, Buffer.alloc(0))
-    transaction.addReceipt(empty)
-    queues.store.endMessage(empty, 'fsync')
   }
 
   #abort(transaction: Transaction, why: TransactionOutcome = TransactionOutcome.aborted): TransactionOutcome {
-    this.#lsn = transaction.change({ phase: 'aborted' })
-    this.#end(transaction)
+    this.#lsn = this.#end(transaction, '-')
     return why
   }
 
-  #end(transaction: Transaction): void {
+  /** Replaces a transaction by its outcome. @returns the lsn of that change */
+  #end(transaction: Transaction, outcome: '+' | '-'): Lsn {
     const { key, current } = transaction
     this.#context.wheel.cancel(transaction)
-    while (transaction.size > 0) transaction.remove(transaction.head)
     this.#byKey.delete(key)
     this.#byScope.remove(current.scope)
     this.#countQuota.release(current.scope, 1)
     this.#bytesQuota.release(current.scope, transaction.countedBytes)
-    this.#ended.push(transaction)
-    this.#outcomes.add(
-      (current.phase === 'committed' ? '+' : '-') + key,
-      this.#outcomes.nowSeconds + outcomeSeconds,
-      current.scope,
-    )
+    return this.#context.store.atomically(() => {
+      transaction.delete()
+      this.#states.delete(key)
+      return this.#outcomes.add(outcome + key, this.#outcomes.nowSeconds + outcomeSeconds, current.scope)
+    })
   }
 
   #wait(transaction: Transaction, seconds = this.#context.limits.transactionSeconds): void {
@@ -313,17 +300,17 @@ export class LocalTransactions {
   }
 
   #restore(sessions: readonly RecoveredSession[]): void {
-    const outcomes = sessions.find(({ clientId }) => clientId === this.#outcomes.clientId)
-    if (outcomes) this.#outcomes.restore(outcomes)
-    for (const session of sessions) {
-      if (session === outcomes) continue
-      const state = JSON.parse(session.username!) as TransactionState
-      const transaction = this.#create(keyOf(state), state)
-      transaction.restore(session)
-      this.#count(transaction)
-      if (state.phase === 'open') this.#wait(transaction)
-      else if (state.phase === 'publishing') this.#wait(transaction, 0)
-      else this.#end(transaction)
+    this.#outcomes.restore()
+    const queues = convertTransactions(sessions, this.#context.store, this.#states, this.#outcomes)
+    for (const [key, state] of this.#states)
+      this.#wait(this.#create(key, state), state.phase === 'publishing' ? 0 : undefined)
+    for (const session of queues) {
+      const transaction = this.#byKey.get(session.clientId.slice(sessionPrefix.length))
+      const queue = transaction ?? new StoredMessages(session.clientId, this.#context)
+      queue.restore(session)
+      // Only damage of the log leaves a queue without its row.
+      if (transaction === undefined) queue.delete()
+      else this.#count(transaction)
     }
   }
 }

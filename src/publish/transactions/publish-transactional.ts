@@ -12,7 +12,6 @@ import type { Tenants } from '../../services/tenants.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { TimingWheel } from '../../sessions/wheel.ts'
 import { withTopic } from '../delayed/delayed.ts'
-import type { AddReceipt } from '../receipts.ts'
 import { ClusterTransactions } from './cluster-transactions.ts'
 import { LocalTransactions } from './local-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
@@ -115,7 +114,7 @@ export class PublishTransactional {
         steps.admission.authorizeStored(origin, publisher, message, then),
       hasRoomFor: (half, producer) =>
         !store.full && steps.refusal(this.#sentBy(half, producer), undefined) === undefined,
-      publish: (half, producer, addReceipt) => this.#deliver(half, producer, addReceipt),
+      publish: (half, producer) => this.#deliver(half, producer),
       sendCheck: (message) => void steps.admission.submit('tx-check', message),
     })
     this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })
@@ -244,10 +243,10 @@ export class PublishTransactional {
     else refusals.reject(from, message, packetId, fault.message, fault.reason)
   }
 
-  #deliver(half: Message, producer: Producer, addReceipt: AddReceipt): Lsn {
+  #deliver(half: Message, producer: Producer): Lsn {
     const message = this.#sentBy(half, producer).keep()
     this.#parts.observer.published?.(message, clientIdOf(producer.client))
-    return this.#steps.route(message, undefined, 0, addReceipt)
+    return this.#steps.route(message, undefined, 0)
   }
 
   /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */

@@ -1,16 +1,16 @@
 import type { Message } from '../../mqtt/message.ts'
 import type { Timed } from '../../sessions/wheel.ts'
 import type { Lsn } from '../../store/port.ts'
-import { Receipts } from '../receipts.ts'
-import type { StoredContext } from '../../services/stored/stored-messages.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
 
-/** Stored as JSON in the record of the session. */
+/** A row of the table `transactions`. */
 export interface TransactionState {
   readonly scope: string
   readonly id: string
   /** The session key of the producer. */
   readonly client: string
-  readonly phase: 'open' | 'publishing' | 'committed' | 'aborted'
+  readonly phase: 'open' | 'publishing'
   /** Empty: the producer is not asked. */
   readonly checkTopic: string
   /** On whose behalf the checks are published: a `StoredPublisher` as JSON. */
@@ -19,6 +19,8 @@ export interface TransactionState {
   readonly checks: number
   /** From the commit on: the number of half messages, which are those that were added before the commit. */
   readonly messages: number
+  /** Half messages that the commit has published, so that a start knows where to continue. */
+  readonly published: number
   /** A message came through another node. */
   readonly isRelayed: boolean
   /** A QoS 2 message may have been added twice. */
@@ -26,27 +28,27 @@ export interface TransactionState {
 }
 
 export const sessionPrefix = '\0tx/'
+/** How long the outcome of an ended transaction is kept. */
+export const outcomeSeconds = 24 * 3600
 
-/**
- * One transaction, as an internal session. Each published message adds a receipt to its queue, so a start knows where to
- * continue:
- *
- *   half 0 · half 1 · half 2 · receipt 0 · receipt 1          messages = 3, next = 5: half 2 is not published yet
- */
-export class Transaction extends Receipts implements Timed {
+/** A transaction that has not ended: its state, and the queue of its half messages. */
+export class Transaction extends StoredMessages implements Timed {
   dueMs = Infinity
   tick = -1
   /** Its part of `limits.transactionBytesTotal`. */
   countedBytes = 0
+  readonly #states: Table<TransactionState>
   readonly #timedOut: (transaction: Transaction) => void
 
   constructor(
     readonly key: string,
     public current: TransactionState,
+    states: Table<TransactionState>,
     context: StoredContext,
     timedOut: (transaction: Transaction) => void,
   ) {
     super(sessionPrefix + key, context)
+    this.#states = states
     this.#timedOut = timedOut
   }
 
@@ -56,7 +58,7 @@ export class Transaction extends Receipts implements Timed {
 
   change(changes: Partial<TransactionState>): Lsn {
     this.current = { ...this.current, ...changes }
-    return this.save(JSON.stringify(this.current))
+    return this.#states.set(this.key, this.current)
   }
 
   /** True: the caller must complete the store's record. */

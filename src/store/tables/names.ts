@@ -27,6 +27,8 @@ export const tableNumbers = {
   'session-exports': 14,
   /** Packet ids of the outgoing QoS 2 messages of Aedes. */
   'aedes-packet-ids': 15,
+  /** Whether recent transactions were committed or aborted. */
+  'transaction-outcomes': 16,
 } as const
 
 export type TableName = keyof typeof tableNumbers

@@ -57,7 +57,7 @@ test('equal QoS 2 messages through another node need the number of messages', ()
 })
 
 test('a commit that a power cut interrupts continues behind the last stored message', () => {
-  const cluster = new TestCluster(['a'])
+  const cluster = new TestCluster(['a'], { keeps: smallStore })
   const received = offlineSubscriber(cluster, 'a')
   const sent: string[] = []
   let wasPartial = false
@@ -65,14 +65,14 @@ test('a commit that a power cut interrupts continues behind the last stored mess
     const producer = new Producer(cluster, 'a')
     for (const part of 'abcd') {
       sent.push(`${id}${part}`)
-      // The records fill several frames of the log.
-      producer.send(`$tx/${id}/t`, `${id}${part}`.padEnd(70_000))
+      // Each record fills a segment of the log, and segments are written one by one.
+      producer.send(`$tx/${id}/t`, `${id}${part}`.padEnd(smallStore.segmentBytes))
     }
     const { ledger } = cluster.machine('a').broker
     const before = ledger.published
     producer.start(`$tx/${id}/$commit`)
     cluster.until(() => ledger.published > before)
-    runEvents(cluster, 1 + (id % 4))
+    runEvents(cluster, 1 + id)
     powerCut(cluster, 'a')
     wasPartial = cluster.machine('a').broker.ledger.published % 4 !== 0
   }
