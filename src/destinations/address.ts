@@ -27,7 +27,7 @@ export function parseSourceFilter(text: string): SourceFilter | undefined {
 
 const keyPrefix = '\u0001source\u0001'
 
-/** Stands for a source where a session key is expected. No client can have it, and `clientIdOf` gives the address. */
+/** The session key of a source. No client can have it, and `clientIdOf` gives the address. */
 export function sourceKey(address: string): string {
   return keyPrefix + address
 }

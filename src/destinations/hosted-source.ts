@@ -152,7 +152,7 @@ export class HostedSource extends InternalSubscriber {
     this.#setFull(this.subscriptions.size > 0 && (lacksSpace || this.source.rejects))
   }
 
-  /** A subscriber must not be able to stop the publishers of a topic, so its source refuses only its own address. */
+  /** A subscriber must not stop the publishers of a topic, so its source refuses only its own address. */
   #dropsMatch({ topic }: Message): boolean {
     return this.#isOfClient && topic.name !== this.source.address
   }

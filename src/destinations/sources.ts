@@ -252,7 +252,7 @@ export class Sources {
     else if (state.isRetired && source.messages === 0) this.delete(source.address)
   }
 
-  /** Waits first for the messages that other nodes accepted before they knew the new source: those are sent only here. */
+  /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
   #retire(hosted: HostedSource): void {
     const { address } = hosted.source
     this.#channel.whenForwarded(() => {

@@ -17,7 +17,7 @@ export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'take
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
 }
 
-/** A subscription to a source. It attaches to each node that has the source, and again when such a node returns. */
+/** A subscription to a source. It attaches to each node that has it, and again when such a node returns. */
 export class Feed {
   readonly links: FeedLink[] = []
   readonly #sources: Sources

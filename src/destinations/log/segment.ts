@@ -24,7 +24,6 @@ export class SourceSegment extends StoredMessages {
 
   override restore(session: RecoveredSession): void {
     super.restore(session)
-    this.username = undefined
     this.#keepNewest()
     const row = this.#rows.get(keyOfSession(this))
     if (row === undefined) return

@@ -23,8 +23,7 @@ export interface KeptCopy extends DeliveryOptions {
 export class StoredMessages extends Ring implements SessionState {
   readonly epoch = 0
   readonly expirySeconds = Infinity
-  /** The text that was passed to `save`. Internal sessions use this field of the record for their own state. */
-  username: string | undefined = undefined
+  readonly username = undefined
   readonly will: WillPacket | undefined = undefined
   readonly endDueMs = Infinity
   readonly willDueMs = Infinity
@@ -54,9 +53,8 @@ export class StoredMessages extends Ring implements SessionState {
   }
 
   /** Takes over what the store has read. */
-  restore({ number, queue, username }: RecoveredSession): void {
+  restore({ number, queue }: RecoveredSession): void {
     this.number = number
-    this.username = username
     this.#stored.byNumber.set(number, this)
     const { head, next } = queue
     this.startAt(head, next - head)
@@ -75,18 +73,14 @@ export class StoredMessages extends Ring implements SessionState {
     this.removeCompleted()
   }
 
-  /**
-   * Records the session, with a text that a start restores. Not while the record of a message is being written.
-   * @returns the lsn of the record
-   */
-  save(text = this.username): Lsn {
+  /** Records the session. Not while the record of a message is being written. */
+  save(): void {
     const { store } = this.context
-    this.username = text
     if (this.number === 0) {
       this.number = store.newSessionNumber()
       if (this.number !== 0) this.#stored.byNumber.set(this.number, this)
     }
-    return store.session(this)
+    store.session(this)
   }
 
   /** Removes the session and its messages from the store. @returns the lsn of the record */
