@@ -9,6 +9,14 @@ import { TestCluster, type TestClusterOptions } from '../../cluster/support/test
 const lasting = { clean: false, expirySeconds: 10_000 }
 const upTo = (count: number) => Array.from({ length: count }, (_, at) => at)
 const textsOf = (clients: readonly TestClient[]) => clients.flatMap(({ texts }) => texts)
+const ownersOf = (cluster: TestCluster) =>
+  ['a', 'b', 'c'].filter((node) => cluster.machine(node).broker.sessions.get('s'))
+
+/** Blocks all data between two nodes, and waits until their link has ended. */
+function separate(cluster: TestCluster, one: string, other: string): void {
+  cluster.part([one], [other])
+  cluster.run(8000)
+}
 
 /** Three nodes, with the offline session `s` on node a. */
 function withSession(options: TestClusterOptions = {}, seed?: number): TestCluster {
@@ -31,7 +39,7 @@ test('a third node finds a session at each moment of its move, and creates no ne
     cluster.until(() => third.state !== 'new')
     expect(third.present || third.reason !== 0, `after ${ms} ms`).toBe(true)
     cluster.run(1000)
-    expect(['a', 'b', 'c'].filter((node) => cluster.machine(node).broker.sessions.get('s'))).toHaveLength(1)
+    expect(ownersOf(cluster)).toHaveLength(1)
   }
 })
 
@@ -95,5 +103,83 @@ test('a shared message reaches another member when the reply that a node has no 
     cluster.breakLinks('a', 'b')
     cluster.run(5000)
     expect(textsOf([leaving, staying]).sort(), `after ${step / 2} ms`).toEqual(texts)
+  }
+})
+
+test('a node that hears of a move from the old owner first creates no new session', () => {
+  const cluster = withSession({ settings: { absentOwner: 'fresh' } })
+  cluster.dial('b', 's', lasting)
+  cluster.until(() => ownersOf(cluster).includes('b'))
+  cluster.cut('b', 'c')
+  cluster.run(100)
+  const third = cluster.dial('c', 's', lasting)
+  cluster.run(100)
+  cluster.heal()
+  cluster.until(() => third.state !== 'new')
+  expect([third.present, ownersOf(cluster)]).toEqual([true, ['c']])
+})
+
+test('a session that moves to a node which knows of a newer one has one owner', () => {
+  for (const ms of upTo(8)) {
+    const cluster = withSession()
+    separate(cluster, 'a', 'c')
+    cluster.dial('b', 's', lasting)
+    cluster.run(ms)
+    cluster.dial('c', 's', { ...lasting, clean: true })
+    cluster.run(1000)
+    cluster.heal()
+    cluster.run(5000)
+    expect(ownersOf(cluster), `after ${ms} ms`).toHaveLength(1)
+  }
+})
+
+test('a restarted node waits for a node that it remembers, although it has a link to another one', () => {
+  const cluster = withSession()
+  cluster.run(3000)
+  for (const node of ['a', 'b']) cluster.crash(node)
+  cluster.client('c', 'new', { ...lasting, clean: true }).disconnect()
+  cluster.part(['a', 'b'], ['c'])
+  for (const node of ['a', 'b']) cluster.restart(node)
+  cluster.run(2000)
+  expect(cluster.machine('b').ready).toBe(false)
+  cluster.heal()
+  cluster.until(() => cluster.machine('b').ready)
+  expect(cluster.client('b', 'new', lasting).present).toBe(true)
+})
+
+test('a previous owner keeps late messages while it has no link to the node where the session has moved on', () => {
+  const cluster = withSession()
+  cluster.add('d')
+  cluster.run(2000)
+  separate(cluster, 'a', 'd')
+  cluster.publish(cluster.client('d', 'p'), 't', ['late'], 2)
+  cluster.client('b', 's', lasting).disconnect()
+  separate(cluster, 'a', 'c')
+  const client = cluster.client('c', 's', lasting)
+  cluster.heal()
+  cluster.part(['a'], ['c'])
+  cluster.run(15_000)
+  cluster.heal()
+  cluster.run(5000)
+  expect(client.texts).toEqual(['late'])
+})
+
+test('a client that waits for its session gets the one that a draining node sends to the same node meanwhile', () => {
+  for (const step of upTo(10)) {
+    const cluster = withSession()
+    // After the restart, the timers of b and c run at different times.
+    cluster.crash('b')
+    cluster.run(50)
+    cluster.restart('b')
+    cluster.run(2000 + step * 10)
+    cluster.syncMs = () => 30
+    const first = cluster.dial('b', 's', lasting)
+    cluster.until(() => ownersOf(cluster).includes('b'))
+    first.drop()
+    for (const node of ['a', 'b']) cluster.node(node).drain(1000, () => {})
+    // Until this move has ended, c is refused and tries again.
+    const second = cluster.dial('c', 's', lasting)
+    cluster.until(() => second.state !== 'new')
+    expect([second.present, cluster.machine('c').broker.tree.size], `step ${step}`).toEqual([true, 1])
   }
 })

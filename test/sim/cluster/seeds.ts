@@ -6,7 +6,7 @@ import { ClientFleet, type LoadProfile } from './fleet.ts'
 import { ClusterSimulation } from './simulation.ts'
 
 /** Clients publish continuously while sessions move, and nodes crash or lose their links. */
-export const bursts: readonly Partial<LoadProfile>[] = [
+const bursts: readonly Partial<LoadProfile>[] = [
   { clients: 5, move: 10, burst: 12, publish: 15, crash: 4 },
   { clients: 5, move: 10, burst: 12, publish: 15, part: 2 },
   { clients: 5, move: 10, burst: 12, publish: 15, crash: 4, part: 2 },
@@ -14,7 +14,7 @@ export const bursts: readonly Partial<LoadProfile>[] = [
 ]
 
 /** Load profiles: each with one kind of fault, and one with all kinds. */
-export const shapes: readonly Partial<LoadProfile>[] = [
+const shapes: readonly Partial<LoadProfile>[] = [
   { crash: 4, part: 3, breaks: 3 },
   { move: 25 },
   { move: 25, leave: 6, race: 4, wills: 40 },
@@ -57,8 +57,6 @@ export function runSeed(seed: number, print?: (line: string) => void, only?: Par
   const random = new SimulationRandom(seed).fork(9)
   const shape = only ?? new SimulationRandom(seed).fork(31).pick(shapes)
   const nodes = random.pick([2, 3, 3, 3, 4, 5])
-  // Unused: it keeps the later draws of each seed, on which found.long.test.ts depends.
-  random.below(5)
   const simulation = new ClusterSimulation({
     seed,
     nodes,
