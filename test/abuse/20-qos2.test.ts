@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { defaultLimits } from '../../src/services/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'

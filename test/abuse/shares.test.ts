@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import type { Limits } from '../../src/services/limits.ts'
 import { Reason } from '../../src/mqtt/reason.ts'

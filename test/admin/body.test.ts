@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { parseBody } from '../../src/admin/body.ts'
 import { checkedBy } from '../../src/admin/problem.ts'

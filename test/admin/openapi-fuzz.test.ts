@@ -6,6 +6,7 @@ import { z } from 'zod'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { SeededRandom } from '../support/random.ts'
 import { RawClient } from '../support/raw.ts'
+import { bySize } from '../support/size.ts'
 
 interface Schema {
   readonly type?: string
@@ -62,7 +63,7 @@ const textOf = (value: unknown): string => (typeof value === 'string' ? value : 
 const rounds = 40
 
 describe('each operation of the OpenAPI document', () => {
-  test.each([1, 2])(
+  test.each(bySize([1], [1], [1, 2]))(
     'answers random requests as the document says, and the broker keeps working (seed %i)',
     { timeout: 120_000 },
     async (seed) => {

@@ -1,3 +1,4 @@
+// @run slow
 import assert from 'node:assert'
 import { createRequire } from 'node:module'
 import { describe, expect, test } from 'vitest'

@@ -80,26 +80,30 @@ function answerTo(client: InProcessClient): number | undefined {
   return (client.takePackets()[0] as IConnackPacket | undefined)?.reasonCode
 }
 
-test('15,000 users get in at their first attempt, however long the hashes take, and need no hash the next time', async () => {
-  const users = 15_000
-  const fleet = new Fleet(users)
-  times(users, (at) => fleet.connect(`u${at}`))
-  // In all, more than four times the time limit for CONNECT.
-  for (let checked = 0; checked < users; checked += checksAtOnce) {
-    fleet.server.advance(100)
+test(
+  '15,000 users get in at their first attempt, however long the hashes take, and need no hash the next time',
+  { tags: 'slow' },
+  async () => {
+    const users = 15_000
+    const fleet = new Fleet(users)
+    times(users, (at) => fleet.connect(`u${at}`))
+    // In all, more than four times the time limit for CONNECT.
+    for (let checked = 0; checked < users; checked += checksAtOnce) {
+      fleet.server.advance(100)
+      await fleet.round()
+    }
+    expect([fleet.online, fleet.hashes]).toEqual([users, users])
+    expect(fleet.server.log).toEqual([
+      {
+        message: 'log-ins wait for the check of their password',
+        fields: { waiting: users - 10 * checksAtOnce, addresses: 1 },
+      },
+    ])
+    times(users, (at) => fleet.connect(`u${at}`))
     await fleet.round()
-  }
-  expect([fleet.online, fleet.hashes]).toEqual([users, users])
-  expect(fleet.server.log).toEqual([
-    {
-      message: 'log-ins wait for the check of their password',
-      fields: { waiting: users - 10 * checksAtOnce, addresses: 1 },
-    },
-  ])
-  times(users, (at) => fleet.connect(`u${at}`))
-  await fleet.round()
-  expect([fleet.server.broker.sessions.takenOver, fleet.hashes]).toEqual([users, users])
-}, 60_000)
+    expect([fleet.server.broker.sessions.takenOver, fleet.hashes]).toEqual([users, users])
+  },
+)
 
 test('clients of one user share one hash, and few of them are accepted in each turn', async () => {
   const fleet = new Fleet(1)

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { accept, publish, startScripted } from './brokers.ts'
 import { Godwit, godwit } from './godwit.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'

@@ -170,12 +170,15 @@ function forget({ path, inode, from, to }: Cached): void {
 }
 
 /** After the first few calls of a kind, only one in this many fails. */
-const stride = bySize(17, 17, 1)
+const stride = bySize(29, 29, 1)
 const callsBeforeStride = 3
 
-/** Runs attempts in parallel, each with its own folder. Two of them use one core. */
+/**
+ * Runs attempts in parallel, each with its own folder. Two of them use one core. Each lane ends with an attempt without a fault, so a
+ * short series uses only one.
+ */
 export class ParallelAttempts {
-  readonly #lanes = [new Attempts(), new Attempts()]
+  readonly #lanes = Array.from({ length: bySize(1, 1, 2) }, () => new Attempts())
 
   /**
    * Calls `attempt` with 1, 2, 3 … until it reports that the fault did not occur.

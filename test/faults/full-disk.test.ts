@@ -6,10 +6,11 @@ import { type Program, type StartedProgram, startGodwit, temporary } from '../su
 import { noMounts } from './machine.ts'
 import { TrackedClients } from './tracked-clients.ts'
 import { SmallDisk } from './small-disk.ts'
+import { caseCount } from '../support/size.ts'
 
 // Another program repeatedly fills the disk, completely or below the reserve.
 
-const cycles = process.env['CI'] === undefined ? 4 : 10
+const cycles = caseCount(4, 4, 10)
 const mebibyte = 2 ** 20
 const config = `
 logLevel: error

@@ -14,6 +14,8 @@ export interface Plan {
   readonly seed: number
   /** Default: all setups. */
   readonly kinds?: readonly BrokerSetup[]
+  /** Whether the script of an error is reduced, which can take a minute. Default: true. */
+  readonly minimises?: boolean
   /** Called with the progress. */
   readonly progress?: (frames: number) => void
   /** Called for each script that reaches new features, with the number of frames so far. */
@@ -40,8 +42,8 @@ export interface Outcome {
   readonly found: Found | undefined
 }
 
-/** Number of scripts that one broker runs. */
-const lifetime = 2000
+/** Maximum number of scripts that one broker runs. */
+const longestLifetime = 2000
 /** Maximum number of scripts with new features that are used for mutation; the newest are kept. */
 const mostFresh = 2000
 /** Maximum size of such a script. Mutation creates larger ones again. */
@@ -55,10 +57,13 @@ export async function campaign({
   frames: wanted,
   seed,
   kinds = brokerSetups,
+  minimises = true,
   progress,
   fresh,
 }: Plan): Promise<Outcome> {
   const random = new SeededRandom(seed)
+  // A short campaign must also reach each setup.
+  const lifetime = Math.min(longestLifetime, Math.ceil(wanted / 75))
   const real = seedScripts()
   const pool = [...real]
   const met = new Set<string>()
@@ -90,7 +95,7 @@ export async function campaign({
         if (pool.length < real.length + mostFresh) pool.push(script)
         else pool[real.length + (scripts % mostFresh)] = script
       } catch (fault) {
-        found = await least(script, kind, fault)
+        found = minimises ? await least(script, kind, fault) : { finding: findingOf(fault), setup: kind, script }
       }
     }
     memory.add(frames / wanted)

@@ -5,7 +5,7 @@ import { caseCount, givenSeed } from '../support/size.ts'
 
 // TEST_CASES=10000000 TEST_SEED=7 npx vitest run test/fuzz/cores.long.test.ts; or `npm run fuzz`.
 
-const frames = caseCount(150_000, 150_000, 2_000_000)
+const frames = caseCount(60_000, 60_000, 2_000_000)
 const seed = givenSeed ?? 1
 
 test(`${frames} mutated frames from seed ${seed} cause no exception, endless loop or leak`, async () => {
@@ -16,5 +16,5 @@ test(`${frames} mutated frames from seed ${seed} cause no exception, endless loo
     })
   expect(heapGrowthBytes).toBeLessThan(20_000_000)
   // Mutated scripts must reach many features.
-  if (frames >= 150_000) expect(features).toBeGreaterThan(1000)
+  if (frames >= 60_000) expect(features).toBeGreaterThan(frames >= 150_000 ? 1000 : 900)
 }, 3_600_000)

@@ -72,6 +72,7 @@ const mutants: readonly (readonly [what: string, kind: RegExp, inject: () => () 
             })
           },
       ),
+    'tight, with hooks that answer later',
   ],
   [
     'a connection that closes before CONNACK is not removed',
@@ -203,7 +204,7 @@ for (const [what, kind, inject, on] of mutants)
     try {
       const kinds = brokerSetups.filter(({ name }) => on === undefined || name === on)
       // `campaign` rejects when not even the first clients can connect.
-      const message = await campaign({ frames: mostFrames, seed: 1, kinds }).then(
+      const message = await campaign({ frames: mostFrames, seed: 1, kinds, minimises: false }).then(
         ({ found }) => found?.finding.message,
         (fault: Error) => fault.message,
       )

@@ -3,6 +3,7 @@ import { compare, cutAt, example, limits, type Vector } from './compare.ts'
 import { largeVectors, smallVectors } from './corpus.ts'
 import { TestContext } from './test-connection.ts'
 import { moreLenient, stricter } from './stricter.ts'
+import { bySize } from '../support/size.ts'
 
 // Compares our codec with mqtt-packet for the packets of the corpus. `mutations.test.ts` uses random packets.
 
@@ -123,7 +124,7 @@ describe('chunks', () => {
   test('large vectors give the same result when split near their ends', () => {
     for (const vector of largeVectors()) {
       const { length } = vector.bytes
-      const edges = [...Array(12).keys()]
+      const edges = [...Array(bySize(6, 6, 12)).keys()]
       everyCut(vector, [...edges, length >> 1, ...edges.map((edge) => length - 1 - edge)])
     }
   })
@@ -146,7 +147,10 @@ describe('chunks', () => {
     for (const version of [3, 4, 5] as const) {
       const some = corpus.filter((it) => it.version === version && !/DISCONNECT/.test(it.name))
       const vector = { name: `v${version} all`, version, bytes: Buffer.concat(some.map(({ bytes }) => bytes)) }
-      everyCut(vector, everywhere(vector))
+      everyCut(
+        vector,
+        everywhere(vector).filter((at) => bySize(false, false, true) || at % 3 === version % 3),
+      )
     }
   })
 })

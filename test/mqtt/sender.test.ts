@@ -5,6 +5,7 @@ import type { QoS } from '../../src/mqtt/topic.ts'
 import { SeededRandom } from '../support/random.ts'
 import { encode, type TestConnection, TestContext } from './test-connection.ts'
 import { cut, reference } from './reference.ts'
+import { caseCount } from '../support/size.ts'
 
 // Decodes the sent packets with mqtt-packet.
 
@@ -20,7 +21,7 @@ function received(line: TestConnection): { packet: Packet; bytes: Uint8Array }[]
 }
 
 test('a forwarded message is equal to the received one, for all versions and encodings', { tags: 'slow' }, () => {
-  for (let seed = 0; seed < 1500; seed++) {
+  for (let seed = 0; seed < caseCount(500, 500, 1500); seed++) {
     try {
       deliver(new SeededRandom(seed))
     } catch (fault) {

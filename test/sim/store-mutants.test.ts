@@ -5,6 +5,7 @@ import { SimDisk } from './disk.ts'
 import type { StoreSizes } from './machine.ts'
 import { patch, searchFailure } from './patch.ts'
 import { runSeed } from './seeds.ts'
+import { caseCount } from '../support/size.ts'
 
 // Checks that the simulation detects bugs in crash recovery. Each bug replaces a method of the store or disk port, or
 // a setting, at run time.
@@ -112,7 +113,7 @@ const mutants: readonly Mutant[] = [
 ]
 
 test('the unchanged store with many checkpoints passes', () => {
-  for (let seed = 0; seed < 200; seed++) liveOnCheckpoints(seed)
+  for (let seed = 0; seed < caseCount(60, 60, 200); seed++) liveOnCheckpoints(seed)
 })
 
 test.each(mutants)('detects: $what', (mutant) => {

@@ -7,6 +7,7 @@ import { Cluster } from '../support/cluster.ts'
 import { root } from '../support/program.ts'
 import { device, keepPublishing, populate, startBroker } from './broker.ts'
 import { Dashboard, press, rows, shows, submit, useBrowser, wide } from './browser.ts'
+import { bySize } from '../support/size.ts'
 
 useBrowser()
 
@@ -18,13 +19,15 @@ const views = [
   ['dark', 'narrow', true],
   ['dark', 'wide', false],
 ] as const
+const hasAllViews = bySize(false, false, true)
 
-/** Waits for the text, checks accessibility and width, and writes four screenshots. */
+/** Waits for the text, checks accessibility and width, and writes a screenshot of each view. */
 async function inspect(ui: Dashboard, name: string, text: string | RegExp): Promise<void> {
   const { page } = ui
   await shows(ui.main, text)
   await shows(page.locator('[aria-busy=true]'), /^$/)
   for (const [colorScheme, width, runsAxe] of views) {
+    if (!runsAxe && !hasAllViews) continue
     const view = `${name}-${colorScheme}-${width}`
     await page.emulateMedia({ colorScheme })
     await page.setViewportSize({ wide, narrow }[width])

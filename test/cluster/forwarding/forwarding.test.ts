@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
 import { type ForwardingOptions, ForwardingNetwork } from './network.ts'
+import { bySize } from '../../support/size.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 const ways: readonly ForwardingOptions[] = [
@@ -61,11 +62,13 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
     network.audit()
   })
 
-  test.each([
-    [1, 70_000, 0],
+  const floods = [
     [1, 70_000, 3],
     [2, 40_000, 0],
-  ] as const)(
+    [1, 70_000, 0],
+  ] as const
+  // Below the full size, each kind of network gets one of them.
+  test.each(floods.filter((_, at) => bySize(false, false, true) || ways[at] === habits))(
     'QoS %i: delivers %i messages, more than there are ids, where nothing else is written',
     (qos, count, before) => {
       const network = new ForwardingNetwork(['a', 'b'], habits)

@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { TestCluster } from '../support/test-cluster.ts'
+import { caseCount } from '../../support/size.ts'
 
 // The session of client `s` moves while several nodes or links fail. The cluster has no replica.
 
@@ -109,7 +110,7 @@ test('limits the log lines for clients whose node is not reachable', () => {
   expect(lines).toHaveLength(1)
 })
 
-test('messages are not lost when their node returns at any moment of a handover', () => {
+test('messages are not lost when their node returns at any moment of a handover', { tags: 'slow' }, () => {
   /** Node c has stored a message for the session on node a, and its link to a is about to come up. */
   const prepared = (seed: number) => {
     const networkConditions = { latencyMs: [0.5, 3], syncMs: [5, 20], spikeProbability: 0 } as const
@@ -122,7 +123,7 @@ test('messages are not lost when their node returns at any moment of a handover'
     cluster.heal()
     return { cluster, local }
   }
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= caseCount(20, 20, 40); seed++) {
     const { cluster: first } = prepared(seed)
     first.until(() => [...first.node('a').reachable()].includes('c'))
     const { cluster, local } = prepared(seed)

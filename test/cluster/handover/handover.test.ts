@@ -1,5 +1,6 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
+import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
@@ -317,7 +318,7 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
   test.each(['kill', 'power'] as const)(
     'by %s, at every moment',
     (how) => {
-      for (let atMs = 0; atMs < 40; atMs++) {
+      for (const atMs of crashMoments(how, 40)) {
         const cluster = new TestCluster(['a', 'b', 'c'], {}, 7 + atMs)
         cluster.keeper('a', 's', 't').disconnect()
         const publisher = cluster.client('c', 'p')

@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { bySize } from '../../support/size.ts'
 
 // Messages that were stored for a session which is now on another node, and merged sessions: each message is delivered once.
 
@@ -307,7 +309,7 @@ test.each([false, true])(
   },
 )
 
-test.each([2, 4])(
+test.each(bySize([2], [2], [2, 4]))(
   "when the link between the old node and the publisher's breaks during a move, nothing is lost or repeated, seed %i",
   (seed) => {
     for (let atMs = 8; atMs < 40; atMs++) {
@@ -387,7 +389,7 @@ describe('merging two sessions of one client', () => {
     test.each(['kill', 'power'] as const)(
       'by %s, at every moment',
       (how) => {
-        for (let atMs = 0; atMs < 30; atMs++) {
+        for (const atMs of crashMoments(how, 30)) {
           const { cluster } = merging(7 + atMs)
           const keeper = cluster.machine('c').broker.sessions.get('s')!
           keeper.connection?.close(0x98)

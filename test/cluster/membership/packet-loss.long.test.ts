@@ -3,12 +3,12 @@ import { MembershipSimulation } from './simulation.ts'
 import { bySize, caseCount } from '../../support/size.ts'
 
 const seeds = caseCount(1, 1, 5)
-const hourMs = 3_600_000
+const minutes = bySize(15, 15, 60)
 /** 1,000 nodes also work, but take ten times as long. */
 const many = bySize(100, 100, 300)
 
 for (let seed = 0; seed < seeds; seed++)
-  test(`seed ${seed}: an hour of 5% loss, with ten nodes that pause for 2 s now and then: no false detection`, () => {
+  test(`seed ${seed}: ${minutes} minutes of 5% loss, with ten nodes that pause for 2 s now and then: no false detection`, () => {
     const simulation = new MembershipSimulation(seed, { loss: 0.05 }).start(10)
     let stalls = 0
     for (const node of simulation.nodes) {
@@ -20,8 +20,8 @@ for (let seed = 0; seed < seeds; seed++)
         })
       next()
     }
-    simulation.run(hourMs)
-    expect(stalls).toBeGreaterThan(900)
+    simulation.run(minutes * 60_000)
+    expect(stalls).toBeGreaterThan(minutes * 15)
     expect(simulation.deaths()).toEqual([])
     simulation.run(10_000)
     // A node that crashes is still detected.

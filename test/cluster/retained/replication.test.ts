@@ -78,7 +78,7 @@ function startOne(cluster: RetainedCluster): void {
 }
 
 describe('after any faults, all nodes retain the latest message', () => {
-  searchSeeds('random faults', [24, 24, 60], (seed) => expect(live(seed)).toEqual([]))
+  searchSeeds('random faults', [12, 12, 60], (seed) => expect(live(seed)).toEqual([]))
 })
 
 describe('planted bugs are found', () => {

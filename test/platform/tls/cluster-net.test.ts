@@ -1,3 +1,4 @@
+// @run slow
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import {

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'

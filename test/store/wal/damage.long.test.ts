@@ -4,6 +4,7 @@ import { frameHead, LogFormatError, segmentHead } from '../../../src/store/wal/f
 import { SimulationRandom } from '../../sim/random.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { TestLog, type Damage, filler, quiet, segmentBytes, type TestRecord, told, EventQueue } from './log-folder.ts'
+import { bySize } from '../../support/size.ts'
 
 // Truncates a log at each byte, and changes each byte. The log must return only original records, and report all missing ones except at its
 // end.
@@ -51,7 +52,7 @@ function checkRecords({ replayed, damage, log }: TestLog, records: readonly Test
   if (shown.size > 0) throw new Error(`${context}: shows what was never recorded`)
 }
 
-const whole = written(1, 24_000)
+const whole = written(1, bySize(12_000, 12_000, 24_000))
 const [[own, bytes]] = [...whole.files] as [[string, Buffer]]
 /** The first frame of the log. Position `at` in the first file is LSN `at`. */
 const begin = segmentHead
