@@ -124,7 +124,7 @@ test('store and backup count the messages in the segments of a stream', async ()
   for (let count = 0; count < 40; count++) broker.publish({ topic: 'a', payload: 'x'.repeat(10_000), qos: 1 })
   await expect.poll(async () => (await broker.streams.get('log'))?.storedBytes, patient).toBeLessThan(300_000)
   await broker.close()
-  expect((await godwit(['store', 'ls', data])).out).toContain('1 session, 40 messages queued')
+  expect((await godwit(['store', 'ls', data])).out).toContain('0 sessions, 40 messages queued')
   expect((await godwit(['store', 'verify', data])).code).toBe(0)
   const backup = await godwit(['backup', 'create', temporaryFolder(), '--data', data])
   expect((await godwit(['backup', 'verify', backup.out.trim()])).out).toMatch(

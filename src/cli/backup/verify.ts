@@ -29,9 +29,7 @@ export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<v
 /** Reads the store of a backup as a start would, and verifies all of its records. */
 export function inspectStore(backup: string): Promise<StoreContent> {
   return withStore(join(backup, 'data'), ({ store }) => {
-    const { queued, retained } = figuresOf(store)
-    // The client ids of the broker's own sessions begin with U+0000.
-    const sessions = [...store.sessions.values()].filter(({ head }) => !head.clientId.startsWith('\0')).length
+    const { sessions, queued, retained } = figuresOf(store)
     const damage = verifyStore(store).damage.map(({ place, what }) => `${place}: ${what}`)
     return { sessions, queued: queued.messages, retained: retained.messages, damage }
   })

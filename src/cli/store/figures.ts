@@ -1,10 +1,12 @@
 import type { OfflineStore } from '../../store/inspect/offline.ts'
-import { sum } from '../text.ts'
+import { escapeControls } from '../terminal.ts'
+import { plural, sum } from '../text.ts'
 import { filesIn, type OpenedData } from './open.ts'
-import { listedSessions } from './sessions.ts'
+import { type ListedSession, listedSessions } from './sessions.ts'
 
 /** Figures of the queues that a start would restore. */
 export interface QueueFigures {
+  /** Of clients. */
   readonly sessions: number
   readonly queued: FigureVolume
   readonly retained: FigureVolume
@@ -18,12 +20,34 @@ export interface FigureVolume {
 
 export function figuresOf(store: OfflineStore): QueueFigures {
   const { retained } = store
-  const all = listedSessions(store)
+  const all = userQueues(store)
   return {
-    sessions: all.length,
+    sessions: all.filter(({ session }) => !session.head.clientId.startsWith('\0')).length,
     queued: { messages: sum(all, ({ messages }) => messages), bytes: sum(all, ({ bytes }) => bytes) },
     retained: { messages: retained.size, bytes: sum([...retained.values()], ({ bytes }) => bytes) },
   }
+}
+
+/** The sessions of clients, queues and streams, and the other sessions in which messages of users wait. */
+export function userQueues(store: OfflineStore): ListedSession[] {
+  return listedSessions(store).filter(({ session: { head }, messages }) => {
+    if (!head.clientId.startsWith('\0') || head.clientId.startsWith('\0source/')) return true
+    return messages > 0 && !ownMessages.some((prefix) => head.clientId.startsWith(prefix))
+  })
+}
+
+/** The messages of these sessions are blocks of ids, or copies of messages that another node has. */
+const ownMessages = ['\0dedup/', '\0tx/outcomes', '\0arriving/']
+
+/** The number of rows by table. */
+export function tableFigures({ tables }: OfflineStore): Record<string, number> {
+  const counts = Array.from(tables, ([name, rows]) => [name, rows.size] as const).filter(([, rows]) => rows > 0)
+  return Object.fromEntries(counts.sort(([a], [b]) => (a < b ? -1 : 1)))
+}
+
+export function tablesText(tables: Record<string, number>): string {
+  const texts = Object.entries(tables).map(([name, rows]) => `${escapeControls(name)} (${plural(rows, 'row')})`)
+  return texts.join(', ') || 'none'
 }
 
 export function indexFigures({ folder, store }: OpenedData): { bytes: number; entries: number } {

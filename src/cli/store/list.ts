@@ -8,9 +8,9 @@ import { printRecord } from '../output.ts'
 import type { StoreListFlags } from '../store.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
-import { figuresOf, indexFigures, timeOf } from './figures.ts'
+import { figuresOf, indexFigures, tableFigures, tablesText, timeOf, userQueues } from './figures.ts'
 import { filesIn, type OpenedData, withStore } from './open.ts'
-import { type ListedSession, listedSessions } from './sessions.ts'
+import type { ListedSession } from './sessions.ts'
 import { bytesText, cell, countText, plural, sum, table } from '../text.ts'
 
 /** Prints the sessions and retained messages of a data directory. @returns false when damage was found */
@@ -32,7 +32,7 @@ function listingOf(opened: OpenedData, flags: StoreListFlags) {
   } = flags
   const { path, store, folder } = opened
   const log = filesIn(folder, 'log')
-  const sessions = showsSessions ? listedSessions(store).slice(0, limit) : undefined
+  const sessions = showsSessions ? userQueues(store) : undefined
   const retained = showsRetained ? [...store.retained.values()].slice(0, limit) : undefined
   return {
     summary: {
@@ -40,8 +40,10 @@ function listingOf(opened: OpenedData, flags: StoreListFlags) {
       log: { segments: log.length, bytes: sum(log, ({ bytes }) => bytes) },
       index: indexFigures(opened),
       ...figuresOf(store),
+      tables: tableFigures(store),
     },
-    sessions: sessions?.map((session) => sessionRow(session, store)),
+    sessions: sessions?.slice(0, limit).map((session) => sessionRow(session, store)),
+    moreSessions: (sessions?.length ?? 0) - limit,
     retained: retained?.map((message) => retainedRow(message, store.aheadMs)),
     damage: store.damage.map(plainDamage),
   }
@@ -52,7 +54,7 @@ function recordOf({ summary, sessions, retained, damage }: StoreListing): object
   return { ...figures, sessionCount, sessions, retainedMessages: retained, damage }
 }
 
-function printListing({ summary, sessions, retained, damage }: StoreListing, io: Io): void {
+function printListing({ summary, sessions, moreSessions, retained, damage }: StoreListing, io: Io): void {
   const { log, index, queued } = summary
   const files = `log ${bytesText(log.bytes)} in ${plural(log.segments, 'segment')}, index ${bytesText(index.bytes)}`
   io.stdout.write(
@@ -60,8 +62,9 @@ function printListing({ summary, sessions, retained, damage }: StoreListing, io:
       `${plural(summary.sessions, 'session')}, ${plural(queued.messages, 'message')} queued (${bytesText(queued.bytes)}), ` +
       `${countText(summary.retained.messages)} retained (${bytesText(summary.retained.bytes)})\n`,
   )
+  if (Object.keys(summary.tables).length > 0) io.stdout.write(`tables: ${tablesText(summary.tables)}\n`)
   if (sessions && sessions.length > 0) io.stdout.write(`\n${sessionTable(sessions)}`)
-  if (sessions) io.stdout.write(more(summary.sessions - sessions.length, 'session'))
+  io.stdout.write(more(moreSessions, 'session'))
   if (retained && retained.length > 0) io.stdout.write(`\n${retainedTable(retained)}`)
   if (retained) io.stdout.write(more(summary.retained.messages - retained.length, 'retained message'))
   if (damage.length > 0) note(io, `\n${damageText(damage)}\nfor a complete check, run godwit store verify`)
@@ -86,7 +89,10 @@ function sessionRow({ session, messages, bytes }: ListedSession, { lastMs, ahead
     // JSON has no Infinity.
     expirySeconds: Number.isFinite(expirySeconds) ? expirySeconds : null,
     ends: timeOf((online ? lastMs + expirySeconds * 1000 : endDueStoreMs) + aheadMs),
-    subscriptions: Array.from(subscriptions, ([filter, grant]) => ({ filter, ...unpackGrant(grant) })),
+    // Format 4 stores the conditions of a subscription as another one.
+    subscriptions: [...subscriptions]
+      .filter(([filter]) => !filter.startsWith('$match/'))
+      .map(([filter, grant]) => ({ filter, ...unpackGrant(grant) })),
     queued: { messages, bytes, ...inFlight(queue) },
     incoming: [...incoming],
     ...(will && {

@@ -3,7 +3,7 @@ import type { Io } from '../io.ts'
 import { jsonLines } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
-import { figuresOf, indexFigures, type QueueFigures, timeOf } from './figures.ts'
+import { figuresOf, indexFigures, type QueueFigures, tableFigures, tablesText, timeOf } from './figures.ts'
 import { filesIn, withStore } from './open.ts'
 import { bytesText, countText, plural, sum, table } from '../text.ts'
 
@@ -25,6 +25,7 @@ interface Report extends QueueFigures {
     readonly tornBytes: number
   }
   readonly index: { readonly bytes: number; readonly entries: number }
+  readonly tables: Record<string, number>
   readonly quarantine: readonly { readonly name: string; readonly bytes: number }[]
   readonly damage: readonly PlainDamage[]
 }
@@ -49,6 +50,7 @@ export async function verify(directory: string, json: boolean, io: Io): Promise<
       },
       index: indexFigures(opened),
       ...figuresOf(store),
+      tables: tableFigures(store),
       quarantine: filesIn(folder, 'quarantine'),
       damage: damage.map(plainDamage),
     }
@@ -67,7 +69,7 @@ function asText(
   { directory, format, storeId, log, index, sessions, queued, retained, ...rest }: Report,
   sound: boolean,
 ): string {
-  const { lastHeardOf, quarantine, damage } = rest
+  const { lastHeardOf, tables, quarantine, damage } = rest
   const records = [...log.records].map(([type, count]) => `${countText(count)} ${type}`)
   const id = storeId.toString(16).padStart(8, '0')
   const rows = [
@@ -79,6 +81,7 @@ function asText(
     ['sessions', countText(sessions)],
     ['queued', `${plural(queued.messages, 'message')}, ${bytesText(queued.bytes)}`],
     ['retained', `${plural(retained.messages, 'message')}, ${bytesText(retained.bytes)}`],
+    ['tables', tablesText(tables)],
   ]
   if (log.tornBytes > 0)
     rows.push([
