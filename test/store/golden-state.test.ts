@@ -1,0 +1,165 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { describe, expect, test } from 'vitest'
+import { format } from '../../src/store/index/format.ts'
+import { PersistenceSimulation } from '../aedes/simulation.ts'
+import type { TestCluster } from '../cluster/support/test-cluster.ts'
+import { Deployment } from '../sim/replica/deployment.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { bySize } from '../support/size.ts'
+import { loadFolder } from './golden/folders.ts'
+import { acknowledged, limits, makeState } from './golden/make-state.ts'
+import {
+  crashAll,
+  expectWhole,
+  expectWholeAedes,
+  hourMs,
+  machinesOf,
+  nodeFolders,
+  received,
+  startAll,
+} from './golden/whole-state.ts'
+
+// Stores with every kind of state, in each format from 4 on. Release b4cd3568 has written state-4.
+// To add a new format: MAKE_GOLDEN=state-6 npx vitest run test/store/golden-state.test.ts
+
+const here = fileURLToPath(new URL('golden/', import.meta.url))
+
+const made = process.env.MAKE_GOLDEN
+if (made !== undefined) test(`make ${made}`, () => makeState(join(here, made)))
+
+test('new stores have the same content as the stored ones', async () => {
+  const golden = temporaryFolder()
+  await makeState(golden)
+  expectWhole(machinesOf([join(golden, 'broker')]))
+  expectWhole(machinesOf(nodeFolders(golden)))
+  await expectWholeAedes(await aedesOf(golden))
+})
+
+describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s', (name) => {
+  const golden = join(here, name)
+
+  test('a broker has all its state', () => expectWhole(machinesOf([join(golden, 'broker')])))
+
+  test('a cluster has all its state', () => expectWhole(machinesOf(nodeFolders(golden))))
+
+  test('a node stores messages for the subscriptions of one that has not started', () => {
+    const cluster = machinesOf(nodeFolders(golden))
+    for (const start of ['converts', 'reads the new form']) {
+      for (const node of ['a', 'b']) cluster.restart(node)
+      cluster.until(() => cluster.machine('b').ready, 90_000)
+      expect(acknowledged(cluster, cluster.client('b', 'producer'), 'far/b', start, 2)).toBe(0)
+      for (const node of ['a', 'b']) cluster.crash(node)
+    }
+    startAll(cluster)
+    cluster.run(10_000)
+    const texts = received(cluster, 'c', 'far')
+    expect(texts.sort()).toEqual(['confirmed', 'converts', 'not confirmed', 'queued', 'reads the new form'])
+  })
+
+  test('a node keeps the state of its cluster while it runs alone', () => {
+    const cluster = machinesOf(nodeFolders(golden), { keeps: { checkpointBytes: 1, reserveBytes: 0 } })
+    for (const machine of cluster.machines.values()) machine.startAlone()
+    cluster.run(3000)
+    crashAll(cluster, 'kill')
+    startAll(cluster)
+    cluster.run(10_000)
+    expect(received(cluster, 'c', 'far')).toEqual(['confirmed', 'not confirmed', 'queued'])
+  })
+
+  test('the persistence for Aedes has all its state, also after a restart', async () => {
+    const simulation = await aedesOf(golden)
+    await expectWholeAedes(simulation)
+    await simulation.answer(simulation.persistence.destroy())
+    await simulation.open()
+    await expectWholeAedes(simulation)
+  })
+
+  test.each(['is lost', 'is there'])('a replica is continued in the current format: the folder %s', (folder) => {
+    const deployment = new Deployment(['a'], { limits, sources: new Map() })
+    deployment.time.setMs = hourMs
+    const machine = deployment.machine('a')
+    const { row, mark, history } = readReplica(golden)
+    deployment.database.rows.set('a', row)
+    if (folder === 'is there') {
+      loadFolder(join(golden, 'broker'), machine.disk)
+      machine.folder.setMark(mark, history)
+    }
+    expect(`state-${row.format}`).toBe(name)
+    deployment.boot('a')
+    deployment.run(1500)
+    expect(deployment.database.rows.get('a')!.format).toBe(format)
+    deployment.crash('a')
+    // Each further start has only the replica.
+    expectWhole(deployment, () => {
+      machine.replaceDisk()
+      deployment.boot('a')
+    })
+    expect(machine.exits).toEqual([])
+  })
+})
+
+describe('a conversion from format 4 is interrupted', () => {
+  const golden = join(here, 'state-4')
+  const layouts = [
+    { when: 'each record is a write of its own', segmentBytes: 1, checkpointBytes: 1e9, step: bySize(3, 1, 1) },
+    { when: 'checkpoints run', segmentBytes: 4096, checkpointBytes: 1, step: bySize(17, 5, 1) },
+  ]
+
+  /** Crashes all machines during each `step`th write, of which a random part reaches the disk. */
+  function interruptEach(folders: readonly string[], layout: (typeof layouts)[number], step: number): void {
+    const { segmentBytes, checkpointBytes } = layout
+    for (let writes = 1; ; writes += step) {
+      const keeps = { segmentBytes, checkpointBytes, reserveBytes: 0 }
+      const cluster = machinesOf(folders, { keeps })
+      startAll(cluster)
+      const endMs = cluster.time.now() + 1500
+      while (writesOf(cluster) < writes && cluster.time.now() < endMs) cluster.time.step()
+      if (writesOf(cluster) < writes) return expect(writes).toBeGreaterThan(20)
+      crashAll(cluster, writes % 3 === 0 ? 'power' : 'kill')
+      Object.assign(keeps, { segmentBytes: 65_536, checkpointBytes: 16_384 })
+      try {
+        expectWhole(cluster)
+      } catch (cause) {
+        throw new Error(`after a crash in write ${writes}`, { cause })
+      }
+    }
+  }
+
+  test.each(layouts)('in a broker, when $when', (layout) =>
+    interruptEach([join(golden, 'broker')], layout, layout.step),
+  )
+
+  test.each(layouts)('in all nodes of a cluster, when $when', (layout) =>
+    interruptEach(nodeFolders(golden), layout, layout.step * bySize(13, 13, 1)),
+  )
+
+  test.each(['kill', 'crash'] as const)('in the persistence for Aedes: %s', async (how) => {
+    for (let steps = 0; steps < 25; steps++) {
+      const simulation = await aedesOf(golden)
+      await simulation.goOn(steps)
+      await simulation.crash(how)
+      await expectWholeAedes(simulation)
+    }
+  })
+})
+
+function writesOf({ machines }: TestCluster): number {
+  return [...machines.values()].reduce((sum, { disk }) => sum + disk.calls.write, 0)
+}
+
+async function aedesOf(golden: string): Promise<PersistenceSimulation> {
+  const simulation = new PersistenceSimulation(0)
+  loadFolder(join(golden, 'aedes'), simulation.disk)
+  await simulation.open()
+  return simulation
+}
+
+type ReplicaRow = NonNullable<ReturnType<Deployment['database']['rows']['get']>>
+
+function readReplica(golden: string): { row: ReplicaRow; mark: string; history: ReplicaRow['history'] } {
+  const text = readFileSync(join(golden, 'replica.json'), 'utf8')
+  const revive = (key: string, value: unknown) => (key === 'bytes' ? Buffer.from(value as string, 'base64') : value)
+  return JSON.parse(text, revive) as ReturnType<typeof readReplica>
+}

@@ -1,0 +1,22 @@
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { format } from '../../../src/store/index/format.ts'
+import type { SimDisk } from '../../sim/disk.ts'
+
+const parts = ['index', 'log']
+
+/** Writes the files of a simulated disk as a data folder. */
+export function saveFolder(disk: SimDisk, storeId: number, folder: string): void {
+  for (const part of parts) {
+    mkdirSync(join(folder, part), { recursive: true })
+    for (const name of disk.list(part)) writeFileSync(join(folder, part, name), disk.contentOf(`${part}/${name}`)!)
+  }
+  writeFileSync(join(folder, 'store.json'), `${JSON.stringify({ store: 'godwit', format, id: storeId })}\n`)
+}
+
+/** Puts the files of a data folder on a simulated disk. */
+export function loadFolder(folder: string, disk: SimDisk): void {
+  for (const part of parts)
+    for (const name of readdirSync(join(folder, part)))
+      disk.put(`${part}/${name}`, readFileSync(join(folder, part, name)))
+}
