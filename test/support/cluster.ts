@@ -10,6 +10,8 @@ export interface NodeLocation {
   readonly host: string
   /** The command line that precedes a command to run it at that location, such as `ip netns exec`. */
   readonly commandPrefix: readonly string[]
+  /** The `main.js` of another release. */
+  readonly main?: string
 }
 
 const here: NodeLocation = { host: '127.0.0.1', commandPrefix: [] }
@@ -106,6 +108,8 @@ export class Node {
   /** Link addresses of the other nodes. */
   seeds: readonly string[] = []
   readonly data: string
+  /** The program of the next start. */
+  main: string
   #program: Program | undefined = undefined
 
   constructor(
@@ -119,6 +123,7 @@ export class Node {
     readonly env: Record<string, string>,
   ) {
     this.data = data
+    this.main = place.main ?? main
   }
 
   get linkAddress(): string {
@@ -176,12 +181,12 @@ export class Node {
 
   /** The cluster status that this node reports. */
   status(): Promise<ClusterStatus> {
-    return this.#ask('/v1/cluster')
+    return this.ask('/v1/cluster')
   }
 
   /** The node's comparison of its tables with those of the others. */
   async verified(): Promise<Verified> {
-    return (await this.#ask<{ verified: Verified }>('/v1/cluster/routes?verify')).verified
+    return (await this.ask<{ verified: Verified }>('/v1/cluster/routes?verify')).verified
   }
 
   /** Resolves when the node's status satisfies `done`. */
@@ -189,16 +194,21 @@ export class Node {
     await poll(() => this.status(), done, `${this.name} did not become ${what}`)
   }
 
-  async #ask<T>(path: string): Promise<T> {
+  /** Sends a request to the admin API. */
+  async ask<T>(path: string, method = 'GET', body?: object): Promise<T> {
     const url = readFileSync(join(this.data, 'admin'), 'utf8').trim()
     const authorization = `Bearer ${readToken(tokenFileOf(this.data))}`
-    const answer = await fetch(`${url}${path}`, { headers: { authorization } })
+    const answer = await fetch(`${url}${path}`, {
+      method,
+      headers: { authorization, ...(body && { 'content-type': 'application/json' }) },
+      ...(body && { body: JSON.stringify(body) }),
+    })
     if (!answer.ok) throw new Error(`${this.name} does not tell ${path}: ${await answer.text()}`)
     return (await answer.json()) as T
   }
 
   #run(words: readonly string[]): Program {
-    const [program, ...args] = [...this.place.commandPrefix, process.execPath, main, ...words]
+    const [program, ...args] = [...this.place.commandPrefix, process.execPath, this.main, ...words]
     return new Program(program!, args, { env: this.env })
   }
 }

@@ -1,0 +1,193 @@
+import { spawnSync } from 'node:child_process'
+import { readFileSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { connect, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
+import { expect, onTestFinished, test } from 'vitest'
+import { format } from '../../src/store/index/format.ts'
+import { Cluster, type Node } from '../support/cluster.ts'
+import { Load } from '../support/load.ts'
+import { main, root, run, temporary } from '../support/program.ts'
+
+/** The last release that writes store format 4. */
+const release = 'b4cd3568'
+/** A shallow clone or an archive does not have it. */
+const hasRelease = spawnSync('git', ['cat-file', '-e', `${release}^{commit}`], { cwd: root }).status === 0
+
+const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
+const patient = { timeout: 60_000 }
+
+test.skipIf(!hasRelease)(
+  `a rolling upgrade from ${release} under load loses nothing`,
+  { timeout: 600_000 },
+  async () => {
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease() }
+    const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
+    const { nodes } = cluster
+    // The clients of each queue and stream are on another node.
+    const states = nodes.map((node, at) => new NodeState(node, nodes[(at + 1) % nodes.length]!))
+    await Promise.all(states.map((state) => state.create()))
+    const load = await Load.start(nodes)
+    onTestFinished(() => load.kill())
+    const publishing = states.map((state) => state.publishUntilStopped())
+    const progress = () => Promise.all([load.untilAcknowledged(100), ...states.map((state) => state.untilRounds(3))])
+
+    await progress()
+    for (const node of nodes) {
+      expect(formatOf(node)).toBe(4)
+      await (node.name === 'b' ? node.kill() : node.stop())
+      await load.untilAcknowledged(50)
+      node.main = main
+      await node.start()
+      await cluster.untilConnected()
+      await progress()
+      expect(formatOf(node)).toBe(format)
+    }
+
+    for (const state of states) state.isStopped = true
+    await Promise.all(publishing)
+    expect(await load.findErrors()).toEqual([])
+    await Promise.all(states.map((state) => state.expectWhole()))
+  },
+)
+
+/** Compiles the release from the history of the repository. @returns its `main.js` */
+async function buildRelease(): Promise<string> {
+  const folder = temporary()
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
+  const archive = join(folder, 'release.tar')
+  const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
+  for (const [command, ...args] of [
+    ['git', 'archive', '-o', archive, release, 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'],
+    ['tar', '-xf', archive, '-C', folder],
+    [process.execPath, compiler, '-p', join(folder, 'tsconfig.build.json'), '--noCheck', '--declaration', 'false'],
+  ])
+    expect(await run(command!, args)).toMatchObject({ code: 0 })
+  return join(folder, 'dist/main.js')
+}
+
+function formatOf({ data }: Node): number {
+  return (JSON.parse(readFileSync(join(data, 'store.json'), 'utf8')) as { format: number }).format
+}
+
+/** Every kind of state on one node, and clients that change it all the time. */
+class NodeState {
+  isStopped = false
+  #rounds = 0
+  readonly #name: string
+  readonly #producer: MqttClient
+  /** The first words of the payloads that each consumer has received. */
+  readonly #received = new Map<string, string[]>()
+
+  constructor(
+    readonly node: Node,
+    readonly other: Node,
+  ) {
+    this.#name = node.name
+    this.#producer = this.#connect(node, 'producer')
+  }
+
+  async create(): Promise<void> {
+    const name = this.#name
+    const settings = { node: name, retrySeconds: 1, maxDeliveries: 100 }
+    await this.node.ask(`/v1/queues/${name}`, 'PUT', { ...settings, priorities: true })
+    await this.node.ask(`/v1/queues/failing-${name}`, 'PUT', { node: name, maxDeliveries: 1 })
+    await this.node.ask(`/v1/streams/${name}`, 'PUT', { ...settings, filter: `${name}/log`, compress: true })
+    await expect.poll(() => this.other.ask(`/v1/streams/${name}`).catch(() => {}), patient).toBeDefined()
+    await this.#consume(this.other, 'worker', `$queue/${name}`)
+    await this.#consume(this.other, 'member', `$share/group/$stream/${name}`)
+    await this.#consume(this.node, 'reader', `$stream/${name}`)
+    for (const kind of ['delayed', 'committed', 'once', 'open'])
+      await this.#consume(this.other, kind, `${name}/${kind}`)
+    await this.#consume(this.node, 'red', `${name}/colour`, { 'match:colour': 'red' })
+
+    const failing = this.#connect(this.node, 'failing', { customHandleAcks: (_, __, ___, done) => done(0x80) })
+    await failing.subscribeAsync(`$queue/failing-${name}`, { qos: 1 })
+    await this.#send(`$queue/failing-${name}`, 'failed')
+    await expect.poll(() => this.#count('dead-letters', `$queue/failing-${name}`), patient).toBe(1)
+    await this.#send(`$delayed/3600/${name}/later`, 'later')
+    await this.#send(`$tx/open-${name}/${name}/open`, 'open')
+  }
+
+  async publishUntilStopped(): Promise<void> {
+    const name = this.#name
+    for (; !this.isStopped; this.#rounds++) {
+      const round = `${this.#rounds}`
+      await Promise.all([
+        this.#send(`$queue/${name}`, round, { priority: `${this.#rounds % 3}` }),
+        // Three of them fill a segment.
+        this.#send(`${name}/log`, `${round} ${'x'.repeat(100_000)}`),
+        this.#send(`$delayed/1/${name}/delayed`, round),
+        this.#send(`${name}/once`, round, this.#id(`once ${round}`)),
+        this.#send(`${name}/colour`, round, { colour: 'red' }),
+        this.#send(`${name}/colour`, 'blue', { colour: 'blue' }),
+        this.#send(`$tx/${name}-${round}/${name}/committed`, round, this.#id(`half ${round}`)),
+      ])
+      await this.#send(`$tx/${name}-${round}/$commit`, '1')
+      // Leaves the cores to the node that starts.
+      await new Promise((resolve) => setTimeout(resolve, 100))
+    }
+  }
+
+  async untilRounds(count: number): Promise<void> {
+    const goal = this.#rounds + count
+    await expect.poll(() => this.#rounds, patient).toBeGreaterThanOrEqual(goal)
+  }
+
+  async expectWhole(): Promise<void> {
+    const name = this.#name
+    await this.#send(`${name}/once`, 'repeated', this.#id('once 0'))
+    await this.#send(`${name}/once`, 'last', this.#id('last'))
+    await this.#send(`$tx/open-${name}/$commit`, '1')
+    const rounds = Array.from({ length: this.#rounds }, (_, round) => `${round}`)
+    const expected: Record<string, string[]> = { once: [...rounds, 'last'], open: ['open'] }
+    for (const [id, texts] of this.#received)
+      await expect
+        .poll(() => new Set(texts), { ...patient, message: `${id}-${name}` })
+        .toEqual(new Set(expected[id] ?? rounds))
+    // With QoS 2, these come only once.
+    for (const id of ['once', 'committed']) expect(this.#received.get(id)).toEqual(expected[id] ?? rounds)
+    // A lost offset would repeat the whole stream.
+    for (const id of ['member', 'reader'])
+      expect(this.#received.get(id)!.filter((text) => text === '0')).toHaveLength(1)
+    expect(await this.#count('dead-letters', `$queue/failing-${name}`)).toBe(1)
+    expect(await this.#count('delayed', `${name}/later`)).toBe(1)
+  }
+
+  #id(id: string): Record<string, string> {
+    return { 'producer-id': this.#name, 'message-id': id }
+  }
+
+  async #count(list: string, topic: string): Promise<number> {
+    const { items } = await this.node.ask<{ items: { topic: string }[] }>(`/v1/${list}`)
+    return items.filter((item) => item.topic === topic).length
+  }
+
+  /** Repeats the message until it is acknowledged: a commit is refused while a node does not answer. */
+  async #send(topic: string, payload: string, userProperties?: Record<string, string>): Promise<void> {
+    const options: IClientPublishOptions = { qos: 1, ...(userProperties && { properties: { userProperties } }) }
+    if (userProperties?.['message-id']) options.qos = 2
+    await expect.poll(() => this.#producer.publishAsync(topic, payload, options).then(() => true), patient).toBe(true)
+  }
+
+  async #consume(node: Node, id: string, filter: string, conditions: Record<string, string> = {}): Promise<void> {
+    const texts: string[] = []
+    this.#received.set(id, texts)
+    const client = this.#connect(node, id).on('message', (_, payload) => texts.push(String(payload).split(' ')[0]!))
+    const properties = { userProperties: { 'stream-offset': 'earliest', ...conditions } }
+    await client.subscribeAsync(filter, { qos: filter.startsWith('$') ? 1 : 2, properties })
+  }
+
+  #connect({ url }: Node, id: string, options: IClientOptions = {}): MqttClient {
+    const client = connect(url, {
+      ...{ protocolVersion: 5, clientId: `${id}-${this.#name}`, clean: false, resubscribe: false },
+      ...{ reconnectPeriod: 200, reconnectOnConnackError: true, properties: { sessionExpiryInterval: 3600 } },
+      ...options,
+    })
+    onTestFinished(() => {
+      this.isStopped = true
+      client.end(true)
+    })
+    // The client reconnects by itself.
+    return client.on('error', () => {})
+  }
+}
