@@ -107,7 +107,7 @@ export class QueueAdmin {
     const { qos, retain } = message
     const delivery = { subscriber: session, qos, retainAsPublished: retain, subscriptionIds }
     const isRecorded = session.deliverUnfiltered(message, { ...delivery, own: undefined, group: undefined }, retain)
-    return isRecorded ? store.endMessage(message, 'fsync') : 0
+    return isRecorded ? store.endMessage(message) : 0
   }
 
   /**

@@ -6,7 +6,6 @@ import type { Address } from '../publish/admission/address.ts'
 import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
 import { explainPublishing } from '../publish/admission/rule-test.ts'
 import type { Broker } from '../broker/broker.ts'
-import { durabilityClass } from '../services/durability.ts'
 import type { Limits } from '../services/limits.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'
@@ -120,7 +119,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       result: 'note',
       found: `it would be delivered but not retained: ${refusal.limit} is reached`,
     }
-  const durability = durabilityClass(broker.durabilityFor(topic, connection), store.replica !== undefined)
+  const durability = broker.durabilityFor(topic, connection)
   if (qos > 0 && store.hasDisk)
     yield { check: 'durability', result: 'ok', found: `${durability}: ${acknowledged[durability]}` }
 }

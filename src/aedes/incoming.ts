@@ -40,7 +40,7 @@ export class AedesIncoming {
     const at = this.#store.next
     const item = queue.push(at, entryOf(message))
     this.#store.recipient(message, number, item.seq, flagsOf(message), undefined, undefined)
-    const lsn = this.#store.message(message, false, number, messageId, 'fsync')
+    const lsn = this.#store.message(message, false, number, messageId)
     incomingIds.add(messageId)
     if (before) this.#sessions.settle(session, before)
     queue.assign(item, messageId)

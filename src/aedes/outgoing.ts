@@ -72,7 +72,7 @@ export class AedesOutgoing {
       queue.identify(item, identityOf(packet))
       this.#store.recipient(message, number, item.seq, flagsOf(message), undefined, undefined)
     }
-    return this.#store.endMessage(message, 'fsync')
+    return this.#store.endMessage(message)
   }
 
   /**

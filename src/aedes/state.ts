@@ -61,7 +61,7 @@ export class AedesState implements StateSource {
     message.persistent = true
     if (message.payloadLength === 0) this.#retained.clear(message.topic)
     else this.#retained.set(message)
-    return this.#store.message(message, true, 0, 0, 'fsync')
+    return this.#store.message(message, true, 0, 0)
   }
 
   *retainedBy(filters: readonly string[]): Generator<AedesPacket, void, void> {

@@ -86,10 +86,8 @@ export interface BrokerParts {
   readonly warnings: LimitWarnings
 }
 
-const defaultDurabilityPolicy: DurabilityPolicy = {
-  durability: 'fsync',
-  rules: new DurabilityRules([]),
-  overflow: 'drop-newest',
+function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy {
+  return { durability: highestDurability, rules: new DurabilityRules([]), overflow: 'drop-newest' }
 }
 
 /**
@@ -100,7 +98,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
   const access = options.access ?? { logIns: undefined, audit: undefined }
-  const durabilityPolicy = { ...(options.durabilityPolicy ?? defaultDurabilityPolicy) }
+  const durabilityPolicy = { ...(options.durabilityPolicy ?? defaultDurabilityPolicy(store)) }
   const limits = { ...options.limits, overflow: durabilityPolicy.overflow }
   const now = (): number => clock.now()
   const secret = (): number => random.below(0x1_0000_0000)

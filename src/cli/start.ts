@@ -1,6 +1,5 @@
 import { Command } from 'commander'
 import { inSlices } from '../access/steps.ts'
-import { durabilityClass } from '../services/durability.ts'
 import type { Config } from '../config/config.ts'
 import type { Flags } from '../config/overrides.ts'
 import type { Log } from '../host.ts'
@@ -90,7 +89,7 @@ function startedOf(node: RunningNode, config: Config, { stdout, env, invocation 
   return {
     urls: node.listeners.map(({ url }) => url),
     data: node.data,
-    replica: config.replica && { ...config.replica, durability: durabilityClass(config.durability, true) },
+    replica: config.replica && { ...config.replica, durability: config.durability },
     admin: node.admin,
     dashboard: isInteractive ? node.dashboardLink() : undefined,
     cluster: node.cluster,

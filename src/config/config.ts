@@ -35,7 +35,7 @@ export interface Config {
   readonly data: string
   /** Undefined when the durability is `memory` for all listeners and topics: nothing is stored on disk. */
   readonly store: StoreConfig | undefined
-  /** Durability of messages that no listener received. Listeners have their own, with this default. See `storeDurability`. */
+  /** Durability of messages that no listener received. Listeners have their own, with this default. */
   readonly durability: Durability
   /** Takes precedence over the listener's durability; the first match applies. */
   readonly durabilityByTopic: readonly DurabilityRule[]

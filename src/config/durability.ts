@@ -1,4 +1,4 @@
-import { type DurabilityClass, type DurabilityRule, storeDurability } from '../services/durability.ts'
+import type { DurabilityRule } from '../services/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import type { RequestedListener } from './listeners.ts'
@@ -6,11 +6,11 @@ import type { Problem } from './problem.ts'
 
 interface RequestedClasses {
   /** The class that a flag or variable sets. */
-  readonly override: { readonly name: DurabilityClass | undefined; readonly source: string }
+  readonly override: { readonly name: Durability | undefined; readonly source: string }
   readonly file: ParsedFile | undefined
   readonly listeners: readonly RequestedListener[]
   readonly configuresReplica: boolean
-  /** The same, except at a reload: the replica of the start determines what the classes mean. */
+  /** The same, except at a reload: the replica of the start determines which classes exist. */
   readonly usesReplica: boolean
 }
 
@@ -22,25 +22,26 @@ interface Durabilities {
   readonly onDisk: boolean
 }
 
-/** Converts the classes of the configuration to those of the store. Adds mistakes to `problems`. */
+/** The classes that apply, with their defaults. Adds mistakes to `problems`. */
 export function durabilitiesOf(requested: RequestedClasses, problems: Problem[]): Durabilities {
   const { override, file, listeners, configuresReplica, usesReplica } = requested
   const message = configuresReplica
     ? 'replicated needs a replica, and this broker was started without one: restart it'
     : 'replicated needs a replica: set replica or GODWIT_REPLICA, or choose fsync'
-  const convert = (name: DurabilityClass, where: () => ProblemPlace): Durability => {
+  const resolve = (name: Durability, where: () => ProblemPlace): Durability => {
     if (name === 'replicated' && !(configuresReplica && usesReplica)) problems.push({ ...where(), message })
-    return storeDurability(name, usesReplica)
+    // A store with a replica syncs each record.
+    return usesReplica && name === 'os' ? 'fsync' : name
   }
   const general = override.name ?? file?.values.durability
   const generalPlace = (): ProblemPlace => (override.name ? { source: override.source } : file!.where(['durability']))
-  const durability = general ? convert(general, generalPlace) : 'fsync'
+  const durability = general ? resolve(general, generalPlace) : usesReplica ? 'replicated' : 'fsync'
   const byListener = listeners.map(({ durability: own, where }) =>
-    own ? convert(own, () => where('durability')) : durability,
+    own ? resolve(own, () => where('durability')) : durability,
   )
   const durabilityByTopic = (file?.values.durabilityByTopic ?? []).map((rule, at) => ({
     filter: rule.filter,
-    durability: convert(rule.durability, () => file!.where(['durabilityByTopic', at, 'durability'])),
+    durability: resolve(rule.durability, () => file!.where(['durabilityByTopic', at, 'durability'])),
   }))
   const all = [durability, ...byListener, ...durabilityByTopic.map((rule) => rule.durability)]
   return { durability, durabilityByTopic, byListener, onDisk: all.some((name) => name !== 'memory') }

@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import type { DurabilityClass } from '../services/durability.ts'
+import type { Durability } from '../store/port.ts'
 import { parseV4, parseV6 } from '../access/address.ts'
 import { parseAddress } from './listener.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { isOrigin, originShape } from './origins.ts'
 
 // The strictest first.
-const durabilities: readonly DurabilityClass[] = ['replicated', 'fsync', 'os', 'memory']
+const durabilities: readonly Durability[] = ['replicated', 'fsync', 'os', 'memory']
 
 export const durability = z.enum(durabilities, `must be ${durabilities.join(', ')}`)
 const offByDefault = flag.default(false)

@@ -1,4 +1,3 @@
-import type { DurabilityClass } from '../services/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
@@ -24,7 +23,7 @@ export interface RequestedListener {
   readonly proxy: FileListener['proxy']
   readonly origins: FileListener['origins']
   readonly allowAnonymous: boolean
-  readonly durability: DurabilityClass | undefined
+  readonly durability: Durability | undefined
   /** Place of the listener, or of a key in it. */
   readonly where: (...path: PropertyKey[]) => ProblemPlace
 }

@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import type { LogLevel } from '../api/log-level.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
-import type { DurabilityClass } from '../services/durability.ts'
+import type { Durability } from '../store/port.ts'
 import { issueText } from './file.ts'
 import type { ListenAddress } from './listener.ts'
 import type { Problem } from './problem.ts'
@@ -44,7 +44,7 @@ export interface Overrides {
   readonly data: string | undefined
   readonly logLevel: LogLevel | undefined
   readonly allowPublic: boolean | undefined
-  readonly durability: DurabilityClass | undefined
+  readonly durability: Durability | undefined
   readonly overflow: Overflow | undefined
   readonly threads: number | 'auto' | undefined
   readonly limits: Partial<Limits>

@@ -1,5 +1,4 @@
 import type { ConfigChange, Setting } from '../api/configuration.ts'
-import { durabilityClass } from '../services/durability.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'
@@ -91,7 +90,6 @@ export function valuesInUse(config: Config): object {
   return {
     ...config,
     listeners: config.listeners.map(({ url }) => url),
-    durability: durabilityClass(config.durability, config.replica !== undefined),
     durabilityByTopic: undefined,
     replica: config.replica && { ...config.replica, url: undefined, password: undefined },
     admin: config.admin && { listen: hostPortText(config.admin) },

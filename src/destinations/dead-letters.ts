@@ -222,8 +222,7 @@ export class DeadLetters extends StoredMessages {
       while (this.size >= this.#countQuota.limit) this.remove(this.head)
       const seq = this.next
       letter.persistent = store.hasDisk && !store.full
-      if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner))
-        store.endMessage(letter, 'fsync')
+      if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner)) store.endMessage(letter)
       this.#charge(seq, owner)
       if (publishes) this.publish(letter)
     }

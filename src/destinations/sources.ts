@@ -129,7 +129,7 @@ export class Sources {
 
   /** Adds a message to a source of this node, without publishing it. */
   add(hosted: HostedSource, message: Message): void {
-    if (hosted.source.append(message)) this.#parts.store.endMessage(message, 'fsync')
+    if (hosted.source.append(message)) this.#parts.store.endMessage(message)
   }
 
   /** Calls `then` when the changes of a source are durable, and the other nodes send it their messages. */

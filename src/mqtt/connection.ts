@@ -80,7 +80,7 @@ export class Connection<S> implements StreamEvents {
   cleanStart = false
   authenticationMethod: string | undefined = undefined
   /** Durability of the messages that arrive on the connection's listener. */
-  durability: 'fsync' | 'os' | 'memory' = 'fsync'
+  durability: 'replicated' | 'fsync' | 'os' | 'memory' = 'fsync'
   /** Whether the listener accepts clients without credentials. */
   allowAnonymous = false
   /** Sequence number of its CONNECT among all connections. */

@@ -2,7 +2,6 @@ import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { AckSender } from '../services/ack-gate.ts'
 import type { Client } from '../services/client.ts'
-import { type DurabilityClass, durabilityClass } from '../services/durability.ts'
 import type { MemoryGuard } from '../services/memory.ts'
 import type { EventLog } from '../services/monitoring/events.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
@@ -48,7 +47,6 @@ export class PublishHandler {
   // These are fields because every PUBLISH reads them.
   #full: boolean
   readonly #clustered: boolean
-  readonly #hasReplica: boolean
   readonly #once: PublishOnce
   readonly #delayed: PublishDelayed
   readonly #transactional: PublishTransactional
@@ -57,7 +55,6 @@ export class PublishHandler {
     this.#parts = parts
     this.router = new MessageRouter(parts)
     this.#full = parts.store.full
-    this.#hasReplica = parts.store.replica !== undefined
     this.#clustered = !parts.cluster.alone
     parts.store.onProgress(() => {
       if (parts.store.full && !this.#full) parts.events.limitReached(whyFull(parts.store))
@@ -78,8 +75,10 @@ export class PublishHandler {
     return {
       refusals: this.refusals,
       admission: this.admission,
-      refusal: (message, publisher) => this.router.refusal(message, publisher, 'fsync'),
-      route: (message, from, packetId) => this.router.route(message, from?.session, packetId, 'fsync', false),
+      highestDurability: store.highestDurability,
+      refusal: (message, publisher) => this.router.refusal(message, publisher, store.highestDurability),
+      route: (message, from, packetId) =>
+        this.router.route(message, from?.session, packetId, store.highestDurability, false),
       record: (from, message, packetId, durability, hasRecipients) =>
         this.router.record(message, hasRecipients, false, from.session, packetId, durability),
       acknowledge: (from, message, packetId, durability, lsn, wait) => {
@@ -202,11 +201,10 @@ export class PublishHandler {
     if (message.qos === 2) from.session!.addIncoming(packetId, lsn)
     const { wait, nodes } = this.router.forwarded
     const reason = isDelivered || nodes > 0 ? Reason.success : Reason.noMatchingSubscribers
-    const name = this.#hasReplica ? durabilityClass(durability, true) : durability
     if (wait !== undefined || !gate.open(from, lsn, durability))
-      return gate.hold(from, lsn, ackSenders[name][message.qos], packetId, reason, durability, wait)
-    if (message.qos === 1) from.puback(packetId, reason, undefined, name)
-    else from.pubrec(packetId, reason, undefined, name)
+      return gate.hold(from, lsn, ackSenders[durability][message.qos], packetId, reason, durability, wait)
+    if (message.qos === 1) from.puback(packetId, reason, undefined, durability)
+    else from.pubrec(packetId, reason, undefined, durability)
   }
 
   /** Too much waits for the disk: holds the publisher until the store has caught up. */
@@ -236,7 +234,7 @@ const ackSenders = {
   memory: ackSendersOf('memory'),
 }
 
-function ackSendersOf(durability: DurabilityClass): readonly [never, AckSender, AckSender] {
+function ackSendersOf(durability: Durability): readonly [never, AckSender, AckSender] {
   return [
     undefined as never,
     Object.assign(

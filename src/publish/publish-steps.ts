@@ -10,6 +10,7 @@ import type { PublishRefusals } from './publish-refusals.ts'
 export interface PublishSteps {
   readonly refusals: PublishRefusals
   readonly admission: Admission
+  readonly highestDurability: Durability
   /** Why a synced message cannot be stored for all its recipients. */
   refusal(message: Message, publisher: Session | undefined): string | undefined
   /** Delivers a message. Its record is synced, and has the copies for other nodes. */

@@ -1,4 +1,4 @@
-import type { Durability, Lsn, Store } from '../store/port.ts'
+import { type Durability, lowerDurability, type Lsn, type Store } from '../store/port.ts'
 import type { Client } from './client.ts'
 import type { RemoteAckCounter, RemoteAckListener } from './cluster-port.ts'
 
@@ -17,8 +17,8 @@ export interface AckSender {
  *
  * There are three kinds of queues:
  *
- *   #written   one for all clients: waits for a write
- *   #synced    one for all clients: waits for a sync. Later acknowledgements to the same client follow here, to keep their order
+ *   #lower     one for all clients: waits for the store's lower durability
+ *   #highest   one for all clients: waits for the highest one. Later acknowledgements to the same client follow here, to keep their order
  *   #queues    one for each client with an acknowledgement that waits for other nodes, so that other clients do not wait
  *
  * When the disk has no room, a waiting message is refused. It is recorded already, and will be delivered.
@@ -27,20 +27,20 @@ export class AckGate {
   readonly #store: Store
   /** The durability that all acknowledgements wait for, except those of messages. */
   readonly #changeDurability: Durability
-  readonly #written = new AckRingBuffer()
-  readonly #synced = new AckRingBuffer()
+  readonly #lower = new AckRingBuffer()
+  readonly #highest = new AckRingBuffer()
   readonly #queues = new Map<Client, AckQueue>()
   /** Those of `#queues` whose first acknowledgement waits for the store. */
   #blocked: AckQueue[] = []
 
   /** @param changeDurability as in the store: a change that is only written is never synced for a waiting client */
-  constructor(store: Store, changeDurability: Durability = 'fsync') {
+  constructor(store: Store, changeDurability: Durability = store.highestDurability) {
     this.#store = store
     this.#changeDurability = changeDurability
     store.onProgress(() => {
-      this.#written.release(store)
-      this.#synced.release(store)
-      if (store.stalled && this.#written.length + this.#synced.length > 0) this.#refuse()
+      this.#lower.release(store)
+      this.#highest.release(store)
+      if (store.stalled && this.#lower.length + this.#highest.length > 0) this.#refuse()
       if (this.#blocked.length > 0) this.#unblock()
     })
   }
@@ -52,7 +52,7 @@ export class AckGate {
 
   /** Acknowledgements that wait. */
   get held(): number {
-    let held = this.#written.length + this.#synced.length
+    let held = this.#lower.length + this.#highest.length
     for (const queue of this.#queues.values()) held += queue.length
     return held
   }
@@ -60,7 +60,7 @@ export class AckGate {
   /** True: an acknowledgement that depends on `lsn` can be sent now. Not while an earlier one to the same client waits. */
   open(client: Client, lsn: Lsn, durability = this.#changeDurability): boolean {
     if (client.heldAcks !== 0) return false
-    return lsn === 0 || lsn < (durability === 'fsync' ? this.#store.durable : this.#store.written)
+    return lsn === 0 || lsn < acknowledgedTo(this.#store, durability)
   }
 
   /**
@@ -103,26 +103,27 @@ export class AckGate {
     // The last node may have confirmed since the caller looked.
     if (wait?.over) return this.sendWhenDurable(client, Math.max(lsn, wait.lsn), send, packetId, reason, durability)
     client.heldAcks++
-    const waits = lsn > 0 && lsn >= (durability === 'fsync' ? this.#store.durable : this.#store.written) ? needsDisk : 0
+    const waits = lsn > 0 && lsn >= acknowledgedTo(this.#store, durability) ? needsDisk : 0
     if (wait !== undefined || this.#queues.size > 0) {
       const queue = this.#queueFor(client, wait)
       if (queue !== undefined) return queue.add({ lsn, send, packetId, reason, durability, wait, next: undefined })
     }
-    if (durability === 'fsync' || client.heldSyncs > 0) {
-      // It must not overtake the client's acknowledgements in `#written`. A message without subscribers has no record to sync.
-      const requiredLsn = client.heldAcks - 1 > client.heldSyncs ? Math.max(lsn, this.#written.last) : lsn
-      const syncs = durability === 'fsync' && waits !== 0 ? needsSync : 0
+    const isHighest = durability === this.#store.highestDurability
+    if (isHighest || client.heldSyncs > 0) {
+      // It must not overtake the client's acknowledgements in `#lower`. A message without subscribers has no record to sync.
+      const requiredLsn = client.heldAcks - 1 > client.heldSyncs ? Math.max(lsn, this.#lower.last) : lsn
+      const level = isHighest && waits !== 0 ? needsHighest : 0
       client.heldSyncs++
-      this.#synced.add(requiredLsn, client, send, packetId, reason | inSyncs | syncs | waits)
-    } else this.#written.add(lsn, client, send, packetId, reason | waits)
+      this.#highest.add(requiredLsn, client, send, packetId, reason | inHighest | level | waits)
+    } else this.#lower.add(lsn, client, send, packetId, reason | waits)
   }
 
   /** Sends or refuses all that need not wait for room on the disk, in order for each client. */
   #refuse(): void {
     const waiting = new Set<Client>()
     const answers: (() => void)[] = []
-    this.#written.refuse(waiting, answers)
-    this.#synced.refuse(waiting, answers)
+    this.#lower.refuse(waiting, answers)
+    this.#highest.refuse(waiting, answers)
     // An answer may close a connection, which adds records and acknowledgements.
     for (const answer of answers) answer()
   }
@@ -143,6 +144,11 @@ export class AckGate {
     this.#blocked = []
     for (const queue of blocked) queue.release()
   }
+}
+
+/** Records before the result may be acknowledged. With `memory`, what is recorded nevertheless gets the lower durability. */
+function acknowledgedTo(store: Store, durability: Durability): Lsn {
+  return durability === store.highestDurability ? store.durable : store.reached(lowerDurability(store))
 }
 
 /** An acknowledgement in the queue of its client. */
@@ -203,13 +209,13 @@ class AckQueue implements RemoteAckListener {
 
   #kept({ lsn, durability, wait }: HeldAck): boolean {
     const requiredLsn = wait === undefined ? lsn : Math.max(lsn, wait.lsn)
-    return requiredLsn === 0 || requiredLsn < (durability === 'fsync' ? this.#store.durable : this.#store.written)
+    return requiredLsn === 0 || requiredLsn < acknowledgedTo(this.#store, durability)
   }
 }
 
 // Flags above the reason code, which is one byte.
-const inSyncs = 0x100
-const needsSync = 0x200
+const inHighest = 0x100
+const needsHighest = 0x200
 const needsDisk = 0x400
 
 /**
@@ -248,19 +254,21 @@ class AckRingBuffer {
     this.#sends[slot] = send
   }
 
-  release({ written, durable }: Store): void {
+  release(store: Store): void {
+    const { durable } = store
+    const lower = store.reached(lowerDurability(store))
     while (this.#length > 0) {
       const slot = this.#first
       const code = this.#codes[slot]!
       const flags = code >>> 16
-      if (this.#lsns[slot]! >= ((flags & needsSync) !== 0 ? durable : written)) return
+      if (this.#lsns[slot]! >= ((flags & needsHighest) !== 0 ? durable : lower)) return
       const client = this.#clients[slot]!
       const send = this.#sends[slot]!
       this.#clients[slot] = this.#sends[slot] = undefined
       this.#first = (slot + 1) & (this.#lsns.length - 1)
       this.#length--
       client.heldAcks--
-      if ((flags & inSyncs) !== 0) client.heldSyncs--
+      if ((flags & inHighest) !== 0) client.heldSyncs--
       if (client.state !== 'closed') send(client, code & 0xffff, flags & 0xff)
     }
   }
@@ -290,7 +298,7 @@ class AckRingBuffer {
         continue
       }
       client.heldAcks--
-      if (((code >>> 16) & inSyncs) !== 0) client.heldSyncs--
+      if (((code >>> 16) & inHighest) !== 0) client.heldSyncs--
       answers.push(() => {
         if (client.state !== 'closed') answer(client, code & 0xffff, (code >>> 16) & 0xff)
       })

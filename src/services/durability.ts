@@ -2,20 +2,6 @@ import { type CachedDurability, type Topic, type TopicFilter, topicMatches } fro
 import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'
 
-/** The classes as users name them. The store has three, which mean more with a replica: see `Durability`. */
-export type DurabilityClass = Durability | 'replicated'
-
-export function storeDurability(name: DurabilityClass, hasReplica: boolean): Durability {
-  if (name === 'replicated') return 'fsync'
-  return hasReplica && name === 'fsync' ? 'os' : name
-}
-
-/** The inverse of `storeDurability`. With a replica, `os` is the same as `fsync`, and has that name. */
-export function durabilityClass(durability: Durability, hasReplica: boolean): DurabilityClass {
-  if (!hasReplica || durability === 'memory') return durability
-  return durability === 'fsync' ? 'replicated' : 'fsync'
-}
-
 /** A reload changes it in place. */
 export interface DurabilityPolicy {
   /** Default for messages that come through no listener. */

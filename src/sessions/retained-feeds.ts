@@ -59,7 +59,7 @@ export class RetainedFeeds {
     const { store, ledger, effects } = this.#context
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
-    if (effects.deliverRetained(this.#session, message, delivery)) store.endMessage(message, 'fsync')
+    if (effects.deliverRetained(this.#session, message, delivery)) store.endMessage(message)
   }
 
   #continueLater(): void {

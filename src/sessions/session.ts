@@ -190,7 +190,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.openOutbox().importMessage(seq, entry, message, options, stored, maybeSentTo)
     if (!stored) return 0
     store.recipient(message, this.number, seq, entry & Entry.flagBits, options.subscriptionIds, options.shared)
-    const lsn = store.endMessage(message, 'fsync')
+    const lsn = store.endMessage(message)
     return (entry & Entry.stateBits) === Entry.released ? store.pubrec(this.number, seq) : lsn
   }
 

@@ -32,7 +32,7 @@ export interface DiskStoreOptions {
   /** It copies the files of `disk`. */
   readonly replica?: StoreReplica | undefined
   readonly checksum?: Checksum
-  /** For changes of sessions. Messages have their own. Default: 'fsync'. */
+  /** For changes of sessions. Messages have their own. Default: the highest one. */
   readonly durability?: Durability
 }
 

@@ -54,6 +54,7 @@ export class DiskStore implements Store {
   readonly dirtySessions: DirtySessions
   readonly offsetMs: number
   readonly replica: StoreReplica | undefined
+  readonly highestDurability: Store['highestDurability']
   /** Damage that was found when the store was opened. */
   readonly losses: readonly LogLoss[]
   /** The last message that is acknowledged without the replica. */
@@ -95,7 +96,9 @@ export class DiskStore implements Store {
     this.#tables.record = (table, key) => this.#recordRow(table, key)
     this.offsetMs = time.offsetMs
     this.replica = options.replica
-    this.#syncs = (options.durability ?? 'fsync') === 'fsync' || this.replica !== undefined
+    this.highestDurability = this.replica === undefined ? 'fsync' : 'replicated'
+    const { durability = this.highestDurability } = options
+    this.#syncs = durability === 'fsync' || this.replica !== undefined
     this.#waiters = new DurabilityWaiters(this)
     this.losses = replay.losses.all
     this.#quarantined = this.losses.length
@@ -120,8 +123,7 @@ export class DiskStore implements Store {
     log.onDamage((from, to, file) => this.#damaged(from, to, file))
     const { replica } = this
     // An earlier batch would not be acknowledged sooner, and would make later records miss the next transaction.
-    if (replica && (options.durability ?? 'fsync') === 'fsync')
-      log.waits = () => replica.isBusy && this.#lastLocal < log.written
+    if (replica && durability === 'replicated') log.waits = () => replica.isBusy && this.#lastLocal < log.written
     replica?.start({
       log,
       progress: () => {
@@ -141,7 +143,12 @@ export class DiskStore implements Store {
   }
 
   get written(): Lsn {
-    return this.replica === undefined ? this.log.written : this.log.durable
+    return this.log.written
+  }
+
+  reached(durability: Durability): Lsn {
+    if (durability === 'replicated') return this.durable
+    return durability === 'fsync' ? this.log.durable : this.log.written
   }
 
   get full(): boolean {
@@ -169,7 +176,7 @@ export class DiskStore implements Store {
     this.#progressListeners.push(listener)
   }
 
-  whenDurable(lsn: Lsn, then: () => void, durability: Durability = 'fsync'): void {
+  whenDurable(lsn: Lsn, then: () => void, durability: Durability = this.highestDurability): void {
     this.#waiters.add(lsn, then, durability)
   }
 
@@ -271,7 +278,13 @@ export class DiskStore implements Store {
     if (mustSync) this.#mustSync = true
   }
 
-  message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn {
+  message(
+    message: Message,
+    retains: boolean,
+    publisher: number,
+    packetId: number,
+    durability: Durability = this.highestDurability,
+  ): Lsn {
     const retained = message.retain && retains
     const qos2Publisher = packetId === 0 ? 0 : publisher
     if (this.#openMessage === 0) {
@@ -286,7 +299,7 @@ export class DiskStore implements Store {
     return this.#messageRows.length === 0 ? this.#endRecord(durability) : this.#endRecordWithRows(durability)
   }
 
-  endMessage(message: Message, durability: Durability): Lsn {
+  endMessage(message: Message, durability?: Durability): Lsn {
     assert(this.#openMessage !== 0, 'the record of a message has no recipient')
     return this.message(message, false, 0, 0, durability)
   }
@@ -368,7 +381,7 @@ export class DiskStore implements Store {
     this.#mustSync = false
     const lsn = this.log.end(syncs)
     if (!syncs) this.log.commitSoon()
-    else if (durability !== 'fsync') this.#lastLocal = lsn
+    else if (durability !== this.highestDurability) this.#lastLocal = lsn
     return lsn
   }
 

@@ -1,37 +1,32 @@
-import type { Durability, Lsn } from './port.ts'
+import type { Durability, Lsn, Store } from './port.ts'
 
 interface LsnWaiter {
   readonly lsn: Lsn
   readonly run: () => void
 }
 
-/** How far the log is on disk. */
-interface LogProgress {
-  readonly durable: Lsn
-  readonly written: Lsn
-}
+const awaitedLevels = ['os', 'fsync', 'replicated'] as const
 
 /** Callbacks of `Store.whenDurable`. Those that wait for the same durability run in the order in which they were added. */
 export class DurabilityWaiters {
-  readonly #log: LogProgress
-  readonly #forSync: LsnWaiter[] = []
-  readonly #forWrite: LsnWaiter[] = []
+  readonly #store: Pick<Store, 'reached'>
+  readonly #waiters: Record<(typeof awaitedLevels)[number], LsnWaiter[]> = { os: [], fsync: [], replicated: [] }
 
-  constructor(log: LogProgress) {
-    this.#log = log
+  constructor(store: Pick<Store, 'reached'>) {
+    this.#store = store
   }
 
   add(lsn: Lsn, run: () => void, durability: Durability): void {
-    const { durable, written } = this.#log
-    if (lsn === 0 || durability === 'memory' || lsn < (durability === 'fsync' ? durable : written)) run()
-    else (durability === 'fsync' ? this.#forSync : this.#forWrite).push({ lsn, run })
+    if (lsn === 0 || durability === 'memory' || lsn < this.#store.reached(durability)) run()
+    else this.#waiters[durability].push({ lsn, run })
   }
 
-  /** Runs the callbacks whose records are on disk by now. */
+  /** Runs the callbacks whose records have their durability by now. */
   release(): void {
-    const { durable, written } = this.#log
-    if (this.#forWrite.length > 0) runBelow(this.#forWrite, written)
-    if (this.#forSync.length > 0) runBelow(this.#forSync, durable)
+    for (const level of awaitedLevels) {
+      const waiters = this.#waiters[level]
+      if (waiters.length > 0) runBelow(waiters, this.#store.reached(level))
+    }
   }
 }
 

@@ -1,4 +1,4 @@
-import type { Lsn, Store, StoredCopy } from './port.ts'
+import type { Durability, Lsn, Store, StoredCopy } from './port.ts'
 import type { TableName } from './tables/names.ts'
 import type { Codec, Table } from './tables/table.ts'
 import { Tables } from './tables/tables.ts'
@@ -6,6 +6,7 @@ import { Tables } from './tables/tables.ts'
 /** For brokers without a data directory. It stores nothing, so no acknowledgement has to wait. */
 export class MemoryStore implements Store {
   readonly hasDisk = false
+  readonly highestDurability: Store['highestDurability'] = 'fsync'
   readonly offsetMs = 0
   readonly next: Lsn = 0
   readonly durable: Lsn = Infinity
@@ -14,6 +15,10 @@ export class MemoryStore implements Store {
   readonly stalled: boolean = false
   readonly behind = false
   readonly #tables = new Tables()
+
+  reached(_durability: Durability): Lsn {
+    return Infinity
+  }
 
   onProgress(_listener: () => void): void {}
 

@@ -12,10 +12,15 @@ import type { Codec, Table } from './tables/table.ts'
 export type Lsn = number
 
 /**
- * What happens to a record before the acknowledgement is sent: it is synced, only written (survives a kill), or
- * nothing. A store with a replica does more for the first two: `fsync` also waits for the replica, and `os` for the sync.
+ * What happens to a record before the acknowledgement is sent: it is synced and copied to the replica, synced, only
+ * written (survives a kill), or nothing.
  */
-export type Durability = 'fsync' | 'os' | 'memory'
+export type Durability = 'replicated' | 'fsync' | 'os' | 'memory'
+
+/** The level between the highest one of a store and `memory`. There is only one: a store with a replica syncs each record. */
+export function lowerDurability({ highestDurability }: Pick<Store, 'highestDurability'>): Durability {
+  return highestDurability === 'replicated' ? 'fsync' : 'os'
+}
 
 /**
  * What a queue has in memory of each message, in 32 bits:
@@ -183,7 +188,9 @@ export interface Store {
   readonly hasDisk: boolean
   /** Lsn of the next record. */
   readonly next: Lsn
-  /** Records before it survive a power failure. Invariant: durable <= written <= next. */
+  /** `replicated` if it has a replica. It is the default wherever a method takes a durability. */
+  readonly highestDurability: 'replicated' | 'fsync'
+  /** Records before it have the highest durability. Invariant: durable <= written <= next. */
   readonly durable: Lsn
   /** Records before it survive a crash of the process. */
   readonly written: Lsn
@@ -196,10 +203,12 @@ export interface Store {
   readonly stalled: boolean
   /** Too many records wait to be written. Slow down the publishers. */
   readonly behind: boolean
-  /** Calls `listener` after each change of `durable`, `written`, `full`, `stalled` or `behind`. */
+  /** Records before the result have this durability. */
+  reached(durability: Durability): Lsn
+  /** Calls `listener` after each change of `reached`, `full`, `stalled` or `behind`. */
   onProgress(listener: () => void): void
   /**
-   * Calls `then` once the record at `lsn` has the given durability (default: `fsync`): at once if it has it already, or
+   * Calls `then` once the record at `lsn` has the given durability: at once if it has it already, or
    * if `lsn` is 0; never if the disk fails before.
    */
   whenDurable(lsn: Lsn, then: () => void, durability?: Durability): void
@@ -256,9 +265,9 @@ export interface Store {
    * @param publisher its session number; 0: it has no persistent session
    * @param packetId 0: the message did not come with QoS 2
    */
-  message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn
+  message(message: Message, retains: boolean, publisher: number, packetId: number, durability?: Durability): Lsn
   /** Like `message`, for a record that has only recipients. There must be one. */
-  endMessage(message: Message, durability: Durability): Lsn
+  endMessage(message: Message, durability?: Durability): Lsn
   /** A publisher has sent PUBREL, so it may use the packet id again. */
   pubrel(session: number, packetId: number): Lsn
   /** A subscriber has sent PUBREC for message `seq`. PUBREL may be sent when this record is durable. */

@@ -17,6 +17,10 @@ class Progress extends MemoryStore {
     this.#tell = listener
   }
 
+  override reached(durability: Durability): Lsn {
+    return durability === 'os' ? this.written : this.durable
+  }
+
   reach(written: Lsn, durable: Lsn): void {
     this.written = written
     this.durable = durable
@@ -189,4 +193,19 @@ test('on a full disk, also refuses messages that waited for other nodes first', 
   wait.release()
   expect(sent).toEqual([1])
   expect([acks.held, client.heldAcks]).toEqual([0, 0])
+})
+
+test('with a replica, `fsync` waits for the sync and `replicated` also for the copy', () => {
+  const reached = { replicated: 0, fsync: 0, os: 100, memory: 100 }
+  const { store, sent, promise, other } = gate()
+  Object.assign(store, { highestDurability: 'replicated', reached: (level: Durability) => reached[level] })
+  promise(1, 10, 'replicated')
+  promise(2, 20, 'fsync', undefined, other)
+  store.reach(100, 0)
+  expect(sent).toEqual([])
+  reached.fsync = 100
+  store.reach(100, 0)
+  expect(sent).toEqual([2])
+  store.reach(100, 100)
+  expect(sent).toEqual([2, 1])
 })

@@ -89,24 +89,24 @@ test.each([
 })
 
 test.each([
-  ['replicated', 'fsync'],
-  ['fsync', 'os'],
-  ['os', 'os'],
+  ['replicated', 'replicated'],
+  ['fsync', 'fsync'],
+  ['os', 'fsync'],
   ['memory', 'memory'],
-])('with a replica, %s is %s of the store', (name, durability) => {
+])('with a replica, %s gives %s', (name, durability) => {
   const file = `${replica}listeners: [{ url: "tcp://127.0.0.1:1", durability: ${name} }]\ndurabilityByTopic: [{ filter: a, durability: ${name} }]`
   expect(load({ file })).toMatchObject({ listeners: [{ durability }], durabilityByTopic: [{ durability }] })
 })
 
-test('a reload keeps the replica of the start, and the meaning of the classes', () => {
+test('a reload keeps the replica of the start, and its default class', () => {
   const reload = (config: Config, text: string): Config =>
     loadConfig({ flags: { config: 'f' }, env: {}, readFile: () => text, running: { config, open: [] } })
   const fsync = 'durability: fsync'
   const [plain, replicated] = [load({}), load({ file: replica })]
   expect(reload(reload(plain, replica), replica + fsync)).toMatchObject({ durability: 'fsync', replica: undefined })
   expect(() => reload(plain, `${replica}durability: replicated`)).toThrow('restart it')
-  expect(reload(replicated, fsync).durability).toBe('os')
-  expect(reload(replicated, '').durability).toBe('fsync')
+  expect(reload(replicated, fsync).durability).toBe('fsync')
+  expect(reload(replicated, '').durability).toBe('replicated')
   const changes = changesOf(settings(replicated), settings(reload(replicated, 'replica: postgres://other')))
   expect(changes.filter(({ key }) => needsRestart(key)).map(({ key }) => key)).toEqual(['replica.url'])
 })

@@ -55,6 +55,14 @@ export class RecordingStore implements Store {
     return this.#store.written
   }
 
+  get highestDurability(): Store['highestDurability'] {
+    return this.#store.highestDurability
+  }
+
+  reached(durability: Durability): Lsn {
+    return this.#store.reached(durability)
+  }
+
   get full(): boolean {
     return this.#store.full
   }
@@ -133,7 +141,7 @@ export class RecordingStore implements Store {
     this.#store.recipient(message, session, seq, flags, subscriptionIds, shared)
   }
 
-  message(message: Message, retains: boolean, publisher: number, packetId: number, durability: Durability): Lsn {
+  message(message: Message, retains: boolean, publisher: number, packetId: number, durability?: Durability): Lsn {
     return this.#noteMessage(message, this.#store.message(message, retains, publisher, packetId, durability))
   }
 
@@ -143,7 +151,7 @@ export class RecordingStore implements Store {
     return lsn
   }
 
-  endMessage(message: Message, durability: Durability): Lsn {
+  endMessage(message: Message, durability?: Durability): Lsn {
     return this.#noteMessage(message, this.#store.endMessage(message, durability))
   }
 

@@ -12,6 +12,7 @@ import { type Durability, type Lsn, type RecoveredSession, type Store, whyFull }
 import type { RecordReader } from '../../store/records/codec.ts'
 import { InternalSessions } from '../internal-sessions.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
+import { decodeDurability, DurabilityCode, encodeDurability } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type RemoteGroup, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
@@ -267,26 +268,27 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const { deliveries, groups } = this.#subscriptions.match(message.topic)
     if (groups.length > 0) this.#selectNodes(groups, local.groups)
     const selected = this.#groupsByNode
+    const code = encodeDurability(durability, this.store)
     for (let i = 0; i < deliveries.length; i++) {
       const { subscriber, qos } = deliveries[i]!
       const choice = selected.size > 0 ? selected.get(subscriber) : undefined
       const persistent = qos === persistentQos
       if (choice === undefined)
-        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(durability, persistent), isAwaited)
+        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, persistent), isAwaited)
       else {
         selected.delete(subscriber)
-        const options = new StreamDeliveryOptions(durability, true, choice.groups, persistent || choice.persistent)
+        const options = new StreamDeliveryOptions(code, true, choice.groups, persistent || choice.persistent)
         this.#enqueue(subscriber, message, options, isAwaited)
       }
     }
-    if (selected.size > 0) this.#forwardToGroups(message, durability, isAwaited)
+    if (selected.size > 0) this.#forwardToGroups(message, code, isAwaited)
     return forwarded
   }
 
   /** Sends the message to selected nodes that have no other subscribers. */
-  #forwardToGroups(message: Message, durability: Durability, isAwaited: boolean): void {
+  #forwardToGroups(message: Message, durabilityCode: number, isAwaited: boolean): void {
     for (const [queue, { groups, persistent }] of this.#groupsByNode)
-      this.#enqueue(queue, message, new StreamDeliveryOptions(durability, false, groups, persistent), isAwaited)
+      this.#enqueue(queue, message, new StreamDeliveryOptions(durabilityCode, false, groups, persistent), isAwaited)
     this.#groupsByNode.clear()
   }
 
@@ -297,7 +299,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
   move(message: Message, durability: Durability, name: string): boolean {
-    return this.#reroute(message, durability, name, noNodes, undefined)
+    return this.#reroute(message, encodeDurability(durability, this.store), name, noNodes, undefined)
   }
 
   #enqueue(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, isAwaited: boolean): void {
@@ -316,7 +318,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const awaitsNode =
       isAwaited &&
       options.persistent &&
-      options.durability !== 'memory' &&
+      options.durabilityCode !== DurabilityCode.memory &&
       queue.reachable &&
       !(queue.storing && message.persistent)
     if (awaitsNode) forwarded.wait ??= new RemoteAckCounter()
@@ -365,12 +367,13 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   /** Sends a message for a shared subscription to another member, here or on another node. False if no member is known. */
   #reroute(
     message: Message,
-    durability: Durability,
+    durabilityCode: number,
     name: string,
     tried: readonly NodeId[],
     wait: RemoteAckCounter | undefined,
   ): boolean {
     const pendingWait = wait?.over === false ? wait : undefined
+    const durability = decodeDurability(durabilityCode, this.store)
     const lsn = this.broker.deliverToGroup(message, name, durability)
     if (lsn !== undefined) {
       if (pendingWait && lsn > pendingWait.lsn) pendingWait.lsn = lsn
@@ -380,7 +383,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const queue = group && this.#pickMember(group, tried, false)
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
     message.persistent = this.store.hasDisk && durability !== 'memory'
-    const options = new StreamDeliveryOptions(durability, false, [name], group!.persists(queue), tried)
+    const options = new StreamDeliveryOptions(durabilityCode, false, [name], group!.persists(queue), tried)
     if (message.qos === 0) queue.sendQos0(message, options)
     else if (queue.push(message, options, pendingWait)) {
       const recordedAt = this.store.endMessage(message, durability)
@@ -395,7 +398,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (wasSent && message.qos === 2) return true
     const groups = options.groups.filter((name) => this.#subscriptions.group(name)?.persists(queue) !== true)
     for (const name of groups)
-      if (!this.#reroute(message, options.durability, name, [...options.tried, queue.node], undefined)) this.unserved++
+      if (!this.#reroute(message, options.durabilityCode, name, [...options.tried, queue.node], undefined))
+        this.unserved++
     return options.persistent && (options.plain || groups.length < options.groups.length)
   }
 
@@ -478,7 +482,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // Expired or dropped.
     if (found === undefined) return true
     const { message, options, wait } = found
-    return this.#reroute(message, options.durability, name, [...options.tried, to.node], wait)
+    return this.#reroute(message, options.durabilityCode, name, [...options.tried, to.node], wait)
   }
 
   #onStoreProgress(): void {

@@ -4,7 +4,7 @@ import { MqttError } from '../../mqtt/reason.ts'
 import type { QoS, Topic, TopicTable } from '../../mqtt/topic.ts'
 import type { HeldPublisher } from '../../sessions/backpressure.ts'
 import { readStamp, writeStamp } from '../../store/records/message.ts'
-import type { Durability } from '../../store/port.ts'
+import { type Durability, lowerDurability, type Store } from '../../store/port.ts'
 import { publisherOf } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -24,17 +24,24 @@ import { WireError } from '../transport/wire.ts'
 const Flags = { qos: 3, retain: 4, dup: 8, plain: 16, stored: 32, expires: 64, properties: 128 } as const
 const More = { durability: 3, groups: 4, stamp: 8, publisher: 16 } as const
 
-const durabilities: readonly Durability[] = ['fsync', 'os', 'memory']
+/** A durability on the wire. It is relative to the store of a node, so nodes with and without a replica can work together. */
+export const DurabilityCode = { highest: 0, lower: 1, memory: 2 } as const
 
-/** A durability class as two bits. */
-export function classOf(durability: Durability): number {
-  return durabilities.indexOf(durability)
+export function encodeDurability(durability: Durability, store: Store): number {
+  if (durability === store.highestDurability) return DurabilityCode.highest
+  return durability === 'memory' ? DurabilityCode.memory : DurabilityCode.lower
 }
 
-export function durabilityOf(bits: number): Durability {
-  const durability = durabilities[bits & More.durability]
-  if (durability === undefined) throw new WireError('an unknown durability class')
-  return durability
+export function decodeDurability(code: number, store: Store): Durability {
+  if (code === DurabilityCode.highest) return store.highestDurability
+  return code === DurabilityCode.memory ? 'memory' : lowerDurability(store)
+}
+
+/** The `DurabilityCode` in the lowest two bits. */
+export function durabilityCodeOf(bits: number): number {
+  const code = bits & More.durability
+  if (code > DurabilityCode.memory) throw new WireError('an unknown durability class')
+  return code
 }
 
 /** Topics that get a number on one link. */
@@ -52,7 +59,7 @@ export interface StreamPosition {
 
 /** Who gets a message on the other node. */
 export interface PublishRecipients {
-  readonly durability: Durability
+  readonly durabilityCode: number
   /** Sessions with a matching subscription that is not shared. */
   readonly plain: boolean
   /** One member of each of these shared subscriptions. */
@@ -93,7 +100,7 @@ export class PublishWriter {
         (properties ? Flags.properties : 0),
     )
     writer.u8(
-      classOf(recipients.durability) |
+      recipients.durabilityCode |
         (groups > 0 ? More.groups : 0) |
         (stamp ? More.stamp : 0) |
         (publisher === undefined ? 0 : More.publisher),
@@ -135,7 +142,7 @@ export class PublishWriter {
 /** Reads the messages of one link. Each call of `read` overwrites the fields. */
 export class PublishReader implements PublishRecipients {
   message!: Message
-  durability: Durability = 'fsync'
+  durabilityCode: number = DurabilityCode.highest
   plain = false
   groups: readonly string[] = noGroups
   dup = false
@@ -167,7 +174,7 @@ export class PublishReader implements PublishRecipients {
     this.dup = (flags & Flags.dup) !== 0
     this.plain = (flags & Flags.plain) !== 0
     this.stored = (flags & Flags.stored) !== 0
-    this.durability = durabilityOf(more)
+    this.durabilityCode = durabilityCodeOf(more)
     if (qos > 0) {
       this.stream = reader.varint()
       this.seq = reader.varint()

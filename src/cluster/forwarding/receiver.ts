@@ -5,7 +5,7 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import { type InternalSessions, InternalSession } from '../internal-sessions.ts'
 import { inPrefix, serialPrefix } from '../internal-names.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { PublishReader } from './publish-frame.ts'
+import { decodeDurability, PublishReader } from './publish-frame.ts'
 import { epochMessages, packetIdOf, packetIds } from './stream.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
@@ -119,9 +119,8 @@ class IncomingStream extends InternalSession {
   }
 
   onStoreProgress(): void {
-    const { durable, written } = this.#store
     for (let next = this.#pending[this.#firstPending]; next !== undefined; next = this.#pending[this.#firstPending]) {
-      if (next.lsn >= (next.durability === 'fsync' ? durable : written)) break
+      if (next.lsn >= this.#store.reached(next.durability)) break
       this.durable = next.seq
       this.#firstPending++
     }
@@ -217,7 +216,8 @@ export class ForwardReceiver {
     const { broker } = this.#context
     const reader = this.#reader!
     reader.read(frame, this.#context.now())
-    const { message, durability, plain, groups } = reader
+    const { message, durabilityCode, plain, groups } = reader
+    const durability = decodeDurability(durabilityCode, this.#context.store)
     const forwarded: ForwardedMessage = { message, durability, plain, groups, sender: 0, packetId: 0 }
     if (message.qos === 0) return void broker.deliverForwarded(forwarded, ignore)
     const { seq } = reader
@@ -233,7 +233,7 @@ export class ForwardReceiver {
   }
 
   #deliver(stream: IncomingStream, reader: PublishReader, forwarded: ForwardedMessage): void {
-    const { seq, stored, durability, message } = reader
+    const { seq, stored, message } = reader
     const index = reader.stream
     const unserved = (group: string) => {
       stream.addUnserved(seq, group)
@@ -244,7 +244,7 @@ export class ForwardReceiver {
       sender === 0 ? forwarded : { ...forwarded, sender, packetId: packetIdOf(seq) },
       unserved,
     )
-    stream.add(seq, stored, lsn, durability)
+    stream.add(seq, stored, lsn, forwarded.durability)
     // A message for shared subscriptions only may have been published on a third node, which gave it the serial.
     if (reader.plain) this.receivedUpTo(message.serial)
   }

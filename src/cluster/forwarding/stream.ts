@@ -3,10 +3,16 @@ import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'
 import type { OutboxSender, OutboxContext, DeliveryOptions } from '../../sessions/outbox-context.ts'
-import { type Durability, Entry, type Lsn, type QueueView, type RecoveredSession } from '../../store/port.ts'
+import { Entry, type Lsn, type QueueView, type RecoveredSession } from '../../store/port.ts'
 import { InternalSession } from '../internal-sessions.ts'
 import { InFlightBytes } from './in-flight-bytes.ts'
-import { classOf, durabilityOf, type StreamPosition, type PublishRecipients } from './publish-frame.ts'
+import {
+  decodeDurability,
+  DurabilityCode,
+  durabilityCodeOf,
+  type StreamPosition,
+  type PublishRecipients,
+} from './publish-frame.ts'
 
 export const packetIds = 65_535
 /**
@@ -28,27 +34,27 @@ export class StreamDeliveryOptions implements DeliveryOptions, PublishRecipients
 
   /** @param persistent the other node has a persistent session for the message */
   constructor(
-    readonly durability: Durability,
+    readonly durabilityCode: number,
     readonly plain: boolean,
     readonly groups: readonly string[],
     readonly persistent: boolean,
     /** Nodes that had no member for the groups. */
     readonly tried: readonly string[] = none,
   ) {
-    this.subscriptionIds = [classOf(durability) | (plain ? plainBit : 0)]
+    this.subscriptionIds = [durabilityCode | (plain ? plainBit : 0)]
     this.shared = groups.length > 0 ? groups.join(separator) : undefined
   }
 
   /** Without shared subscriptions. */
-  static plain(durability: Durability, persistent: boolean): StreamDeliveryOptions {
-    return plainOptions[classOf(durability) * 2 + (persistent ? 1 : 0)]!
+  static plain(durabilityCode: number, persistent: boolean): StreamDeliveryOptions {
+    return plainOptions[durabilityCode * 2 + (persistent ? 1 : 0)]!
   }
 
   /** From the fields that the store has kept. Only messages for persistent sessions are stored. */
   static of(subscriptionIds: readonly number[] | undefined, shared: string | undefined): StreamDeliveryOptions {
     const bits = subscriptionIds?.[0] ?? plainBit
-    if (shared === undefined) return StreamDeliveryOptions.plain(durabilityOf(bits), true)
-    return new StreamDeliveryOptions(durabilityOf(bits), (bits & plainBit) !== 0, shared.split(separator), true)
+    if (shared === undefined) return StreamDeliveryOptions.plain(durabilityCodeOf(bits), true)
+    return new StreamDeliveryOptions(durabilityCodeOf(bits), (bits & plainBit) !== 0, shared.split(separator), true)
   }
 }
 
@@ -57,8 +63,8 @@ const none: readonly string[] = []
 /** U+0000 is not allowed in filters. */
 const separator = '\0'
 /** One object for each combination, so messages without shared subscriptions allocate none. */
-const plainOptions = (['fsync', 'os', 'memory'] as const).flatMap((durability) =>
-  [false, true].map((persistent) => new StreamDeliveryOptions(durability, true, none, persistent)),
+const plainOptions = Object.values(DurabilityCode).flatMap((code) =>
+  [false, true].map((persistent) => new StreamDeliveryOptions(code, true, none, persistent)),
 )
 
 export interface StreamLink {
@@ -314,7 +320,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
         else if (message.persistent) {
           outbox.moveToStore(seq)
           this.#record(message, seq, options)
-          lsn = store.endMessage(message, options.durability)
+          lsn = store.endMessage(message, decodeDurability(options.durabilityCode, store))
         }
       }
       const first = this.#waits[this.#firstWait]

@@ -1,5 +1,5 @@
 import type { Clock } from '../../host.ts'
-import type { Durability, Lsn, Store } from '../../store/port.ts'
+import { type Durability, lowerDurability, type Lsn, type Store } from '../../store/port.ts'
 
 const timeoutMs = 1000
 
@@ -12,9 +12,9 @@ interface PendingBarrier {
 export class DurabilityBarrier {
   readonly #store: Store
   readonly #clock: Clock
-  /** The last change of class `fsync`, and the last one of class `os`. */
-  #lastSynced: Lsn = 0
-  #lastWritten: Lsn = 0
+  /** The last change with the store's highest durability, and the last one with its lower durability. */
+  #lastHighest: Lsn = 0
+  #lastLower: Lsn = 0
   /** In the order of `sinceMs`. */
   readonly #pending = new Set<PendingBarrier>()
 
@@ -25,19 +25,21 @@ export class DurabilityBarrier {
 
   /** A change was recorded at `lsn`. */
   note(lsn: Lsn, durability: Durability): void {
-    if (durability === 'fsync') this.#lastSynced = Math.max(this.#lastSynced, lsn)
-    else if (durability === 'os') this.#lastWritten = Math.max(this.#lastWritten, lsn)
+    if (durability === this.#store.highestDurability) this.#lastHighest = Math.max(this.#lastHighest, lsn)
+    else if (durability !== 'memory') this.#lastLower = Math.max(this.#lastLower, lsn)
   }
 
   /** Calls `run(true)` once all changes so far are on disk, or `run(false)` if that takes longer than a second. */
   whenSettled(run: (durable: boolean) => void): void {
-    const lastWritten = this.#lastWritten
+    const lastLower = this.#lastLower
     const pending = { sinceMs: this.#clock.now(), run }
     const done = () => {
       if (this.#pending.delete(pending)) run(true)
     }
     this.#pending.add(pending)
-    this.#store.whenDurable(this.#lastSynced, () => this.#store.whenDurable(lastWritten, done, 'os'))
+    this.#store.whenDurable(this.#lastHighest, () =>
+      this.#store.whenDurable(lastLower, done, lowerDurability(this.#store)),
+    )
   }
 
   /** Ends the waits that have taken too long. */

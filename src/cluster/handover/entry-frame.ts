@@ -3,7 +3,7 @@ import type { TopicTable } from '../../mqtt/topic.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { PublishReader, PublishWriter } from '../forwarding/publish-frame.ts'
+import { DurabilityCode, PublishReader, PublishWriter } from '../forwarding/publish-frame.ts'
 
 // An `entry` frame, one message of a queue that is sent to another node:
 //
@@ -39,7 +39,11 @@ export class EntryWriter {
       for (const id of ids) writer.varint(id)
     }
     const position = { stream: 0, seq, resendFrom: seq, stored: false }
-    const recipients = { durability: 'fsync' as const, plain: true, groups: shared === undefined ? [] : [shared] }
+    const recipients = {
+      durabilityCode: DurabilityCode.highest,
+      plain: true,
+      groups: shared === undefined ? [] : [shared],
+    }
     this.#publish.write(writer, message, message.qos, false, position, recipients, nowMs)
   }
 }

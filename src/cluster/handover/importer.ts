@@ -166,7 +166,7 @@ export class SessionImporter {
       internalSessions.add(imported.partial)
       store.session(imported.partial)
       for (const [filter, grant] of snapshot.subscriptions) store.subscribed(number, filter, grant)
-      for (const id of snapshot.incoming) store.message(emptyMessage(topics), false, number, id, 'fsync')
+      for (const id of snapshot.incoming) store.message(emptyMessage(topics), false, number, id)
     }
     this.#informNodes(pending)
   }

@@ -177,7 +177,7 @@ export class SessionMerger {
     delivery.subscriptionIds = options.subscriptionIds as number[] | undefined
     this.#context.counts.mergedMessages++
     const retain = (entry & Entry.retain) !== 0
-    if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message, 'fsync')
+    if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message)
   }
 
   #sendProgress({ from, id, progress }: OfferedSession): void {

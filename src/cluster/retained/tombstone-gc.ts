@@ -1,4 +1,5 @@
 import { clearingMessage, type Tombstone } from '../../retain/tombstones.ts'
+import { lowerDurability } from '../../store/port.ts'
 import type { BucketAgreements } from './agreements.ts'
 import { bucketOf, type RetainedBuckets } from './buckets.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -53,6 +54,6 @@ export class TombstoneCollector {
     this.#counts.collected++
     retained.removeTombstone(name)
     // If this record is lost in a crash, the tombstone is removed again.
-    store.message(clearingMessage(topics.named(name), undefined), true, 0, 0, 'os')
+    store.message(clearingMessage(topics.named(name), undefined), true, 0, 0, lowerDurability(store))
   }
 }

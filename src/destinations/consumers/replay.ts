@@ -65,7 +65,7 @@ export class SessionReplay implements FeedTarget {
     const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, own, expiresAtMs).keep()
     copy.persistent = store.hasDisk
     const before = ledger.copies
-    if (this.#session.deliverUnfiltered(copy, delivery, false)) store.endMessage(copy, 'fsync')
+    if (this.#session.deliverUnfiltered(copy, delivery, false)) store.endMessage(copy)
     ledger.topics.of(topic).copies += ledger.copies - before
     if (this.#session.mayReceive(topic)) this.#messages += ledger.copies - before
     return Outcome.acknowledged

@@ -43,7 +43,7 @@ export class SourceSegment extends StoredMessages {
     message.persistent = store.hasDisk
     store.atomically(() => {
       this.saveSummary()
-      if (this.addMessage(message, 0)) store.endMessage(message, 'fsync')
+      if (this.addMessage(message, 0)) store.endMessage(message)
     })
     this.#keepNewest()
   }

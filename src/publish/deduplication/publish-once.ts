@@ -60,8 +60,8 @@ export class PublishOnce {
   answerDuplicate(from: Client, message: Message, packetId: number, key: string): boolean {
     const original = this.deduplication.original(key)
     if (original === undefined) return false
-    const lsn = Math.max(original, this.#steps.record(from, message, packetId, 'fsync', false))
-    this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
+    const lsn = Math.max(original, this.#steps.record(from, message, packetId, this.#steps.highestDurability, false))
+    this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
     return true
   }
 
@@ -70,6 +70,6 @@ export class PublishOnce {
     const wait = this.#parts.cluster.alone ? undefined : new RemoteAckCounter()
     wait?.hold()
     const lsn = this.deduplication.remember(key, this.scopeOf(from), store, wait && (() => wait.release()))
-    this.#steps.acknowledge(from, message, packetId, 'fsync', lsn, wait)
+    this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn, wait)
   }
 }

@@ -143,7 +143,7 @@ export class DelayedMessages extends StoredMessages {
     if (copy === undefined) return store.fetch(lsn, () => {})
     const { message, note } = copy
     message.persistent = lsn !== 0
-    if (this.#append(message, parsePublisher(note))) store.endMessage(message, 'fsync')
+    if (this.#append(message, parsePublisher(note))) store.endMessage(message)
     this.remove(seq)
   }
 

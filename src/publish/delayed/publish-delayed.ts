@@ -45,7 +45,8 @@ export class PublishDelayed {
     const steps = this.#steps
     const key = this.#once.keyOf(from, target)
     if (key !== undefined && this.#once.answerDuplicate(from, target, packetId, key)) return
-    const durability = key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : 'fsync'
+    const durability =
+      key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : steps.highestDurability
     const publisher = steps.admission.publishers.remember(from, target.topic)
     const stored = steps.admission.delayable(message, publisher, durability)
     if (stored instanceof MqttError) return steps.refusals.reject(from, target, packetId, stored.message, stored.reason)

@@ -165,7 +165,7 @@ export class LocalTransactions {
   #handle(request: TransactionRequest): TransactionOutcome {
     const { store } = this.#context
     const { action } = request
-    if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message, 'fsync'))
+    if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message))
     const key = keyOf(request)
     const status = this.#status(key)
     if (status === TransactionOutcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))

@@ -178,9 +178,11 @@ export class PublishTransactional {
   #addHere(received: Received): void {
     const { from, message, packetId, request } = received
     let lsn = 0
-    const record = (half: Message): Lsn => (lsn = this.#steps.record(from, half, packetId, 'fsync', true))
+    const record = (half: Message): Lsn =>
+      (lsn = this.#steps.record(from, half, packetId, this.#steps.highestDurability, true))
     const outcome = this.#local.add(request, false, record)
-    if (outcome === TransactionOutcome.open) return this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
+    if (outcome === TransactionOutcome.open)
+      return this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
     holdWhileConnected<TransactionOutcome>(
       from,
       (answer) => this.#local.whenRecorded(() => answer(outcome)),
@@ -218,8 +220,8 @@ export class PublishTransactional {
   #answer(received: Received, outcome: TransactionOutcome, isSuccess: boolean): void {
     const { from, message, packetId } = received
     if (!isSuccess) return this.#refuse(received, failures.get(outcome) ?? unavailable, outcome)
-    const lsn = this.#steps.record(from, message, packetId, 'fsync', false)
-    this.#steps.acknowledge(from, message, packetId, 'fsync', lsn)
+    const lsn = this.#steps.record(from, message, packetId, this.#steps.highestDurability, false)
+    this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
   }
 
   /** Refuses a half message, after its transaction is aborted on disk. */

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { DurabilityCode } from '../../../src/cluster/forwarding/publish-frame.ts'
 import { OutgoingStream, StreamDeliveryOptions } from '../../../src/cluster/forwarding/stream.ts'
 import { Message } from '../../../src/mqtt/message.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'
@@ -16,7 +17,7 @@ test('the receiver must remember a stored message until its removal is durable, 
   const message = Object.assign(new Message(new TopicTable().named('t'), 1, false, Buffer.of(1)), { persistent: true })
   stream.resume()
   for (const stored of [false, true])
-    stream.push(message, StreamDeliveryOptions.plain('fsync', true), stored, true, undefined)
+    stream.push(message, StreamDeliveryOptions.plain(DurabilityCode.highest, true), stored, true, undefined)
   stream.persistQueued(0, () => true)
   stream.acknowledged(0)
   store.next = 20

@@ -197,8 +197,8 @@ describe('without the database', () => {
     expectCompleteCopy(site)
   })
 
-  test('the class os waits only for the disk', () => {
-    const keeping = { durability: 'os', rules: new DurabilityRules([]), overflow: 'reject' } as const
+  test('the class fsync waits only for the disk', () => {
+    const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow: 'reject' } as const
     const { site, database } = loaded(undefined, new Deployment(['a'], { keeping }))
     const client = site.client('a', 'p')
     database.cut.add('a')
