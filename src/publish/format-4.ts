@@ -1,4 +1,5 @@
-import { isAlive, type RecoveredSession, type Store, type StoredCopy } from '../store/port.ts'
+import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
+import type { RecoveredSession } from '../store/port.ts'
 import { RecordReader } from '../store/records/codec.ts'
 import type { Table } from '../store/tables/table.ts'
 import type { RecentKeys } from './deduplication/recent-keys.ts'
@@ -18,27 +19,33 @@ type Format4Transaction = Omit<TransactionState, 'phase' | 'published'> & {
   readonly phase: TransactionState['phase'] | 'committed' | 'aborted'
 }
 
-export function convertMessageIds(sessions: readonly RecoveredSession[], store: Store, ids: RecentKeys): void {
+export function convertMessageIds(
+  sessions: readonly RecoveredSession[],
+  context: StoredContext,
+  ids: RecentKeys,
+): void {
   const known = sessions.find(({ clientId }) => clientId === '\0dedup/known')
-  if (known) convertBlocks(known, store, ids)
+  if (known) convertBlocks(known, context, ids)
   const newer = sessions.find(({ clientId }) => clientId === '\0dedup/new')
   if (newer === undefined) return
-  for (const { shared } of copiesIn(newer, store)) {
-    const [key, expirySeconds, ...owner] = shared?.split(' ') ?? []
+  const queue = queueOf(newer, context)
+  for (const seq of queue.numbers()) {
+    const [key, expirySeconds, ...owner] = queue.copyOf(seq, true)?.note?.split(' ') ?? []
     if (key !== undefined) ids.add(key, Number(expirySeconds), owner.join(' '))
   }
-  end(newer, store)
+  queue.delete()
 }
 
 /** @returns the sessions that are queues of half messages */
 export function convertTransactions(
   sessions: readonly RecoveredSession[],
-  store: Store,
+  context: StoredContext,
   states: Table<TransactionState>,
   outcomes: RecentKeys,
 ): RecoveredSession[] {
+  const { store } = context.queues
   const blocks = sessions.find(({ clientId }) => clientId === `${sessionPrefix}outcomes`)
-  if (blocks) convertBlocks(blocks, store, outcomes)
+  if (blocks) convertBlocks(blocks, context, outcomes)
   const queues = new Set(sessions.filter((session) => session !== blocks))
   for (const session of queues) {
     if (session.username === undefined) continue
@@ -51,7 +58,7 @@ export function convertTransactions(
         store.session({ ...session, username: undefined })
       } else {
         outcomes.add((phase === 'committed' ? '+' : '-') + key, outcomes.nowSeconds + outcomeSeconds, state.scope)
-        end(session, store)
+        queueOf(session, context).delete()
         queues.delete(session)
       }
     })
@@ -59,9 +66,10 @@ export function convertTransactions(
   return [...queues]
 }
 
-function convertBlocks(session: RecoveredSession, store: Store, keys: RecentKeys): void {
-  for (const { message } of copiesIn(session, store)) {
-    const payload = message.keep().payload()
+function convertBlocks(session: RecoveredSession, context: StoredContext, keys: RecentKeys): void {
+  const queue = queueOf(session, context)
+  for (const seq of queue.numbers()) {
+    const payload = queue.message(seq)?.keep().payload() ?? new Uint8Array()
     const reader = new RecordReader().over(payload, 0, payload.length)
     for (let owner = ''; reader.left > 0;) {
       const [text, expirySeconds] = [reader.text(), reader.varint()]
@@ -69,20 +77,11 @@ function convertBlocks(session: RecoveredSession, store: Store, keys: RecentKeys
       else keys.add(text, expirySeconds, owner)
     }
   }
-  end(session, store)
+  queue.delete()
 }
 
-/** Skips damaged messages, which the store reports. */
-function* copiesIn({ number, queue }: RecoveredSession, store: Store): Iterable<StoredCopy> {
-  for (let seq = queue.head; seq < queue.next; seq++) {
-    const copy = isAlive(queue.entryOf(seq)) ? store.readNow(queue.lsnOf(seq), number, seq) : undefined
-    if (copy !== undefined) yield copy
-  }
-}
-
-function end({ number, queue }: RecoveredSession, store: Store): void {
-  store.ended(number)
-  for (let seq = queue.head; seq < queue.next; seq++)
-    if (isAlive(queue.entryOf(seq))) store.settled(number, seq + 1, seq, queue.lsnOf(seq))
-  queue.release()
+function queueOf(session: RecoveredSession, context: StoredContext): StoredMessages {
+  const queue = new StoredMessages(session.clientId, context)
+  queue.restore(session)
+  return queue
 }

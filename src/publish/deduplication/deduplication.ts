@@ -4,13 +4,12 @@ import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { ChannelKind } from '../../services/channel.ts'
-import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
+import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import { convertMessageIds } from '../format-4.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 
-interface DeduplicationContext extends RecentKeysContext, NodeCallsContext {
-  readonly stored: StoredSessions
+interface DeduplicationContext extends RecentKeysContext, NodeCallsContext, StoredContext {
   readonly limits: { readonly deduplicationSeconds: number; readonly deduplicationIds: number }
 }
 
@@ -54,7 +53,7 @@ export class Deduplication {
     })
     context.stored.onRestore('\0dedup/', (sessions) => {
       this.#known.restore()
-      convertMessageIds(sessions, context.store, this.#known)
+      convertMessageIds(sessions, context, this.#known)
     })
     context.store.onProgress(() => {
       if (this.#pending.size > 0) this.#shareDurable()

@@ -4,6 +4,7 @@ import type { ClientIdentities } from '../../services/access/identities.ts'
 import type { Limits } from '../../services/limits.ts'
 import type { Observer } from '../../services/observer.ts'
 import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
 import type { TimingWheel } from '../../sessions/wheel.ts'
 import { Deduplication } from './deduplication.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
@@ -18,6 +19,7 @@ export interface PublishOnceParts {
   readonly cluster: Cluster
   readonly observer: Observer
   readonly limits: Limits
+  readonly sessions: Sessions
   readonly stored: StoredSessions
   readonly wheel: TimingWheel
   readonly identities: ClientIdentities
@@ -32,7 +34,7 @@ export class PublishOnce {
   constructor(parts: PublishOnceParts, steps: PublishSteps) {
     this.#parts = parts
     this.#steps = steps
-    this.deduplication = new Deduplication({ ...parts, channel: parts.cluster.channel })
+    this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })
   }
 
   /** Each tenant and user has separate message ids. A user name that is not verified counts as none. */

@@ -301,7 +301,7 @@ export class LocalTransactions {
 
   #restore(sessions: readonly RecoveredSession[]): void {
     this.#outcomes.restore()
-    const queues = convertTransactions(sessions, this.#context.store, this.#states, this.#outcomes)
+    const queues = convertTransactions(sessions, this.#context, this.#states, this.#outcomes)
     for (const [key, state] of this.#states)
       this.#wait(this.#create(key, state), state.phase === 'publishing' ? 0 : undefined)
     for (const session of queues) {
