@@ -21,6 +21,7 @@ import { unpackGrant } from '../routing/delivery.ts'
 import { storedSessionText } from '../services/stored/stored-sessions.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
+import { convertPropertyEntry } from '../sessions/format-4.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { SessionEffects } from '../sessions/session-context.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -223,6 +224,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       for (const [filter, packed] of [...session.subscriptions]) this.#resubscribe(session, filter, packed)
       cluster.sessionBegan(session)
     }
+    this.sessions.conditions.deleteOrphans()
     for (const message of recovered.retained) this.retained.restore(message)
     this.parts.stored.restore(internal)
     const { messages } = this.#orphanedQueues
@@ -231,6 +233,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   #resubscribe(session: Session, filter: string, packed: number): void {
+    if (convertPropertyEntry(session, filter, this.sessions)) return
     const parsed = parseFilter(filter)
     // Older releases accepted subscriptions to topics of tenants.
     if (session.tenant !== undefined || !isTenantTopic(parsed.filter))

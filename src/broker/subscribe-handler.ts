@@ -6,7 +6,7 @@ import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
 import { parseSourceFilter } from '../destinations/address.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { RetainedStore } from '../retain/retained.ts'
-import { MergedDelivery, type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
+import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import type { ClientAudit } from '../services/access/audit.ts'
 import type { HookRunner } from '../services/access/hook-runner.ts'
@@ -18,7 +18,8 @@ import type { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
 import type { Observer } from '../services/observer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Ledger } from '../sessions/ledger.ts'
-import { isPropertyEntry, maxEntryLength, propertyEntry } from '../sessions/property-filters.ts'
+import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
+import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
@@ -59,8 +60,7 @@ interface RequestedFilter {
   readonly filter: string
   readonly parsed: ParsedFilter | undefined
   denied: MqttError | undefined
-  /** Its conditions on user properties, as `propertyEntry` encodes them. */
-  readonly conditions?: string | undefined
+  readonly conditions?: Conditions | undefined
   /** It reads a queue or stream. */
   readonly source?: {
     readonly start: StreamStart | undefined
@@ -140,7 +140,7 @@ export class SubscribeHandler {
     session.cancelRetained(new Set(filters.filter((filter) => filter !== undefined)))
     const codes = filters.map((filter) => {
       if (filter === undefined) return Reason.topicFilterInvalid
-      if (!session.subscriptions.has(filter) || isPropertyEntry(filter)) return Reason.noSubscriptionExisted
+      if (!session.subscriptions.has(filter)) return Reason.noSubscriptionExisted
       lsn = this.#remove(from, filter)
       return Reason.success
     })
@@ -169,16 +169,18 @@ export class SubscribeHandler {
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, source } = request
-    const denied = request.denied ?? this.#limitRefusal(session, filter)
+    const denied = request.denied ?? this.#limitRefusal(session, request)
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
     }
     const existed = session.subscriptions.has(filter)
     const grant = grantOf(entry, subscriptionId)
-    this.#setConditions(session, filter, request.conditions)
-    answer.lsn = this.#add(session, filter, parsed, grant)
-    this.#parts.observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
+    const { tree, sessions, observer } = this.#parts
+    session.subscribe(filter, packGrant(grant), request.conditions)
+    tree.subscribe(session, parsed, grant)
+    answer.lsn = sessions.recordSubscription(session, filter)
+    observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (source) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
@@ -216,33 +218,15 @@ export class SubscribeHandler {
     return from.version === 5 && denied ? allowedReason(subscribeReasons, denied.reason) : 0x80
   }
 
-  #add(session: Session, filter: string, parsed: ParsedFilter, grant: Grant): Lsn {
-    const { tree, store } = this.#parts
-    session.subscribe(filter, packGrant(grant))
-    tree.subscribe(session, parsed, grant)
-    return session.persistent ? store.subscribed(session.number, filter, packGrant(grant)) : 0
-  }
-
   #remove(from: Client, filter: string): Lsn {
-    const { tree, store, observer } = this.#parts
+    const { tree, sessions, observer } = this.#parts
     const session = from.session!
-    this.#setConditions(session, filter, undefined)
     session.unsubscribe(filter)
     tree.unsubscribe(session, parseFilter(filter))
     this.#consuming.unsubscribe(from, filter)
-    const lsn = session.persistent ? store.unsubscribed(session.number, filter) : 0
+    const lsn = sessions.recordSubscription(session, filter)
     observer.unsubscribed?.(clientIdOf(session.clientId), filter)
     return lsn
-  }
-
-  /** Replaces the conditions of a subscription on user properties. */
-  #setConditions(session: Session, filter: string, entry: string | undefined): void {
-    const before = session.propertyFilters?.remove(filter)
-    if (before !== undefined) {
-      session.unsubscribe(before)
-      if (session.persistent) this.#parts.store.unsubscribed(session.number, before)
-    }
-    if (entry !== undefined) this.#add(session, entry, parseFilter(entry), unpackGrant(0))
   }
 
   /** Sends the messages that are retained now. Later ones are delivered when they are published. */
@@ -252,10 +236,14 @@ export class SubscribeHandler {
     session.sendRetained(request.filter, delivery, retained.matching(request.parsed!.filter, now(), searchStride))
   }
 
-  #limitRefusal(session: Session, filter: string): MqttError | undefined {
+  #limitRefusal(session: Session, { filter, conditions }: RequestedFilter): MqttError | undefined {
     if (session.persistent && this.#parts.store.full)
       return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(this.#parts.store))
-    if (session.subscriptions.has(filter)) return undefined
+    const noRoom = (): MqttError | undefined => {
+      const why = this.#parts.sessions.refuseSubscription(session, filter, conditions)
+      return why === undefined ? undefined : tooMany(why)
+    }
+    if (session.subscriptions.has(filter)) return noRoom()
     if (this.#parts.memory.refusesNew) return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'memory is short')
     const { limits, warnings } = this.#parts
     const most = limits.subscriptionsPerSession
@@ -263,10 +251,8 @@ export class SubscribeHandler {
       warnings.subscriptionRefused(session, filter, 'subscriptionsPerSession')
       return tooMany(`a session may have ${most} subscriptions`)
     }
-    const noRoom = this.#parts.sessions.refuseSubscription(session, filter)
-    if (noRoom !== undefined) return tooMany(noRoom)
     const { tenant } = session
-    if (tenant === undefined || tenant.subscriptions < tenant.limits.subscriptions) return undefined
+    if (tenant === undefined || tenant.subscriptions < tenant.limits.subscriptions) return noRoom()
     warnings.subscriptionRefused(session, filter, 'subscriptions')
     return tooMany(`its tenant may have ${tenant.limits.subscriptions} subscriptions`)
   }
@@ -322,8 +308,8 @@ function withOptions(request: RequestedFilter, { userProperties = [] }: Subscrib
     denied: new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why),
   })
   const source = parseSourceFilter(parsed.filter)
-  const conditions = propertyEntry(filter, userProperties)
-  if (conditions !== undefined && conditions.length > maxEntryLength)
+  const conditions = conditionsOf(userProperties)
+  if (conditions !== undefined && propertyEntry(filter, conditions).length > maxEntryLength)
     return invalid('the filter and its match: properties are too long')
   if (conditions !== undefined && (parsed.group !== undefined || source?.kind === 'queue'))
     return invalid('match: properties are not possible where subscribers share messages')

@@ -1,68 +1,62 @@
 import type { Message } from '../mqtt/message.ts'
 import { rawText } from '../mqtt/raw-user-properties.ts'
+import { conditionsSize } from './session-size.ts'
 import { DecodedMessage, type PropertyValues, propertiesOf, SubscriptionMatrix } from './subscription-matrix.ts'
-
-type Pairs = readonly (readonly [name: string, value: string])[]
 
 /** User properties of SUBSCRIBE whose names begin with it are conditions. */
 const conditionPrefix = 'match:'
-/**
- * The conditions of a subscription are kept as one more subscription, `$match/` and [filter, conditions] as JSON in
- * base64url. So the store and the nodes of all releases keep them with the session.
- */
-const entryPrefix = '$match/'
-export const maxEntryLength = 16_384
 
-export function isPropertyEntry(filter: string): boolean {
-  return filter.startsWith(entryPrefix)
-}
+/** The user properties that a subscription asks for. A name may have several values. */
+export type Conditions = readonly (readonly [name: string, value: string])[]
 
-/** The entry for a subscription with these user properties. Undefined: they contain no condition. */
-export function propertyEntry(filter: string, userProperties: Pairs): string | undefined {
+/** The conditions among the user properties of SUBSCRIBE. Undefined: there are none. */
+export function conditionsOf(userProperties: Conditions): Conditions | undefined {
   const conditions = userProperties
     .filter(([name]) => name.startsWith(conditionPrefix))
-    .map(([name, value]) => [name.slice(conditionPrefix.length), value])
-  if (conditions.length === 0) return undefined
-  return entryPrefix + Buffer.from(JSON.stringify([filter, conditions])).toString('base64url')
+    .map(([name, value]) => [name.slice(conditionPrefix.length), value] as const)
+  return conditions.length === 0 ? undefined : conditions
 }
-
-interface Subscription {
-  /** Undefined without conditions. */
-  readonly entry: string | undefined
-  readonly conditions: PropertyValues
-  readonly remove: () => void
-}
-
-const noConditions: PropertyValues = new Map()
 
 /** The subscriptions of a session that has conditions on the user properties of messages. */
 export class PropertyFilters {
-  readonly #byFilter = new Map<string, Subscription>()
+  /** Their size in `limits.sessionBytes`. */
+  bytes = 0
+  readonly #conditions = new Map<string, Conditions>()
+  /** For each subscription, a function that removes it from its matrix. */
+  readonly #removals = new Map<string, () => void>()
   readonly #matrices: SubscriptionMatrix[] = []
 
-  /** @param filters those that the session has */
+  /** @param filters those that the session has, without conditions */
   constructor(filters: Iterable<string>) {
-    for (const filter of filters) this.subscribed(filter)
+    for (const filter of filters) this.set(filter, undefined)
   }
 
-  /** Adds a subscription, or an entry with the conditions of one, in any order. */
-  subscribed(filter: string): void {
-    if (isPropertyEntry(filter)) this.#addEntry(filter)
-    else if (!this.#byFilter.has(filter)) this.#set(filter, undefined, noConditions)
+  /** By the filter of each subscription that has any. */
+  get conditions(): ReadonlyMap<string, Conditions> {
+    return this.#conditions
   }
 
-  /** Removes a subscription, which `subscribed` may add again. @returns the entry of its conditions */
-  remove(filter: string): string | undefined {
-    const subscription = this.#byFilter.get(filter)
-    subscription?.remove()
-    this.#byFilter.delete(filter)
-    return subscription?.entry
+  /** Adds or replaces a subscription. */
+  set(filter: string, conditions: Conditions | undefined): void {
+    this.remove(filter)
+    let matrix = this.#matrices.find(({ isFull }) => !isFull)
+    if (matrix === undefined) this.#matrices.push((matrix = new SubscriptionMatrix()))
+    this.#removals.set(filter, matrix.add(filter, valuesOf(conditions)))
+    if (conditions !== undefined) this.#conditions.set(filter, conditions)
+    this.bytes += conditionsSize(filter, conditions)
+  }
+
+  remove(filter: string): void {
+    this.bytes -= conditionsSize(filter, this.#conditions.get(filter))
+    this.#removals.get(filter)?.()
+    this.#removals.delete(filter)
+    this.#conditions.delete(filter)
   }
 
   /** The test of the conditions of one subscription, if it has any. */
   of(filter: string): ((message: Message) => boolean) | undefined {
-    const { entry, conditions = noConditions } = this.#byFilter.get(filter) ?? {}
-    return entry === undefined ? undefined : (message) => meets(DecodedMessage.of(message).properties, conditions)
+    const values = valuesOf(this.#conditions.get(filter))
+    return values.size === 0 ? undefined : (message) => meets(DecodedMessage.of(message).properties, values)
   }
 
   /** Whether a message is left out: all subscriptions that match its topic have a condition that it fails. */
@@ -77,25 +71,13 @@ export class PropertyFilters {
     }
     return hasFailed
   }
+}
 
-  /** Ignores an entry that is an ordinary filter of an earlier release. */
-  #addEntry(entry: string): void {
-    try {
-      const json = Buffer.from(entry.slice(entryPrefix.length), 'base64url').toString()
-      const [filter, conditions] = JSON.parse(json) as [unknown, Pairs]
-      const raw = conditions.map(([name, value]) => [rawText(name), rawText(value)] as const)
-      if (typeof filter === 'string') this.#set(filter, entry, propertiesOf(raw))
-    } catch (fault) {
-      if (!(fault instanceof SyntaxError || fault instanceof TypeError)) throw fault
-    }
-  }
+const noValues: PropertyValues = new Map()
 
-  #set(filter: string, entry: string | undefined, conditions: PropertyValues): void {
-    this.remove(filter)
-    let matrix = this.#matrices.find(({ isFull }) => !isFull)
-    if (matrix === undefined) this.#matrices.push((matrix = new SubscriptionMatrix()))
-    this.#byFilter.set(filter, { entry, conditions, remove: matrix.add(filter, conditions) })
-  }
+function valuesOf(conditions: Conditions | undefined): PropertyValues {
+  if (conditions === undefined) return noValues
+  return propertiesOf(conditions.map(([name, value]) => [rawText(name), rawText(value)] as const))
 }
 
 /** Each name must have one of its values. */

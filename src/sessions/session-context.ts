@@ -9,6 +9,7 @@ import type { Rights } from './rights.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { SessionDelivery } from './session-delivery.ts'
 import type { Session } from './session.ts'
+import type { StoredConditions } from './stored-conditions.ts'
 import type { Tenant } from './tenant.ts'
 
 export interface SessionLimits extends OutboxLimits {
@@ -48,6 +49,7 @@ export interface SessionContext extends OutboxContext {
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
   readonly effects: SessionEffects
+  readonly conditions: StoredConditions
   now(): number
   /** The time in seconds, as of the last tick. */
   readonly seconds: number

@@ -8,6 +8,7 @@ import type { LocalSubscriber } from './local-subscriber.ts'
 import { Outbox } from './outbox.ts'
 import { PacketIds } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
+import { type Conditions, PropertyFilters } from './property-filters.ts'
 import { RetainedFeeds } from './retained-feeds.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
@@ -72,22 +73,33 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.#subscriptions
   }
 
-  /** @param grant packed by `packGrant` */
-  subscribe(filter: string, grant: number): void {
+  /** Adds or replaces a subscription with its conditions. @param grant packed by `packGrant` */
+  subscribe(filter: string, grant: number, conditions?: Conditions): void {
     if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
     if (this.tenant !== undefined && !this.#subscriptions.has(filter)) this.tenant.subscriptions++
     this.resetDeliveryRights()
+    if (conditions !== undefined) this.propertyFilters ??= new PropertyFilters(this.#subscriptions.keys())
+    this.propertyFilters?.set(filter, conditions)
     this.#subscriptions.set(filter, grant)
     this.context.changed(this)
+  }
+
+  /** Gives a restored subscription its conditions. False: there is no such subscription. */
+  restoreConditions(filter: string, conditions: Conditions): boolean {
+    const grant = this.#subscriptions.get(filter)
+    if (grant !== undefined) this.subscribe(filter, grant, conditions)
+    return grant !== undefined
   }
 
   unsubscribe(filter: string): void {
     if (this.tenant !== undefined && this.#subscriptions.has(filter)) this.tenant.subscriptions--
     this.resetDeliveryRights()
     this.#subscriptions.delete(filter)
+    this.propertyFilters?.remove(filter)
     this.context.changed(this)
   }
 
+  /** For a session that ends. `propertyFilters` stays, as its rows are deleted last. */
   unsubscribeAll(): void {
     if (this.tenant !== undefined) this.tenant.subscriptions -= this.#subscriptions.size
     this.resetDeliveryRights()
@@ -111,6 +123,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    * Restores the state that the store has read. `sent`: how many queued messages may have been sent before the restart.
    */
   restore(recovered: RecoveredSession, sent: number): void {
+    this.context.conditions.restore(this)
     // The records that were read may not be durable yet, so PUBREC for a repeated message waits for them.
     for (const packetId of recovered.incoming) this.addIncoming(packetId, this.context.store.written)
     if (recovered.queue.next === 0) return

@@ -10,10 +10,12 @@ import { ownerOf, type Quota, Quotas } from '../store/quotas.ts'
 import { Backpressure } from './backpressure.ts'
 import { tenantOf } from './client-key.ts'
 import type { Ledger } from './ledger.ts'
+import type { Conditions } from './property-filters.ts'
 import { Session } from './session.ts'
 import { type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
-import { sessionSize, subscriptionsSize } from './session-size.ts'
+import { conditionsSize, sessionSize, subscriptionsSize } from './session-size.ts'
+import { StoredConditions } from './stored-conditions.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
 export interface SessionsOptions {
@@ -53,6 +55,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
   readonly effects: SessionEffects
+  readonly conditions: StoredConditions
   readonly now: () => number
   readonly atEndOfTurn: (run: () => void) => void
   readonly #byId = new Map<string, Session>()
@@ -90,6 +93,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#wheel = wheel
     this.backpressure = new Backpressure(wheel, this.now)
     this.effects = effects
+    this.conditions = new StoredConditions(store)
   }
 
   scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void {
@@ -136,14 +140,35 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     return more <= (known === undefined ? 0 : smallWillBytes) ? undefined : this.sessionQuota.refuse(owner, more)
   }
 
-  /** Why a session cannot have a further subscription. */
-  refuseSubscription({ owner }: Session, filter: string): string | undefined {
-    return this.sessionQuota.refuse(owner, subscriptionsSize({ size: 1, characters: filter.length }))
+  /** Why a session cannot have a further subscription, or larger conditions. */
+  refuseSubscription(session: Session, filter: string, conditions: Conditions | undefined): string | undefined {
+    const more =
+      conditionsSize(filter, conditions) +
+      (session.subscriptions.has(filter)
+        ? -conditionsSize(filter, session.propertyFilters?.conditions.get(filter))
+        : subscriptionsSize({ size: 1, characters: filter.length }))
+    return more > 0 ? this.sessionQuota.refuse(session.owner, more) : undefined
+  }
+
+  /** Writes that a subscription was added, replaced or removed, atomically with its conditions. */
+  recordSubscription(session: Session, filter: string): Lsn {
+    const { store } = this
+    const { number, persistent, subscriptions } = session
+    if (number === 0) return 0
+    return store.atomically(() => {
+      this.conditions.save(session, filter)
+      if (!persistent) return 0
+      const grant = subscriptions.get(filter)
+      return grant === undefined ? store.unsubscribed(number, filter) : store.subscribed(number, filter, grant)
+    })
   }
 
   /** Counts the present size of a session for an owner. */
   #charge(session: Session, owner: string): void {
-    const bytes = sessionSize(session.clientId, session.will) + subscriptionsSize(session.subscriptions)
+    const bytes =
+      sessionSize(session.clientId, session.will) +
+      subscriptionsSize(session.subscriptions) +
+      (session.propertyFilters?.bytes ?? 0)
     if (bytes !== session.keptBytes || owner !== session.owner) {
       const share = this.sessionQuota.take(owner, bytes)
       if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
@@ -296,7 +321,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.resumeTimers(session)
     const expiry = session.outbox?.nextExpiry ?? 0
     if (expiry !== 0) this.scheduleQueueExpiry(session, expiry)
-    return this.record(session)
+    return this.store.atomically(() => {
+      this.conditions.saveAll(session)
+      return this.record(session)
+    })
   }
 
   /**
@@ -376,10 +404,13 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     return this.#byId.get(clientId)
   }
 
-  #recordEnd({ number }: Session): Lsn {
-    if (number === 0) return 0
-    this.#byNumber.delete(number)
-    return this.store.ended(number)
+  #recordEnd(session: Session): Lsn {
+    if (session.number === 0) return 0
+    this.#byNumber.delete(session.number)
+    return this.store.atomically(() => {
+      this.conditions.deleteAll(session)
+      return this.store.ended(session.number)
+    })
   }
 
   #add(session: Session): void {

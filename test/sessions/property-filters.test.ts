@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { Message } from '../../src/mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../src/mqtt/message-properties.ts'
 import { Topic, topicMatches } from '../../src/mqtt/topic.ts'
-import { propertyEntry, PropertyFilters } from '../../src/sessions/property-filters.ts'
+import { PropertyFilters } from '../../src/sessions/property-filters.ts'
 import { SourceBroker } from '../destinations/kit.ts'
 import { SeededRandom } from '../support/random.ts'
 
@@ -57,13 +57,6 @@ function messageOf(name: string, userProperties: readonly Pair[]): Message {
   return new Message(topic, 0, false, new Uint8Array(), 0, 0, block)
 }
 
-function entryOf(filter: string, conditions: readonly Pair[]): string | undefined {
-  return propertyEntry(
-    filter,
-    conditions.map(([name, value]) => [`match:${name}`, value]),
-  )
-}
-
 test.each([
   [1, 0],
   [2, 0],
@@ -80,12 +73,11 @@ test.each([
   for (let step = 0; step < 2000; step++) {
     const filter = [...levels(['a', 'b', '$c', '+']), ...(random.once(3) ? ['#'] : [])].join('/')
     const removed = model.size > 30 ? random.pick([...model.keys()]) : filter
-    assert.equal(filters.remove(removed), entryOf(removed, model.get(removed) ?? []))
+    filters.remove(removed)
     model.delete(removed)
     if (!model.has(filter)) {
       model.set(filter, pairs(7))
-      const added = [filter, entryOf(filter, model.get(filter)!) ?? filter]
-      for (const one of random.once(2) ? added : added.reverse()) filters.subscribed(one)
+      filters.set(filter, model.get(filter)!.length > 0 ? model.get(filter) : undefined)
     }
     const [topic, own] = [levels(['a', 'b', '$c']).join('/'), pairs(8)]
     const isMet = (conditions: readonly Pair[]): boolean =>
@@ -100,6 +92,8 @@ test.each([
     seen.add(expected)
   }
   expect(seen.size).toBe(2)
+  for (const filter of model.keys()) filters.remove(filter)
+  expect([filters.bytes, filters.conditions.size]).toEqual([0, 0])
 })
 
 test('the properties of a message are decoded once for all subscribers and conditions', () => {
@@ -108,7 +102,8 @@ test('the properties of a message are decoded once for all subscribers and condi
   let reads = 0
   Object.defineProperty(message, 'properties', { get: () => (reads++, properties) })
   for (let subscriber = 0; subscriber < 10; subscriber++) {
-    const filters = new PropertyFilters(['a/b', 'a/+', '#'].map((filter) => entryOf(filter, [['region', filter]])!))
+    const filters = new PropertyFilters([])
+    for (const filter of ['a/b', 'a/+', '#']) filters.set(filter, [['region', filter]])
     expect(filters.excludes(message)).toBe(true)
   }
   expect(reads).toBe(1)

@@ -129,7 +129,7 @@ export class ImportedSession {
   merge(): Session {
     const { session } = this
     for (const { filter, parsed, grant } of this.#filters) {
-      session.subscribe(filter, grant)
+      session.subscribe(filter, grant, this.#snapshot.conditions.get(filter))
       this.#tree.subscribe(session, parsed, unpackGrant(grant))
     }
     this.#unsubscribeBuffer()

@@ -2,6 +2,7 @@ import { parseFilter } from '../../mqtt/topic.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import { convertPropertyEntry } from '../../sessions/format-4.ts'
 import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type RecoveredSession } from '../../store/port.ts'
@@ -101,6 +102,8 @@ export class LateMessageRelay {
       relayed.epoch = recovered.epoch
       relayed.username = recovered.username
       relayed.restore(recovered, 0)
+      for (const filter of [...relayed.subscriptions.keys()])
+        convertPropertyEntry(relayed, filter, this.#context.sessions)
       this.#context.sessions.ledger.copies += relayed.pending
       this.#add(relayed)
     }
@@ -124,7 +127,7 @@ export class LateMessageRelay {
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
   }
 
-  #store(relayed: RelayedSession, { username, epoch, subscriptions }: Session): void {
+  #store(relayed: RelayedSession, { username, epoch, subscriptions, propertyFilters }: Session): void {
     const { store } = this.#context.parts
     relayed.username = username
     relayed.epoch = epoch
@@ -133,7 +136,8 @@ export class LateMessageRelay {
     for (const [filter, grant] of subscriptions) {
       // Messages for shared subscriptions are returned to their sender, which selects another member.
       if (parseFilter(filter).group !== undefined) continue
-      relayed.subscribe(filter, grant)
+      relayed.subscribe(filter, grant, propertyFilters?.conditions.get(filter))
+      this.#context.sessions.conditions.save(relayed, filter)
       if (relayed.number !== 0) store.subscribed(relayed.number, filter, grant)
     }
   }
@@ -261,6 +265,7 @@ export class LateMessageRelay {
     this.#unsubscribe(relayed)
     this.#context.ended(relayed)
     relayed.end(() => false)
+    this.#context.sessions.conditions.deleteAll(relayed)
     internalSessions.remove(relayed)
     if (relayed.number !== 0) store.ended(relayed.number)
     claims.withdrawRelay(relayed.relayedClientId)

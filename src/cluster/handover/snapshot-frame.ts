@@ -1,4 +1,6 @@
 import type { WillPacket } from '../../mqtt/packets.ts'
+import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
+import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
@@ -38,6 +40,8 @@ export interface SessionSnapshot extends ReceivedSummary {
   readonly expirySeconds: number
   readonly username: string | undefined
   readonly subscriptions: readonly (readonly [filter: string, grant: number])[]
+  /** By the filter of their subscription. */
+  readonly conditions: ReadonlyMap<string, Conditions>
   /** QoS 2 packet ids that the client has sent and not released. */
   readonly incoming: readonly number[]
   /** The sequence number after the last entry of the queue. */
@@ -82,12 +86,14 @@ export function writeSessionSnapshot(
   writeRanges(writer, received.ranges)
 }
 
-function writeSubscriptions(writer: RecordWriter, { epoch, expirySeconds, username, subscriptions }: Session): void {
+function writeSubscriptions(writer: RecordWriter, session: Session): void {
+  const { epoch, expirySeconds, username } = session
+  const subscriptions = withPropertyEntries(session)
   writer.varint(epoch)
   writer.f64(expirySeconds)
   writer.u8(username === undefined ? 0 : 1)
   if (username !== undefined) writer.text(username)
-  writer.varint(subscriptions.size)
+  writer.varint(subscriptions.length)
   for (const [filter, grant] of subscriptions) writeSubscription(writer, filter, grant)
 }
 
@@ -144,7 +150,7 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     epoch: reader.varint(),
     expirySeconds: reader.f64(),
     username: reader.u8() === 1 ? reader.text() : undefined,
-    subscriptions: reader.list(() => [reader.text(), readGrant(reader)] as const),
+    ...splitPropertyEntries(reader.list(() => [reader.text(), readGrant(reader)] as const)),
     incoming: reader.list(() => reader.varint()),
     queueNext: reader.varint(),
     perhapsSent: reader.varint(),

@@ -1,0 +1,52 @@
+import type { Conditions } from './property-filters.ts'
+import type { Session } from './session.ts'
+
+// In a handover, and in stores of format 4, the conditions of a subscription are one more subscription:
+// `$match/` and [filter, conditions] as JSON in base64url.
+
+const prefix = '$match/'
+export const maxEntryLength = 16_384
+
+type FilterGrant = readonly [filter: string, grant: number]
+
+export function isPropertyEntry(filter: string): boolean {
+  return filter.startsWith(prefix)
+}
+
+export function propertyEntry(filter: string, conditions: Conditions): string {
+  return prefix + Buffer.from(JSON.stringify([filter, conditions])).toString('base64url')
+}
+
+/** Undefined for an ordinary filter. In earlier releases it could have the prefix, too. */
+export function parsePropertyEntry(entry: string): readonly [filter: string, conditions: Conditions] | undefined {
+  if (!isPropertyEntry(entry)) return undefined
+  try {
+    const json = Buffer.from(entry.slice(prefix.length), 'base64url').toString()
+    const [filter, conditions] = JSON.parse(json) as [unknown, unknown[][]]
+    const texts = [filter, ...conditions.flatMap(([name, value]) => [name, value])]
+    return texts.every((text) => typeof text === 'string')
+      ? [filter as string, conditions as [string, string][]]
+      : undefined
+  } catch (fault) {
+    if (fault instanceof SyntaxError || fault instanceof TypeError) return undefined
+    throw fault
+  }
+}
+
+/** The subscriptions of a session, and an entry for each that has conditions. */
+export function withPropertyEntries({ subscriptions, propertyFilters }: Session): readonly FilterGrant[] {
+  const entries = Array.from(propertyFilters?.conditions ?? [], (one): FilterGrant => [propertyEntry(...one), 0])
+  return [...subscriptions, ...entries]
+}
+
+/** The inverse of `withPropertyEntries`. */
+export function splitPropertyEntries(all: readonly FilterGrant[]) {
+  const subscriptions: FilterGrant[] = []
+  const conditions = new Map<string, Conditions>()
+  for (const one of all) {
+    const entry = parsePropertyEntry(one[0])
+    if (entry === undefined) subscriptions.push(one)
+    else conditions.set(...entry)
+  }
+  return { subscriptions, conditions }
+}
