@@ -30,13 +30,13 @@ const Line = { next: 0, user: 1, allows: 2, actions: 3, topicLength: 4, number: 
  */
 export class TopicLines implements Stage {
   readonly withPlaceholders: readonly Statement[] = []
-  readonly #tables: Tables
+  readonly #tables: LineTables
   readonly #root: number
   #count = 0
 
   /** @param source the name of the file */
   constructor(source: string) {
-    this.#tables = new Tables(source)
+    this.#tables = new LineTables(source)
     this.#root = this.#tables.addNode('')
   }
 
@@ -96,7 +96,7 @@ export class TopicLines implements Stage {
 }
 
 /** Invariant: a node has the number of its word, and a line that of its text. 0 stands for none. */
-class Tables {
+class LineTables {
   readonly nodes = new RecordPages(Object.keys(Node).length)
   readonly words = new PackedTexts()
   readonly lines = new RecordPages(Object.keys(Line).length)
@@ -152,10 +152,10 @@ function hashOf(parent: number, word: string): number {
 /** A node, for the time of one search. */
 class NodeView implements RuleBranch<Statement> {
   readonly placeholders = undefined
-  readonly #tables: Tables
+  readonly #tables: LineTables
   readonly #node: number
 
-  constructor(tables: Tables, node: number) {
+  constructor(tables: LineTables, node: number) {
     this.#tables = tables
     this.#node = node
   }
@@ -199,10 +199,10 @@ class NodeView implements RuleBranch<Statement> {
 class LineView implements Statement {
   readonly allows: boolean
   readonly actions: number
-  readonly #tables: Tables
+  readonly #tables: LineTables
   readonly #line: number
 
-  constructor(tables: Tables, line: number) {
+  constructor(tables: LineTables, line: number) {
     this.#tables = tables
     this.#line = line
     this.allows = this.#field(Line.allows) === 1

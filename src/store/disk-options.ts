@@ -63,7 +63,6 @@ export interface StoreFigures {
   readonly freeBytes: number
   /** New messages that must be stored are refused. */
   readonly full: boolean
-  readonly sessions: number
   /** Since the last checkpoint, or since the start if there was none. */
   readonly checkpointAgeSeconds: number
   /** See `GroupCommit.latency`. */

@@ -135,7 +135,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       segments: segments.length,
       logBytes: segments.reduce((sum, { first, end }) => sum + end - first, 0),
       liveBytes: this.#compaction.liveBytes(),
-      sessions: this.dirtySessions.byNumber.size,
       replayBytes: this.next - Math.max(this.#replayFrom, segments[0]?.first ?? 0),
       freeBytes: this.space.freeBytes,
       checkpointAgeSeconds: (this.clock.now() - this.#checkpointMs) / 1000,
