@@ -124,6 +124,8 @@ interface NodeParts extends OpenStore {
   readonly entryPages: QueueEntryPages
   readonly data: string | undefined
   readonly cluster: OpenCluster | undefined
+  /** A stand-in runs for a failed node, inside the process of another one. */
+  readonly role: 'node' | 'stand-in'
   readonly access: NodeAccess
   readonly tracing: OpenTracing | undefined
 }
@@ -151,7 +153,8 @@ async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, sta
       cluster = await openCluster(config.cluster, { host, data, store, topics, recovered: { sessions }, standIn })
     }
     const access = new NodeAccess(config, hostOf('access'), hasher, data)
-    const parts = { ...opened, topics, entryPages, data, cluster, access, tracing }
+    const role = standIn ? 'stand-in' : 'node'
+    const parts: NodeParts = { ...opened, topics, entryPages, data, cluster, role, access, tracing }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
   } catch (fault) {
     await tracing?.close()
@@ -287,7 +290,7 @@ class BrokerNode implements RunningNode {
     void this.failed.then((fault) => {
       const isReplaced = fault.name === 'ReplicaError'
       // That is the usual end of a stand-in.
-      if (isReplaced && listeners.length === 0) return
+      if (isReplaced && this.#parts.role === 'stand-in') return
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
       this.#host.log.error({ err: fault }, `${what}: all clients are disconnected, as nothing can be stored`)
       void this.#clientListeners.close()

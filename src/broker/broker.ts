@@ -18,7 +18,7 @@ import { parseFilter, type QoS, type Topic } from '../mqtt/topic.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { unpackGrant } from '../routing/delivery.ts'
-import { storedSessionText } from '../services/stored/stored-sessions.ts'
+import { isInternalSession, type StoredSessions } from '../services/stored/stored-sessions.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { convertPropertyEntry } from '../sessions/format-4.ts'
@@ -37,7 +37,6 @@ import { ConnectHandshake } from './connect/connect.ts'
 import { DisconnectHistory } from './monitoring/disconnects.ts'
 import { readFigures } from './monitoring/figures.ts'
 import type { BrokerCoreOptions } from './options.ts'
-import { OrphanedNodeQueues } from './orphaned-queues.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import type { MessageRouter } from '../publish/message-router.ts'
 import { PublishHandler } from '../publish/publish-handler.ts'
@@ -81,6 +80,7 @@ export interface BrokerSettings extends Pick<
 export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly parts: BrokerParts
   readonly sessions: Sessions
+  readonly stored: StoredSessions
   readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   readonly tenants: Tenants
@@ -101,7 +101,6 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly #subscribing: SubscribeHandler
   readonly #wills: Wills
   readonly #sys: SysTopics
-  readonly #orphanedQueues = new OrphanedNodeQueues()
   readonly #packetTrace: Tracing
   readonly #options: BrokerCoreOptions
   readonly #stopTicking: () => void
@@ -116,6 +115,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const parts = (this.parts = createParts(options, this.#sessionEffects(options)))
     const { clock, store, sessions, limits, topics, turn, pace, wheel } = parts
     this.sessions = sessions
+    this.stored = parts.stored
     this.tree = parts.tree
     this.retained = parts.retained
     this.tenants = parts.tenants
@@ -178,18 +178,16 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
       computeRights: (session, before) =>
-        isClusterSession(session) ? undefined : this.parts.permissions.renewed(session, before),
+        isInternalSession(session) ? undefined : this.parts.permissions.renewed(session, before),
       joinTenant: (key) => this.tenants.join(key),
       leaveTenant: (tenant) => this.tenants.leave(tenant),
     }
   }
 
   #stateSource(): StateSource {
-    const { sessions, stored, retained, cluster } = this.parts
-    const internal = (number: number) => stored.byNumber.get(number)
+    const { sessions, stored, retained } = this.parts
     return {
-      session: (number) =>
-        sessions.session(number) ?? cluster.state(number) ?? internal(number) ?? this.#orphanedQueues.state(number),
+      session: (number) => sessions.session(number) ?? stored.byNumber.get(number),
       retained: (topic) => {
         const tombstone = retained.tombstone(topic)
         return tombstone ? clearingMessage(this.#context.topics.named(topic), tombstone.stamp) : retained.get(topic)
@@ -197,27 +195,21 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       retainedTopics: () => retained.persistentTopics(),
       moved: (number, seq, lsn) => {
         sessions.moved(number, seq, lsn)
-        cluster.moved(number, seq, lsn)
-        internal(number)?.moved(seq, lsn)
-        this.#orphanedQueues.moved(number, seq, lsn)
+        stored.byNumber.get(number)?.moved(seq, lsn)
       },
     }
   }
 
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
-    const { cluster, host } = this.parts
+    const { cluster } = this.parts
     const internal: RecoveredSession[] = []
     // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
     const all = cluster.alone ? recovered.sessions : [...recovered.sessions]
-    if (!cluster.alone) cluster.restore([...all].filter(isClusterSession))
+    if (!cluster.alone) cluster.restore([...all].filter(isInternalSession))
     for (const stored of all) {
-      if (storedSessionText(stored.clientId) !== undefined) {
+      if (isInternalSession(stored)) {
         internal.push(stored)
-        continue
-      }
-      if (isClusterSession(stored)) {
-        if (cluster.alone) this.#orphanedQueues.add(stored)
         continue
       }
       const session = this.sessions.restore(stored)
@@ -226,8 +218,15 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     }
     this.sessions.conditions.deleteOrphans()
     for (const message of recovered.retained) this.retained.restore(message)
-    this.parts.stored.restore(internal)
-    const { messages } = this.#orphanedQueues
+    const ofCluster = this.stored.restore(internal)
+    if (cluster.alone) this.#keepForCluster(ofCluster)
+  }
+
+  /** A node that was started without its cluster keeps the cluster's sessions until it joins again. */
+  #keepForCluster(sessions: readonly RecoveredSession[]): void {
+    const { host } = this.parts
+    for (const session of sessions) this.stored.keep(session)
+    const messages = sessions.reduce((sum, { queue }) => sum + queue.next - queue.head, 0)
     if (messages > 0)
       host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
   }
@@ -559,11 +558,6 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#stopTicking()
     this.sources.stop()
   }
-}
-
-/** Sessions in which the cluster keeps its queues: no client can have such a client id. */
-function isClusterSession({ clientId }: { readonly clientId: string }): boolean {
-  return clientId.startsWith('\0') && storedSessionText(clientId) === undefined
 }
 
 function pubrel(client: Client, packetId: number, reason: number): void {

@@ -10,8 +10,6 @@ export const alone: Cluster = {
   setBroker() {},
   channel: () => noChannel,
   restore() {},
-  state: () => undefined,
-  moved() {},
   locateSession: (_request, then) => then({ epoch: 0 }),
   sessionBegan() {},
   sessionEnded() {},

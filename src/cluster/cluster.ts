@@ -15,9 +15,10 @@ import type { OpenChannel } from '../services/channel.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'
+import type { Durability, RecoveredSession } from '../store/port.ts'
 import { Channels } from './channels.ts'
 import { Drain, type DrainProgress } from './drain.ts'
+import { convertClusterState } from './format-4.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
@@ -28,14 +29,13 @@ import { SessionClaims } from './handover/claims.ts'
 import { Epochs } from './handover/epochs.ts'
 import { Handover } from './handover/handover.ts'
 import { MissedMoves } from './handover/missed-moves.ts'
-import { selfName } from './internal-names.ts'
-import { InternalSession } from './internal-sessions.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
 import { Readiness } from './readiness.ts'
 import { RetainedReplication } from './retained/replication.ts'
 import { type NodeStatus, statusOf } from './status.ts'
+import { type ClusterTables, clusterTables } from './tables.ts'
 import { NodeRequests } from './requests.ts'
 import { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
@@ -47,16 +47,6 @@ export type { NodeStatus } from './status.ts'
 const tickMs = 100
 /** Longest time that the other nodes have to confirm our table for a new session, and at the end of a drain. */
 const confirmMs = 5000
-
-/** The record of this node in its store. Its epoch is the incarnation. */
-class NodeSession extends InternalSession {
-  override epoch: number
-
-  constructor(number: number, incarnation: number) {
-    super(number, selfName)
-    this.epoch = incarnation
-  }
-}
 
 /**
  * One node of a cluster: creates the modules, and connects them with the broker.
@@ -89,7 +79,7 @@ export class ClusterNode implements Cluster {
   readonly #settings: ClusterSettings
   /** Filled by `setBroker`. */
   readonly #modules: ClusterModule[] = []
-  readonly #self: NodeSession
+  readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
   readonly #missedMoves: MissedMoves
   readonly #readiness: Readiness
@@ -102,14 +92,16 @@ export class ClusterNode implements Cluster {
     this.#options = options
     this.#settings = settings
     this.node = node
-    const stored = recovered.sessions.find(({ clientId }) => clientId === selfName)
-    this.incarnation = Math.max(Math.floor(host.clock.wall()), (stored?.epoch ?? 0) + 1)
+    const tables = (this.#storedTables = clusterTables(store))
+    convertClusterState(store, tables, recovered.sessions)
+    this.incarnation = Math.max(Math.floor(host.clock.wall()), (tables.node.get('incarnation') ?? 0) + 1)
+    tables.node.set('incarnation', this.incarnation)
     this.links = this.#createLinks()
     this.membership = this.#createMembership()
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
-    this.persistedTables = new PersistedTables(store, this.forwarding.internalSessions)
+    this.persistedTables = new PersistedTables(tables, store.hasDisk)
     store.onCommit(() => this.persistedTables.storeVersions((other) => this.gossip.replica(other)))
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
     this.#missedMoves = new MissedMoves({
@@ -121,9 +113,6 @@ export class ClusterNode implements Cluster {
     this.handover = this.#createHandover()
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
-    this.#self = new NodeSession(stored?.number ?? store.newSessionNumber(), this.incarnation)
-    this.forwarding.internalSessions.add(this.#self)
-    if (this.#self.number !== 0) store.session(this.#self)
     const { links, membership, nodes, persistedTables } = this
     const { clock, log } = host
     const joins = options.join.length > 0
@@ -249,17 +238,9 @@ export class ClusterNode implements Cluster {
   restore(sessions: readonly RecoveredSession[]): void {
     this.forwarding.restore(sessions)
     this.handover.restore(sessions)
-    this.persistedTables.restore(sessions, (node, key, value) => this.#subscriptionChanged(node, key, value))
+    this.persistedTables.restore((node, key, value) => this.#subscriptionChanged(node, key, value))
     for (const node of this.persistedTables.nodes())
       this.gossip.requireVersion(node, this.persistedTables.versionOf(node))
-  }
-
-  state(number: number): SessionState | undefined {
-    return this.forwarding.internalSessions.get(number)
-  }
-
-  moved(number: number, seq: number, lsn: Lsn): void {
-    this.forwarding.internalSessions.get(number)?.moved(seq, lsn)
   }
 
   subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void {
@@ -376,6 +357,7 @@ export class ClusterNode implements Cluster {
       peers: links,
       clock: host.clock,
       store,
+      storedTables: this.#storedTables,
       incarnation,
       settings: this.#settings,
       topics,
@@ -395,7 +377,7 @@ export class ClusterNode implements Cluster {
       log: host.log,
       store,
       topics,
-      internalSessions: forwarding.internalSessions,
+      storedTables: this.#storedTables,
       epochs: new Epochs(node, host.random, () => nodes.all()),
       claims: new SessionClaims(gossip.own, clusterId),
       absentOwner: this.#settings.absentOwner,
@@ -496,7 +478,7 @@ export class ClusterNode implements Cluster {
   /** The other nodes forget this one when it leaves, so nothing that has ended here may come back after a crash. */
   #whenAllDurable(then: () => void): void {
     const { store } = this.#options
-    const commit = (next: () => void) => store.whenDurable(store.session(this.#self), next)
+    const commit = (next: () => void) => store.whenDurable(store.sync(), next)
     // The end of a session is written with the next commit or with the one after it.
     commit(() => commit(then))
   }

@@ -2,13 +2,14 @@ import type { Message } from '../mqtt/message.ts'
 import type { Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
 import type { OpenChannel } from './channel.ts'
+import type { StoredSessions } from './stored/stored-sessions.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
-import type { Durability, Lsn, RecoveredSession, SessionState } from '../store/port.ts'
+import type { Durability, Lsn, RecoveredSession } from '../store/port.ts'
 
 export interface RemoteAckListener {
   /** All nodes have confirmed. */
@@ -56,14 +57,12 @@ export interface ForwardedMessage {
   readonly plain: boolean
   /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node. */
   readonly groups: readonly string[]
-  /** Number of the stored session that remembers `packetId`, to detect duplicates; 0: not needed. */
-  readonly sender: number
-  readonly packetId: number
 }
 
 /** What the cluster needs from the broker. */
 export interface BrokerSide {
   readonly sessions: Sessions
+  readonly stored: StoredSessions
   readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   /** Users are verified, so a session belongs to its user. */
@@ -104,11 +103,8 @@ export interface Cluster {
   setBroker(broker: BrokerSide): void
   /** Call it before `restore`. */
   readonly channel: OpenChannel
-  /** Restores the cluster's internal sessions, whose client ids no client can have. */
+  /** Restores the cluster's state. @param sessions all internal sessions, of which it takes its own queues */
   restore(sessions: readonly RecoveredSession[]): void
-  /** For the store: an internal session of the cluster. */
-  state(number: number): SessionState | undefined
-  moved(number: number, seq: number, lsn: Lsn): void
 
   /** A subscription was added or removed. */
   subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void

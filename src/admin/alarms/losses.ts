@@ -1,5 +1,5 @@
 import type { AlarmNames } from '../../api/status.ts'
-import { internalSessionText, outPrefix } from '../../cluster/internal-names.ts'
+import { internalQueues, internalSessionText } from '../../services/stored/stored-sessions.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { isSourceKey } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
@@ -90,7 +90,8 @@ export class LossAlarms {
   /** @param key the name of a node, or the internal session of its queue */
   #notForwarded(loss: Loss, key: string): void {
     if (loss === 'expired') return
-    const node = key.startsWith(outPrefix) ? key.slice(outPrefix.length, key.lastIndexOf('/')) : key
+    const { prefix } = internalQueues.toNode
+    const node = key.startsWith(prefix) ? key.slice(prefix.length, key.lastIndexOf('/')) : key
     const remedy =
       loss === 'offline'
         ? 'start the node or repair its link; only messages for persistent sessions wait for it'

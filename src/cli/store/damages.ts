@@ -1,4 +1,4 @@
-import { internalSessionText } from '../../cluster/internal-names.ts'
+import { internalSessionText } from '../../services/stored/stored-sessions.ts'
 import type { Damage } from '../../store/inspect/offline.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural, sum } from '../text.ts'

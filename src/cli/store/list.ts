@@ -1,4 +1,4 @@
-import { internalSessionText } from '../../cluster/internal-names.ts'
+import { internalSessionText } from '../../services/stored/stored-sessions.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { OfflineQueue, OfflineStore } from '../../store/inspect/offline.ts'

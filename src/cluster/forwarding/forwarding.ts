@@ -10,13 +10,12 @@ import type { Session } from '../../sessions/session.ts'
 import { QueueEntryPages } from '../../store/queue-entry-pages.ts'
 import { type Durability, type Lsn, type RecoveredSession, type Store, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
-import { InternalSessions } from '../internal-sessions.ts'
+import { type ClusterTables, parseRowKey } from '../tables.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
 import { decodeDurability, DurabilityCode, encodeDurability } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type RemoteGroup, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
-import { inPrefix, serialPrefix } from '../internal-names.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { StreamDeliveryOptions } from './stream.ts'
 import { type Unserved, UnservedMessages } from './unserved.ts'
@@ -27,6 +26,7 @@ export interface ForwardingParts {
   readonly peers: Peers
   readonly clock: Clock
   readonly store: Store
+  readonly storedTables: ClusterTables
   readonly topics: TopicTable
   readonly subscriptions: RemoteSubscriptions<NodeQueue>
   /** Is there a link to each live node? */
@@ -52,10 +52,10 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly family = 0x30
   readonly peers: Peers
   readonly store: Store
+  readonly storedTables: ClusterTables
   readonly topics: TopicTable
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
-  readonly internalSessions = new InternalSessions()
   readonly ledger = new Ledger()
   readonly slab = new Slab()
   readonly entryPages = new QueueEntryPages()
@@ -97,6 +97,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const { clock, incarnation } = parts
     this.peers = parts.peers
     this.store = parts.store
+    this.storedTables = parts.storedTables
     this.topics = parts.topics
     this.incarnation = incarnation
     this.settings = parts.settings
@@ -139,12 +140,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** Restores the queues to other nodes, and what was received from them. */
   restore(sessions: readonly RecoveredSession[]): void {
+    for (const node of this.storedTables.serials.keys()) this.#receiverOf(node)
+    for (const [node, id] of Array.from(this.storedTables.incomingStreams.keys(), parseRowKey))
+      this.#receiverOf(node).stream(Number(id))
     const streams = new Map<NodeId, RecoveredSession[]>()
     for (const session of sessions) {
-      const incoming = parseStreamName(session.clientId, inPrefix)
-      if (incoming) this.#receiverOf(incoming.node).restore(incoming.id, session)
-      const serial = parseStreamName(session.clientId, serialPrefix)
-      if (serial) this.#receiverOf(serial.node).restoreSerial(session)
       const outgoing = parseStreamName(session.clientId)
       if (outgoing) streams.set(outgoing.node, [...(streams.get(outgoing.node) ?? []), session])
     }

@@ -5,8 +5,7 @@ import type { QoS } from '../../mqtt/topic.ts'
 import type { OutboxContext } from '../../sessions/outbox-context.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
-import type { InternalSessions } from '../internal-sessions.ts'
-import { outPrefix } from '../internal-names.ts'
+import { internalQueues, type StoredSessions } from '../../services/stored/stored-sessions.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
 import { OutgoingStream, type StreamLink, type StreamDeliveryOptions } from './stream.ts'
@@ -15,7 +14,7 @@ import { FrameType } from '../transport/wire.ts'
 /** Shared by the queues to all nodes. */
 export interface NodeQueueContext extends OutboxContext {
   readonly peers: Peers
-  readonly internalSessions: InternalSessions
+  readonly broker: { readonly stored: StoredSessions }
   readonly incarnation: number
   /** The serial of the last message that was published here. */
   readonly serial: number
@@ -40,6 +39,7 @@ interface PendingFence {
   readonly ends: readonly (readonly [stream: OutgoingStream, next: number])[]
 }
 
+const { prefix } = internalQueues.toNode
 /** Publishers are slowed down while more than this waits in memory for the node. */
 const slowBytes = 4 * 1024 * 1024
 
@@ -94,9 +94,9 @@ export class NodeQueue implements StreamLink {
   }
 
   #add(id: number, number: number): OutgoingStream {
-    const stream = new OutgoingStream({ id, number, clientId: `${outPrefix}${this.node}/${id}` }, this, this.#context)
+    const stream = new OutgoingStream({ id, number, clientId: `${prefix}${this.node}/${id}` }, this, this.#context)
     this.streams.push(stream)
-    this.#context.internalSessions.add(stream)
+    this.#context.broker.stored.add(stream)
     return stream
   }
 
@@ -295,10 +295,10 @@ export class NodeQueue implements StreamLink {
 
   /** After a change of the queue: ends empty streams, answers fences, and reads from publishers again. */
   #update(): void {
-    const { store, internalSessions } = this.#context
+    const { store, broker } = this.#context
     while (this.streams.length > 1 && this.streams[0]!.empty) {
       const ended = this.streams.shift()!
-      internalSessions.remove(ended)
+      broker.stored.remove(ended)
       this.#ending.add(ended)
       store.whenDurable(store.ended(ended.number), () => this.#ending.delete(ended))
     }
@@ -337,7 +337,7 @@ export class NodeQueue implements StreamLink {
 }
 
 /** The node and the stream of an internal session; undefined if the client id has another prefix. */
-export function parseStreamName(clientId: string, prefix = outPrefix): { node: NodeId; id: number } | undefined {
+export function parseStreamName(clientId: string): { node: NodeId; id: number } | undefined {
   const slash = clientId.lastIndexOf('/')
   if (!clientId.startsWith(prefix) || slash < prefix.length) return undefined
   return { node: clientId.slice(prefix.length, slash), id: Number(clientId.slice(slash + 1)) }

@@ -4,7 +4,7 @@ import type { QoS } from '../../mqtt/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'
 import type { OutboxSender, OutboxContext, DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession } from '../../store/port.ts'
-import { InternalSession } from '../internal-sessions.ts'
+import { InternalSession } from '../../services/stored/stored-sessions.ts'
 import { InFlightBytes } from './in-flight-bytes.ts'
 import {
   decodeDurability,
@@ -16,13 +16,13 @@ import {
 
 export const packetIds = 65_535
 /**
- * Messages that may be sent after `resendFrom`. Plus `epochMessages` this is less than there are packet ids, so in the receiver's
- * store each id stands for one message.
+ * Messages that may be sent after `resendFrom`. Plus `epochMessages` this is less than there are packet ids, which receivers with
+ * store format 4 rely on: they store the packet ids of the messages that they have received.
  */
 const maxAhead = 32_768
 export const epochMessages = 16_384
 
-/** The packet id under which the receiver stores that it has message `seq` of a stream. */
+/** The packet id of message `seq` of a stream. */
 export function packetIdOf(seq: number): number {
   return 1 + (seq % packetIds)
 }
@@ -139,11 +139,11 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     this.outbox = new Outbox(this, context)
   }
 
-  override get queue(): QueueView {
+  get queue(): QueueView {
     return this.outbox
   }
 
-  override moved(seq: number, lsn: Lsn): void {
+  moved(seq: number, lsn: Lsn): void {
     this.outbox.moved(seq, lsn)
   }
 

@@ -8,12 +8,12 @@ import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { Store } from '../../store/port.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
-import type { InternalSessions } from '../internal-sessions.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
 import { type Epochs, isLater } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
-import { SessionNoteWriter } from './session-notes.ts'
+import { NoteTable } from './session-notes.ts'
+import type { ClusterTables, ReceivedNote } from '../tables.ts'
 import type { FenceExtent, FenceListener, LastReceived } from './snapshot-frame.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -26,7 +26,7 @@ export interface HandoverParts {
   readonly log: Log
   readonly store: Store
   readonly topics: TopicTable
-  readonly internalSessions: InternalSessions
+  readonly storedTables: ClusterTables
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
   readonly missedMoves: MissedMoves
@@ -91,7 +91,7 @@ export const refusedUnknownOwner: SessionDecision = {
 export class HandoverContext {
   /** Sessions that were imported, exported, and merged into newer ones here. */
   readonly counts = { arrived: 0, left: 0, merged: 0, mergedMessages: 0 }
-  readonly notes: SessionNoteWriter
+  readonly notes: NoteTable<ReceivedNote>
   readonly duplicates: DuplicateFilter
   /** For imported sessions: the serial of each node after which all its messages come directly to this node. */
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
@@ -103,7 +103,7 @@ export class HandoverContext {
   constructor(readonly parts: HandoverParts) {
     const { store, members } = parts
     this.#startedMs = this.now
-    this.notes = new SessionNoteWriter(store, parts.internalSessions)
+    this.notes = new NoteTable(parts.storedTables.received)
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
       store,

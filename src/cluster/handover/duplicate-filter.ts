@@ -2,9 +2,9 @@ import type { Message } from '../../mqtt/message.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
 import { groupOf } from './entry-frame.ts'
-import type { SessionNoteWriter } from './session-notes.ts'
+import { type NoteTable, SessionNotes } from './session-notes.ts'
 import type { ReceivedSummary, LastReceived } from './snapshot-frame.ts'
-import { seenPrefix } from '../internal-names.ts'
+import type { ReceivedNote } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { nothingReceived, ReceivedMessages } from './received-messages.ts'
 
@@ -17,7 +17,7 @@ interface FilteredSession {
 export interface DuplicateFilterParts {
   readonly self: NodeId
   readonly store: Store
-  readonly notes: SessionNoteWriter
+  readonly notes: NoteTable<ReceivedNote>
   /** All other nodes of the cluster, reachable or not. */
   readonly members: () => Iterable<NodeId>
   /** See `HandoverContext.directSince`. */
@@ -39,7 +39,7 @@ export class DuplicateFilter {
   }
 
   sessionRestored(session: Session): void {
-    const notes = this.#parts.notes.takeRecovered(seenPrefix + session.clientId)
+    const notes = this.#parts.notes.takeRecovered(session.number)
     if (notes === undefined) return
     const { received, directSince } = ReceivedMessages.recover(notes)
     if (directSince.size > 0) this.#parts.directSince.set(session, directSince)
@@ -63,7 +63,7 @@ export class DuplicateFilter {
     if (this.#sessions.has(session)) return
     const { notes, directSince } = this.#parts
     const received = new ReceivedMessages(floors, before)
-    if (session.persistent) received.keep(notes.begin(seenPrefix + session.clientId))
+    if (session.persistent && session.number !== 0) received.keep(new SessionNotes(notes, session.number))
     for (const [node, serial] of directSince.get(session) ?? []) received.noteDirectSince(node, serial)
     this.#add(session, received)
   }

@@ -2,13 +2,13 @@ import { assert } from '../../mqtt/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting } from '../../store/port.ts'
 import { resumedEpoch } from './epochs.ts'
-import type { SessionNotes } from './session-notes.ts'
-import { type FenceExtent, type LastReceived, writeSessionSnapshot } from './snapshot-frame.ts'
+import { NoteTable, SessionNotes } from './session-notes.ts'
+import { type FenceExtent, writeSessionSnapshot } from './snapshot-frame.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { ExportWindow } from './export-window.ts'
 import { ExportedSession, type ExportedSessionContext, type ExportProgress } from './exported-session.ts'
 import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
-import { givenPrefix } from '../internal-names.ts'
+import type { ExportNote } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -41,14 +41,6 @@ export interface ExportResult {
   readonly missingNodes: readonly NodeId[]
 }
 
-/** The JSON of an export in the store: `completedTo`, `missingNodes` and `receivedUpTo`, under names that must not change. */
-interface StoredExport {
-  readonly to: NodeId
-  readonly at: number
-  readonly missed: readonly NodeId[]
-  readonly heard: readonly LastReceived[]
-}
-
 /** Two nodes can import at their full rate. `ExportWindow` limits the memory. */
 const maxExports = 1024
 const invitationMs = 2000
@@ -71,22 +63,23 @@ export class SessionExporter {
   /** Sessions of which another node may have a later version, with `ExportedSession.receivedUpTo`. See `resume`. */
   readonly #mayHaveMoved = new Map<Session, ReadonlyMap<NodeId, number>>()
   /** `#results` and `#mayHaveMoved` in the store. */
-  readonly #notes = new Map<Session, SessionNotes>()
+  readonly #notes = new Map<Session, SessionNotes<ExportNote>>()
+  readonly #noteTable: NoteTable<ExportNote>
   readonly #heldClaims = new Map<string, HeldClaim>()
 
   constructor(context: HandoverContext, effects: ExporterEffects) {
     this.#context = context
     this.#effects = effects
+    this.#noteTable = new NoteTable(context.parts.storedTables.exports)
   }
 
   sessionRestored(session: Session): void {
-    const notes = this.#context.notes.takeRecovered(givenPrefix + session.clientId)
+    const notes = this.#noteTable.takeRecovered(session.number)
     if (notes === undefined) return
     this.#notes.set(session, notes)
-    for (const note of notes) {
-      const { to, at, missed, heard } = JSON.parse(note) as StoredExport
-      this.#setResult(session, to, { completedTo: at, missingNodes: missed })
-      this.#mayHaveMoved.set(session, new Map(heard))
+    for (const [, note] of notes) {
+      this.#setResult(session, note.to, note)
+      this.#mayHaveMoved.set(session, new Map(note.receivedUpTo))
     }
   }
 
@@ -98,16 +91,11 @@ export class SessionExporter {
   /** `complete` was sent: stores that the receiver may own the session from now on. */
   #storeResult(exported: ExportedSession): void {
     const { session, to, isOffer, receivedUpTo } = exported
-    if (isOffer || !session.persistent) return
-    let notes = this.#notes.get(session)
-    if (notes === undefined)
-      this.#notes.set(session, (notes = this.#context.notes.begin(givenPrefix + session.clientId)))
-    const { completedTo: at, missingNodes: missed } = resultOf(exported)
-    const stored: StoredExport = { to, at, missed, heard: [...receivedUpTo] }
-    notes.add(JSON.stringify(stored))
-    // It must be stored before later messages, which the receiver does not have.
-    this.#context.notes.flush()
-    if (notes.number !== 0) this.exportedAt = this.#context.parts.store.session(notes)
+    if (isOffer || !session.persistent || session.number === 0) return
+    const notes = this.#notes.get(session) ?? new SessionNotes(this.#noteTable, session.number)
+    this.#notes.set(session, notes)
+    notes.add({ to, ...resultOf(exported), receivedUpTo: [...receivedUpTo] })
+    this.exportedAt = notes.lsn
   }
 
   /**
@@ -386,6 +374,7 @@ export class SessionExporter {
       if (exported.progressMs < now - progressTimeoutMs) this.cancel(exported)
     for (const [session, { deadlineMs }] of this.#invitations) if (deadlineMs < now) this.#invitations.delete(session)
     for (const [key, { deadlineMs }] of this.#heldClaims) if (deadlineMs < now) this.#releaseClaim(key)
+    this.#noteTable.deleteUnused()
     this.#window.resume()
   }
 

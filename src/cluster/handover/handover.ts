@@ -137,7 +137,6 @@ export class Handover implements ClusterModule {
 
   restore(sessions: readonly RecoveredSession[]): void {
     this.#importer.restore(sessions)
-    this.#context.notes.restore(sessions)
     this.#relay.restore(sessions)
   }
 
@@ -159,7 +158,11 @@ export class Handover implements ClusterModule {
   began(session: Session): void {
     this.#exporter.sessionRestored(session)
     this.#context.duplicates.sessionRestored(session)
-    if (this.#replacing.delete(session.clientId)) this.#context.duplicates.beginForMerge(session)
+    if (this.#replacing.delete(session.clientId)) {
+      // The notes of the filter need the number of the session.
+      this.#context.sessions.record(session)
+      this.#context.duplicates.beginForMerge(session)
+    }
     if (!this.#importer.isUndurable(session)) this.#parts.claims.claim(session)
   }
 

@@ -6,12 +6,11 @@ import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-s
 import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type Lsn, type QueueView } from '../../store/port.ts'
-import { InternalSession } from '../internal-sessions.ts'
+import { internalQueues, InternalSession } from '../../services/stored/stored-sessions.ts'
 import type { HandoverParts } from './context.ts'
 import type { TransferredEntry } from './entry-frame.ts'
 import { movedEpoch } from './epochs.ts'
 import type { SessionSnapshot, ReceivedSummary, LastReceived } from './snapshot-frame.ts'
-import { arrivingPrefix } from '../internal-names.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { ReceivedMessages } from './received-messages.ts'
 
@@ -64,7 +63,7 @@ class PartialSession extends InternalSession {
     readonly session: Session,
     snapshot: SessionSnapshot,
   ) {
-    super(session.number, arrivingPrefix + session.clientId)
+    super(session.number, internalQueues.arriving.prefix + session.clientId)
     this.subscriptions = new Map(snapshot.subscriptions)
     this.#snapshot = snapshot
   }
@@ -73,11 +72,11 @@ class PartialSession extends InternalSession {
     return this.#snapshot.incoming
   }
 
-  override get queue(): QueueView | undefined {
+  get queue(): QueueView | undefined {
     return this.session.queue
   }
 
-  override moved(seq: number, lsn: Lsn): void {
+  moved(seq: number, lsn: Lsn): void {
     this.session.moved(seq, lsn)
   }
 }

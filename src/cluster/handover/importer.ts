@@ -20,7 +20,7 @@ import {
 import { writeOwner } from './owner-field.ts'
 import { ImportStatus } from './states.ts'
 import { TransferProgress } from './transfer-progress.ts'
-import { arrivingPrefix } from '../internal-names.ts'
+import { internalQueues } from '../../services/stored/stored-sessions.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -83,7 +83,7 @@ export class SessionImporter {
   restore(sessions: readonly RecoveredSession[]): void {
     const { store } = this.#context.parts
     for (const { clientId, number, queue } of sessions) {
-      if (!clientId.startsWith(arrivingPrefix)) continue
+      if (!clientId.startsWith(internalQueues.arriving.prefix)) continue
       for (let seq = queue.head; seq < queue.next; seq++)
         if ((queue.entryOf(seq) & Entry.stateBits) !== Entry.gone)
           store.settled(number, queue.head, seq, queue.lsnOf(seq))
@@ -158,12 +158,12 @@ export class SessionImporter {
 
   onSnapshot(pending: PendingImport, snapshot: SessionSnapshot): void {
     pending.state.receive('snapshot')
-    const { store, internalSessions, topics } = this.#context.parts
+    const { store, broker, topics } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
     const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
     pending.imported = imported
     if (number !== 0) {
-      internalSessions.add(imported.partial)
+      broker().stored.add(imported.partial)
       store.session(imported.partial)
       for (const [filter, grant] of snapshot.subscriptions) store.subscribed(number, filter, grant)
       for (const id of snapshot.incoming) store.message(emptyMessage(topics), false, number, id)
@@ -226,7 +226,7 @@ export class SessionImporter {
     pending.state.advance('fenced')
     const session = (pending.session = imported.merge())
     pending.progress.changedMs = this.#context.now
-    this.#context.parts.internalSessions.remove(imported.partial)
+    this.#context.parts.broker().stored.remove(imported.partial)
     this.#undurable.add(session)
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
@@ -321,13 +321,13 @@ export class SessionImporter {
   }
 
   #abandon(pending: PendingImport): void {
-    const { internalSessions, store } = this.#context.parts
+    const { broker, store } = this.#context.parts
     const { imported } = pending
     pending.state.advance('abandon')
     this.#remove(pending)
     if (imported === undefined) return
     imported.abandon()
-    internalSessions.remove(imported.partial)
+    broker().stored.remove(imported.partial)
     store.ended(imported.partial.number)
   }
 

@@ -3,6 +3,7 @@ import type { Message } from '../../mqtt/message.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { convertPropertyEntry } from '../../sessions/format-4.ts'
+import { internalQueues } from '../../services/stored/stored-sessions.ts'
 import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type RecoveredSession } from '../../store/port.ts'
@@ -15,7 +16,7 @@ import type { ReceivedSummary } from './snapshot-frame.ts'
 /** Copies entry `seq` of the queue of `from` to `session`, if `isFor` accepts the message. */
 type CopyEntry = (session: Session, from: Session, seq: number, isFor?: (message: Message) => boolean) => void
 
-const prefix = '\0moved/'
+const { prefix } = internalQueues.moved
 
 interface RelayState {
   readonly pendingNodes: readonly NodeId[]
@@ -143,10 +144,10 @@ export class LateMessageRelay {
   }
 
   #add(relayed: RelayedSession): void {
-    const { internalSessions, broker, claims } = this.#context.parts
+    const { broker, claims } = this.#context.parts
     const clientId = relayed.relayedClientId
     this.#sessions.set(clientId, relayed)
-    internalSessions.add(relayed)
+    broker().stored.add(relayed)
     claims.announceRelay(clientId, relayed.epoch)
     this.#context.keepHidden(relayed)
     const { tree } = broker()
@@ -258,7 +259,7 @@ export class LateMessageRelay {
   }
 
   #end(relayed: RelayedSession): void {
-    const { internalSessions, claims, store } = this.#context.parts
+    const { broker, claims, store } = this.#context.parts
     this.#sessions.delete(relayed.relayedClientId)
     const exported = this.#exporter.bySession(relayed)
     if (exported) this.#exporter.remove(exported)
@@ -266,7 +267,7 @@ export class LateMessageRelay {
     this.#context.ended(relayed)
     relayed.end(() => false)
     this.#context.sessions.conditions.deleteAll(relayed)
-    internalSessions.remove(relayed)
+    broker().stored.remove(relayed)
     if (relayed.number !== 0) store.ended(relayed.number)
     claims.withdrawRelay(relayed.relayedClientId)
   }

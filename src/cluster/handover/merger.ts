@@ -161,7 +161,12 @@ export class SessionMerger {
     this.#append(session, { entry, message: message.keep(this.#context.sessions.slab), options: noOptions })
   }
 
-  #append(
+  /** If a crash left the note of the duplicate filter without the message, the repeated message would be dropped. */
+  #append(session: Session, entry: Pick<TransferredEntry, 'message' | 'entry' | 'options'>): void {
+    this.#context.parts.store.atomically(() => this.#appendIfNew(session, entry))
+  }
+
+  #appendIfNew(
     session: Session,
     { message, entry, options }: Pick<TransferredEntry, 'message' | 'entry' | 'options'>,
   ): void {

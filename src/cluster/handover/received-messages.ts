@@ -1,3 +1,4 @@
+import type { ReceivedNote } from '../tables.ts'
 import type { SessionNotes } from './session-notes.ts'
 import type { ReceivedSummary, LastReceived, ReceivedSerials, SerialRange } from './snapshot-frame.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -6,18 +7,10 @@ export const nothingReceived: ReceivedSummary = { ranges: [], singles: [] }
 
 /** Serials that are remembered for one session at most; then the oldest are forgotten. */
 const maxSerials = 65_536
-/** Serials of one node in one note. Every checkpoint after a change contains all notes, so few long ones are cheaper. */
+/** Serials of one node in one note. Few long notes need less memory than many short ones. */
 const serialsPerNote = 128
 
-/**
- * The messages that one session has received, by node and serial. Also stored as notes, which survive a crash:
- *
- *   floor 17 b         all messages of node b up to 17
- *   span 3 17 b        all messages of b after 3 and up to 17
- *   since 17 b         after 17, all messages of b come directly to this node
- *   seen 20,2,5 b      messages 20, 22 and 27 of b
- *   exact              messages that come directly are remembered as well
- */
+/** The messages that one session has received, by node and serial. Also stored as notes, which survive a crash. */
 export class ReceivedMessages {
   /** For nodes that could not be reached when the session was imported: everything up to these serials was received before. */
   readonly floors: Map<NodeId, number>
@@ -26,11 +19,11 @@ export class ReceivedMessages {
   readonly #ranges: SerialRange[]
   readonly #singles = new Map<NodeId, Set<number>>()
   #size = 0
-  #notes: SessionNotes | undefined = undefined
-  /** Serials that have a note of their own. */
-  readonly #unpacked = new Map<NodeId, number[]>()
-  /** Notes with several serials, the oldest first. */
-  readonly #packs: string[] = []
+  #notes: SessionNotes<ReceivedNote> | undefined = undefined
+  /** Serials that have a note of their own, by its index. */
+  readonly #unpacked = new Map<NodeId, Map<number, number>>()
+  /** The indexes of the notes with several serials, the oldest first. */
+  readonly #packs: number[] = []
 
   constructor(floors: Iterable<LastReceived>, { ranges, singles }: ReceivedSummary = nothingReceived) {
     this.floors = new Map(floors)
@@ -39,31 +32,33 @@ export class ReceivedMessages {
   }
 
   /** Restores what `keep` has stored, and the serials after which messages come directly. */
-  static recover(notes: SessionNotes): { received: ReceivedMessages; directSince: ReadonlyMap<NodeId, number> } {
+  static recover(notes: SessionNotes<ReceivedNote>): {
+    received: ReceivedMessages
+    directSince: ReadonlyMap<NodeId, number>
+  } {
     const received = new ReceivedMessages([])
     const directSince = new Map<NodeId, number>()
-    for (const note of notes) {
-      const [kind, numbers = '', ...rest] = note.split(' ')
-      const node = rest.join(' ')
-      if (kind === 'exact') received.recordsDirect = true
-      if (kind === 'since') directSince.set(node, Number(numbers))
-      if (kind === 'floor') received.floors.set(node, Number(numbers))
-      if (kind === 'span') received.#ranges.push([rest.slice(1).join(' '), Number(numbers), Number(rest[0])])
-      if (kind === 'seen') received.#unpack(note, numbers, node)
+    for (const [index, note] of notes) {
+      if (note.kind === 'records-direct') received.recordsDirect = true
+      else if (note.kind === 'direct-since') directSince.set(note.node, note.serial)
+      else if (note.kind === 'serials') received.#restoreSerials(index, note.node, note.serials)
+      else {
+        for (const [node, serial] of note.floors) received.floors.set(node, serial)
+        received.#ranges.push(...note.ranges)
+      }
     }
     received.#notes = notes
     return { received, directSince }
   }
 
   /** Stores everything as notes from now on. */
-  keep(notes: SessionNotes): void {
+  keep(notes: SessionNotes<ReceivedNote>): void {
     this.#notes = notes
-    for (const [node, serial] of this.floors) notes.add(`floor ${serial} ${node}`)
-    for (const [node, after, upTo] of this.#ranges) notes.add(`span ${after} ${upTo} ${node}`)
+    notes.add({ kind: 'ranges', floors: [...this.floors], ranges: [...this.#ranges] })
     for (const [node, all] of this.#singles) {
       const serials = [...all]
       for (let at = 0; at < serials.length; at += serialsPerNote)
-        this.#pack(node, serials.slice(at, at + serialsPerNote))
+        this.#pack(notes, node, serials.slice(at, at + serialsPerNote))
     }
   }
 
@@ -100,12 +95,12 @@ export class ReceivedMessages {
 
   recordDirect(): void {
     this.recordsDirect = true
-    this.#notes?.add('exact')
+    this.#notes?.add({ kind: 'records-direct' })
   }
 
   /** After this message, everything of the node comes directly. */
   noteDirectSince(node: NodeId, serial: number): void {
-    this.#notes?.add(`since ${serial} ${node}`)
+    this.#notes?.add({ kind: 'direct-since', node, serial })
   }
 
   /** Forgets the oldest serial of the node with the most serials. */
@@ -116,30 +111,30 @@ export class ReceivedMessages {
     this.#size--
   }
 
-  #write(notes: SessionNotes, node: NodeId, serial: number): void {
-    const unpacked = this.#unpacked.get(node) ?? []
-    this.#unpacked.set(node, unpacked)
-    unpacked.push(serial)
-    notes.add(serialsNote(node, [serial]))
-    if (unpacked.length < serialsPerNote) return
-    const full = unpacked.splice(0, serialsPerNote)
-    this.#pack(node, full)
-    for (const one of full) notes.delete(serialsNote(node, [one]))
+  #write(notes: SessionNotes<ReceivedNote>, node: NodeId, serial: number): void {
+    const unpacked = this.#unpackedOf(node)
+    unpacked.set(notes.add({ kind: 'serials', node, serials: [serial] }), serial)
+    if (unpacked.size < serialsPerNote) return
+    this.#pack(notes, node, [...unpacked.values()])
+    for (const index of unpacked.keys()) notes.delete(index)
+    unpacked.clear()
   }
 
-  #pack(node: NodeId, serials: readonly number[]): void {
-    const pack = serialsNote(node, serials)
-    this.#notes?.add(pack)
-    this.#packs.push(pack)
-    if (this.#packs.length * serialsPerNote > maxSerials) this.#notes?.delete(this.#packs.shift()!)
+  #pack(notes: SessionNotes<ReceivedNote>, node: NodeId, serials: readonly number[]): void {
+    this.#packs.push(notes.add({ kind: 'serials', node, serials }))
+    if (this.#packs.length * serialsPerNote > maxSerials) notes.delete(this.#packs.shift()!)
   }
 
-  #unpack(note: string, numbers: string, node: NodeId): void {
-    const serials: number[] = []
-    for (const step of numbers.split(',')) serials.push((serials.at(-1) ?? 0) + Number(step))
+  #restoreSerials(index: number, node: NodeId, serials: readonly number[]): void {
     for (const serial of serials) this.add(node, serial, false)
-    if (serials.length > 1) this.#packs.push(note)
-    else this.#unpacked.set(node, [...(this.#unpacked.get(node) ?? []), ...serials])
+    if (serials.length > 1) this.#packs.push(index)
+    else for (const serial of serials) this.#unpackedOf(node).set(index, serial)
+  }
+
+  #unpackedOf(node: NodeId): Map<number, number> {
+    let unpacked = this.#unpacked.get(node)
+    if (unpacked === undefined) this.#unpacked.set(node, (unpacked = new Map()))
+    return unpacked
   }
 }
 
@@ -152,9 +147,4 @@ function joinRanges(ranges: readonly SerialRange[]): SerialRange[] {
     else all[at] = [node, all[at]![1], Math.max(all[at]![2], upTo)]
   }
   return all
-}
-
-/** Each serial after the first is written as the difference to the one before. */
-function serialsNote(node: NodeId, serials: readonly number[]): string {
-  return `seen ${serials.map((serial, at) => serial - (serials[at - 1] ?? 0)).join()} ${node}`
 }

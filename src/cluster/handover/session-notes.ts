@@ -1,99 +1,72 @@
-import type { RecoveredSession, Store } from '../../store/port.ts'
-import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
-import { givenPrefix, seenPrefix } from '../internal-names.ts'
-import { type InternalSessions, InternalSession } from '../internal-sessions.ts'
+import type { Lsn } from '../../store/port.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { parseRowKey, rowKey } from '../tables.ts'
 
-/**
- * Short texts about a client's session that must survive a crash. They are stored as the subscriptions of an internal session, so
- * adding or removing one costs one small record.
- */
-export class SessionNotes extends InternalSession implements Iterable<string> {
-  override readonly subscriptions: PackedSubscriptions
-  readonly #writer: SessionNoteWriter
+/** Facts about one session that must survive a crash. Each is a row, so adding or removing one costs one small record. */
+export class SessionNotes<T> {
+  /** Of the last note that was added. */
+  lsn: Lsn = 0
+  /** The oldest first. */
+  readonly #indexes: Set<number>
+  readonly #session: number
+  readonly #table: NoteTable<T>
 
-  constructor(number: number, clientId: string, writer: SessionNoteWriter, subscriptions = new PackedSubscriptions()) {
-    super(number, clientId)
-    this.subscriptions = subscriptions
-    this.#writer = writer
+  constructor(table: NoteTable<T>, session: number, indexes: readonly number[] = []) {
+    this.#table = table
+    this.#session = session
+    this.#indexes = new Set(indexes)
   }
 
-  [Symbol.iterator](): Iterator<string> {
-    return this.subscriptions.keys()
+  *[Symbol.iterator](): Iterator<[index: number, note: T]> {
+    for (const index of this.#indexes) yield [index, this.#table.rows.get(rowKey(this.#session, index)) as T]
   }
 
-  add(note: string): void {
-    if (this.subscriptions.has(note)) return
-    this.subscriptions.set(note, 1)
-    this.#writer.write((store) => store.subscribed(this.number, note, 1))
+  /** @returns the index for `delete` */
+  add(note: T): number {
+    const index = this.#table.nextIndex++
+    this.#indexes.add(index)
+    this.lsn = this.#table.rows.set(rowKey(this.#session, index), note)
+    return index
   }
 
-  delete(note: string): void {
-    if (this.subscriptions.delete(note)) this.#writer.write((store) => store.unsubscribed(this.number, note))
+  delete(index: number): void {
+    this.#indexes.delete(index)
+    this.#table.rows.delete(rowKey(this.#session, index))
   }
 
+  /** The rows are deleted later, after the end of the session is recorded: a crash must not leave the session without them. */
   end(): void {
-    this.#writer.end(this)
+    this.#table.ended.push(this)
   }
 }
 
-/**
- * Writes notes with the next commit. They arise while a message is delivered, when the record of that message is still open. A note
- * is as durable as the message.
- */
-export class SessionNoteWriter {
-  readonly #store: Store
-  readonly #internalSessions: InternalSessions
-  readonly #pending: ((store: Store) => void)[] = []
-  /** Notes from the store by their own client id, until `takeRecovered` is called for them. */
-  readonly #recovered = new Map<string, SessionNotes>()
+/** The notes of all sessions. A session is identified by its number, which is never reused. */
+export class NoteTable<T> {
+  nextIndex = 0
+  readonly ended: SessionNotes<T>[] = []
+  /** Notes from the store, until `takeRecovered` is called for them. */
+  readonly #recovered = new Map<number, number[]>()
 
-  constructor(store: Store, internalSessions: InternalSessions) {
-    this.#store = store
-    this.#internalSessions = internalSessions
-    store.onCommit(() => this.flush())
-  }
-
-  /** Writes all pending changes. Must not be called while a message is delivered. */
-  flush(): void {
-    for (const write of this.#pending.splice(0)) write(this.#store)
-  }
-
-  begin(clientId: string): SessionNotes {
-    const notes = new SessionNotes(this.#store.newSessionNumber(), clientId, this)
-    this.#internalSessions.add(notes)
-    this.write((store) => store.session(notes))
-    return notes
-  }
-
-  restore(sessions: readonly RecoveredSession[]): void {
-    for (const { number, clientId, subscriptions } of sessions) {
-      if (!clientId.startsWith(givenPrefix) && !clientId.startsWith(seenPrefix)) continue
-      const notes = new SessionNotes(number, clientId, this, subscriptions)
-      this.#internalSessions.add(notes)
-      this.#recovered.set(clientId, notes)
+  constructor(readonly rows: Table<T>) {
+    for (const key of rows.keys()) {
+      const [session = 0, index = 0] = parseRowKey(key).map(Number)
+      const indexes = this.#recovered.get(session) ?? []
+      this.#recovered.set(session, indexes)
+      indexes.push(index)
+      this.nextIndex = Math.max(this.nextIndex, index + 1)
     }
   }
 
-  /** The restored notes with this internal client id; undefined if there are none, or they were taken before. */
-  takeRecovered(clientId: string): SessionNotes | undefined {
-    const notes = this.#recovered.get(clientId)
-    this.#recovered.delete(clientId)
-    return notes
+  /** Undefined if the store had no notes of the session, or they were taken before. */
+  takeRecovered(session: number): SessionNotes<T> | undefined {
+    const indexes = this.#recovered.get(session)?.sort((a, b) => a - b)
+    this.#recovered.delete(session)
+    return indexes && new SessionNotes(this, session, indexes)
   }
 
-  /** All sessions are restored: deletes the notes of those that no longer exist. */
+  /** Deletes the notes that have ended, and those of sessions that were not restored. */
   deleteUnused(): void {
-    for (const notes of this.#recovered.values()) notes.end()
-    this.#recovered.clear()
-  }
-
-  end(notes: SessionNotes): void {
-    this.#internalSessions.remove(notes)
-    this.write((store) => store.ended(notes.number))
-  }
-
-  write(write: (store: Store) => void): void {
-    // A memory store stores no sessions.
-    if (this.#store.hasDisk) this.#pending.push(write)
+    for (const session of this.#recovered.keys()) this.takeRecovered(session)?.end()
+    for (const notes of this.ended.splice(0)) for (const [index] of notes) notes.delete(index)
   }
 }

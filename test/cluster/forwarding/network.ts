@@ -6,6 +6,7 @@ import { defaultLimits, type Limits } from '../../../src/services/limits.ts'
 import type { Log } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'
 import { Forwarding } from '../../../src/cluster/forwarding/forwarding.ts'
+import { clusterTables } from '../../../src/cluster/tables.ts'
 import { LocalSubscriptions, RemoteSubscriptions } from '../../../src/cluster/forwarding/subscriptions.ts'
 import type { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import type { NodeId, Peers } from '../../../src/cluster/transport/peers.ts'
@@ -218,6 +219,7 @@ export class Node implements Peers {
       peers: this,
       clock,
       store,
+      storedTables: clusterTables(store),
       topics,
       subscriptions: this.interest,
       isLinkedToAll: () => true,
@@ -232,8 +234,6 @@ export class Node implements Peers {
       channel: () => noChannel,
       setBroker: (broker) => void (forwarding.broker = broker),
       restore: (sessions) => forwarding.restore(sessions),
-      state: (number) => forwarding.internalSessions.get(number),
-      moved: (number, seq, lsn) => forwarding.internalSessions.get(number)?.moved(seq, lsn),
       locateSession: (_request, then) => then({ epoch: 0 }),
       sessionBegan: () => undefined,
       sessionEnded: () => undefined,

@@ -1,41 +1,29 @@
 import { expect, test } from 'vitest'
-import { seenPrefix } from '../../../src/cluster/internal-names.ts'
-import { InternalSessions } from '../../../src/cluster/internal-sessions.ts'
-import { SessionNoteWriter } from '../../../src/cluster/handover/session-notes.ts'
+import { NoteTable, SessionNotes } from '../../../src/cluster/handover/session-notes.ts'
 import { ReceivedMessages } from '../../../src/cluster/handover/received-messages.ts'
-import type { RecoveredSession, Store } from '../../../src/store/port.ts'
-import { PackedSubscriptions } from '../../../src/store/records/subscriptions.ts'
+import { clusterTables } from '../../../src/cluster/tables.ts'
+import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 
-/** A store with the received message numbers of one session. It commits when `commit` is called. */
+/** The notes of session 1. A restart keeps only the rows, in another order. */
 function noteStore() {
-  const subscriptions = new PackedSubscriptions()
-  let commit = () => {}
-  const store = {
-    hasDisk: true,
-    newSessionNumber: () => 1,
-    onCommit: (listener: () => void) => (commit = listener),
-    session: () => 1,
-    subscribed: (_session: number, note: string, value: number) => subscriptions.set(note, value),
-    unsubscribed: (_session: number, note: string) => subscriptions.delete(note),
-    ended: () => subscriptions.clear(),
-  } as unknown as Store
-  const writer = new SessionNoteWriter(store, new InternalSessions())
+  const rows = clusterTables(new MemoryStore()).received
+  let table = new NoteTable(rows)
   const restart = () => {
-    commit()
-    const copy = new PackedSubscriptions()
-    for (const [note, value] of subscriptions) copy.set(note, value)
-    const clientId = `${seenPrefix}s`
-    writer.restore([{ number: 1, clientId, subscriptions: copy } as unknown as RecoveredSession])
-    return writer.takeRecovered(clientId)!
+    for (const [key, note] of [...rows].reverse()) {
+      rows.delete(key)
+      rows.set(key, note)
+    }
+    table = new NoteTable(rows)
+    return table.takeRecovered(1)!
   }
-  return { writer, restart, subscriptions, commit: () => commit() }
+  return { notes: new SessionNotes(table, 1), restart, rows, tick: () => table.deleteUnused() }
 }
 
 test('the received messages are the same as in a model, after any number of crashes', { tags: 'slow' }, () => {
   for (let seed = 0; seed < 40; seed++) {
     const random = new SimulationRandom(seed)
-    const { writer, restart, subscriptions } = noteStore()
+    const { notes, restart, rows } = noteStore()
     const nodes = ['a', 'node b', 'a $share/g/t']
     const model = new Map(nodes.map((node) => [node, new Set<number>()]))
     let received = new ReceivedMessages([['a', 50]], {
@@ -47,7 +35,7 @@ test('the received messages are the same as in a model, after any number of cras
       singles: [['a', [120, 110, 115]]],
     })
     for (const serial of [120, 110, 115]) model.get('a')!.add(serial)
-    received.keep(writer.begin('s'))
+    received.keep(notes)
     let lasting = 3
     for (let step = 0; step < 1000; step++) {
       const node = random.pick(nodes)
@@ -75,27 +63,27 @@ test('the received messages are the same as in a model, after any number of cras
       ['node b', 60, 90],
     ])
     // Most serials share a note.
-    expect(subscriptions.size).toBeLessThan(lasting / 2)
+    expect(rows.size).toBeLessThan(lasting / 2)
   }
 })
 
 test('directSince and recordsDirect survive a crash', () => {
-  const { writer, restart, subscriptions, commit } = noteStore()
+  const { notes, restart, rows, tick } = noteStore()
   const received = new ReceivedMessages([])
-  received.keep(writer.begin('s'))
+  received.keep(notes)
   received.noteDirectSince('b', 17)
   received.recordDirect()
   const after = ReceivedMessages.recover(restart())
   expect([after.received.recordsDirect, [...after.directSince]]).toEqual([true, [['b', 17]]])
   after.received.end()
-  commit()
-  expect(subscriptions.size).toBe(0)
+  tick()
+  expect(rows.size).toBe(0)
 })
 
 test('above the limit the oldest serials are forgotten, in memory and in the notes', () => {
-  const { writer, restart } = noteStore()
+  const { notes, restart } = noteStore()
   const received = new ReceivedMessages([])
-  received.keep(writer.begin('s'))
+  received.keep(notes)
   for (let serial = 1; serial <= 70_000; serial++) received.add('a', serial, true)
   expect(received.singles()[0]![1].length).toBe(65_536)
   const after = ReceivedMessages.recover(restart()).received
@@ -103,13 +91,23 @@ test('above the limit the oldest serials are forgotten, in memory and in the not
   expect([after.add('a', 1, true), after.add('a', 70_000, true)]).toEqual([true, false])
 })
 
-test('recovered notes with one serial each are packed gradually', () => {
-  const { writer, restart, subscriptions } = noteStore()
-  const notes = writer.begin('s')
-  for (let serial = 1; serial <= 300; serial++) notes.add(`seen ${serial} a`)
+test('recovered notes with one serial each are packed with the next one', () => {
+  const { notes, restart, rows } = noteStore()
+  for (let serial = 1; serial <= 300; serial++) notes.add({ kind: 'serials', node: 'a', serials: [serial] })
   const { received } = ReceivedMessages.recover(restart())
   expect(received.add('a', 301, true)).toBe(true)
   const after = ReceivedMessages.recover(restart()).received
-  // 128 of the 301 serials share a note.
-  expect([after.singles()[0]![1].length, subscriptions.size]).toEqual([301, 174])
+  expect([after.singles()[0]![1].length, rows.size]).toEqual([301, 1])
+})
+
+test('notes of a session that was not restored are deleted, and new notes of a session outlast its ended ones', () => {
+  const { notes, rows } = noteStore()
+  notes.add({ kind: 'records-direct' })
+  const table = new NoteTable(rows)
+  const ended = new SessionNotes(table, 2)
+  ended.add({ kind: 'direct-since', node: 'a', serial: 1 })
+  ended.end()
+  new SessionNotes(table, 2).add({ kind: 'direct-since', node: 'a', serial: 2 })
+  table.deleteUnused()
+  expect([...rows].map(([, note]) => note)).toEqual([{ kind: 'direct-since', node: 'a', serial: 2 }])
 })

@@ -1,4 +1,4 @@
-import { arrivingPrefix, inPrefix, outPrefix } from '../../../src/cluster/internal-names.ts'
+import { internalQueues } from '../../../src/services/stored/stored-sessions.ts'
 import type { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import type { Message } from '../../../src/mqtt/message.ts'
@@ -23,7 +23,8 @@ interface Lost {
   readonly groups: readonly string[]
 }
 
-const relayPrefix = '\0moved/'
+const relayPrefix = internalQueues.moved.prefix
+const outPrefix = internalQueues.toNode.prefix
 
 /**
  * Messages that were lost with a disk or discarded with an evicted node, recorded for each copy in a queue. The checker
@@ -67,7 +68,7 @@ export class AllowedLosses {
     for (const session of sessions) {
       const { clientId, will } = session
       // An incomplete session import: the previous owner still has the whole session.
-      if (clientId.startsWith(arrivingPrefix) || clientId.startsWith(inPrefix)) continue
+      if (clientId.startsWith(internalQueues.arriving.prefix)) continue
       const node = clientId.startsWith(outPrefix)
         ? clientId.slice(outPrefix.length, clientId.lastIndexOf('/'))
         : undefined

@@ -1,6 +1,7 @@
 import type { ClusterSettings } from '../../../src/cluster/cluster.ts'
 import { DurabilityRules, type DurabilityRule } from '../../../src/services/durability.ts'
 import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
+import { type ClusterTables, clusterTables, parseRowKey } from '../../../src/cluster/tables.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
@@ -443,22 +444,24 @@ export class ClusterSimulation {
     this.run(12_000, () => ![...gossip.own.entries()].some(([key]) => key.startsWith('m')))
     this.run(3000)
     this.crash(node!, 'kill', false)
-    this.inspect(node!, ({ sessions }) => this.#kept(node!, [...sessions]))
+    this.inspect(node!, ({ sessions }, store) => this.#kept(node!, [...sessions], clusterTables(store)))
   }
 
-  #kept(node: NodeId, kept: readonly RecoveredSession[]): void {
+  #kept(node: NodeId, kept: readonly RecoveredSession[], tables: ClusterTables): void {
     // One stream to and one from each other node; for an evicted node an empty one until the next start.
     const most = 2 * (this.present.length - 1) + this.operator.lost.size
-    const streams = kept.filter(({ clientId }) => clientId.startsWith('\0out/') || clientId.startsWith('\0in/'))
-    if (streams.length > most) {
-      const names = streams.map(({ clientId }) => clientId.slice(1))
-      this.fail('leak', `${streams.length} streams are left at ${node}: ${names.join()}`)
-    }
+    const streams = [
+      ...kept.map(({ clientId }) => clientId).filter((id) => id.startsWith('\0out/')),
+      ...tables.incomingStreams.keys(),
+    ]
+    if (streams.length > most) this.fail('leak', `${streams.length} streams are left at ${node}: ${streams.join()}`)
+    // Each node of the cluster has one key, and the keys of its channels.
+    const keys = [...tables.peerValues.keys()].filter((key) => !/^(n$|q)/.test(parseRowKey(key)[1]))
+    if (keys.length > 0) this.fail('leak', `${keys.length} keys of other nodes are left at ${node}`)
+    if (tables.received.size + tables.exports.size > 0) this.fail('leak', `notes of sessions are left at ${node}`)
     for (const { clientId, subscriptions, queue } of kept) {
       if (!clientId.startsWith('\0')) this.fail('leak', `the session of ${clientId} is left at ${node}`)
-      // Each node of the cluster has one key, the keys of its channels, and the version of its table.
-      const keys = [...subscriptions.keys()].filter((key) => !/^(n$|q|\^+(incarnation|version)$)/.test(key))
-      if (keys.length > 0) this.fail('leak', `${keys.length} keys are left in ${clientId} at ${node}`)
+      if (subscriptions.size > 0) this.fail('leak', `subscriptions are left in ${clientId} at ${node}`)
       if (queue.next > queue.head) this.fail('leak', `messages are left in ${clientId} at ${node}`)
     }
   }

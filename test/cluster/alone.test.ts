@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
-import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { clusterTables } from '../../src/cluster/tables.ts'
+import { TestCluster } from './support/test-cluster.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 
 test.each(['kill', 'power'] as const)(
-  'a cluster node that starts alone keeps the messages for other nodes, %s',
+  'a cluster node that starts alone keeps its tables and the messages for other nodes, %s',
   (how) => {
     const cluster = new TestCluster(['a', 'b'])
     cluster.keeper('b', 's', 't').disconnect()
@@ -13,6 +14,13 @@ test.each(['kill', 'power'] as const)(
     cluster.publish(cluster.client('a', 'p'), 't', numbers(30), 2)
     cluster.crash('a', how)
     const a = cluster.machine('a')
+    const rows = () => {
+      let found: object[] = []
+      a.inspect((_, store) => (found = Object.values(clusterTables(store)).map((table) => new Map(table))))
+      return found
+    }
+    const before = rows()
+    expect(before).toContainEqual(new Map([['incarnation', cluster.node('a').incarnation]]))
     a.startAlone()
     expect(
       a.log.filter(({ level, message }) => level === 'warn' && message.includes('without its cluster')).length,
@@ -26,6 +34,7 @@ test.each(['kill', 'power'] as const)(
     cluster.until(() => consumer.came.length === 300)
     cluster.run(60_000)
     cluster.crash('a', how)
+    expect(rows()).toEqual(before)
     a.start()
     cluster.restart('b')
     cluster.run(5000)

@@ -1,0 +1,91 @@
+import { isInternalSession } from '../services/stored/stored-sessions.ts'
+import type { RecoveredSession, Store } from '../store/port.ts'
+import type { Table } from '../store/tables/table.ts'
+import { epochMessages, packetIdOf, packetIds } from './forwarding/stream.ts'
+import { type ClusterTables, type ExportNote, type ReceivedNote, rowKey } from './tables.ts'
+
+/** Moves the state that format 4 kept in internal sessions into tables. A crash leaves each session in one of the two forms. */
+export function convertClusterState(store: Store, tables: ClusterTables, sessions: readonly RecoveredSession[]): void {
+  let numbers: Map<string, number> | undefined
+  const numberOf = (clientId: string) =>
+    (numbers ??= new Map(sessions.map(({ clientId, number }) => [clientId, number]))).get(clientId)
+  for (const session of sessions.filter(isInternalSession))
+    store.atomically(() => {
+      if (!convert(session, tables, numberOf)) return
+      store.ended(session.number)
+      session.queue.release()
+      // The list of the recovered sessions stays in memory.
+      session.subscriptions.clear()
+    })
+}
+
+/** False: the session is not one of these kinds. */
+function convert(
+  session: RecoveredSession,
+  tables: ClusterTables,
+  numberOf: (clientId: string) => number | undefined,
+): boolean {
+  const [kind, ...path] = session.clientId.slice(1).split('/')
+  const node = path.slice(0, -1).join('/')
+  const texts = () => [...session.subscriptions.keys()]
+  if (kind === 'node') tables.node.set('incarnation', session.epoch)
+  else if (kind === 'serial') tables.serials.set(node, session.epoch)
+  else if (kind === 'in') convertStream(session, rowKey(node, path.at(-1) ?? ''), tables.incomingStreams)
+  else if (kind === 'table') convertShard(session, node, tables)
+  else if (kind === 'seen')
+    setNotes(tables.received, numberOf(path.join('/')), [noRanges, ...texts().map(receivedNote)])
+  else if (kind === 'given') setNotes(tables.exports, numberOf(path.join('/')), texts().map(exportNote))
+  else return false
+  return true
+}
+
+/** Each packet id stands for the first message with this id since the begin of the epoch. */
+function convertStream({ epoch, incoming }: RecoveredSession, key: string, streams: Table<number>): void {
+  const first = epoch * epochMessages
+  const offset = incoming.reduce((last, id) => Math.max(last, (id - packetIdOf(first) + packetIds) % packetIds), -1)
+  if (offset >= 0) streams.set(key, first + offset)
+}
+
+/** Subscriptions have the lower 32 bits of each value, and those with `^` before the key the upper ones. */
+function convertShard({ subscriptions }: RecoveredSession, node: string, tables: ClusterTables): void {
+  const { peerValues, peerVersions } = tables
+  for (const [key, lower] of subscriptions) {
+    const value = ((subscriptions.get(`^${key}`) ?? 0) >>> 0) * 2 ** 32 + (lower >>> 0)
+    if (key === '^incarnation' || key === '^version')
+      peerVersions.set(node, { incarnation: 0, version: 0, ...peerVersions.get(node), [key.slice(1)]: value })
+    else if (!key.startsWith('^')) peerValues.set(rowKey(node, key), value)
+  }
+}
+
+/** @param session undefined: it has ended */
+function setNotes<T>(table: Table<T>, session: number | undefined, notes: readonly T[]): void {
+  if (session === undefined) return
+  for (const [index, note] of notes.entries()) table.set(rowKey(session, index), note)
+}
+
+/** A duplicate filter exists as long as it has a note. */
+const noRanges: ReceivedNote = { kind: 'ranges', floors: [], ranges: [] }
+
+/** `floor 17 b`, `span 3 17 b`, `since 17 b`, `exact`, or `seen 20,2,5 b` for the serials 20, 22 and 27 of node b. */
+function receivedNote(text: string): ReceivedNote {
+  const [kind, numbers = '', ...rest] = text.split(' ')
+  const node = rest.join(' ')
+  const serial = Number(numbers)
+  if (kind === 'floor') return { kind: 'ranges', floors: [[node, serial]], ranges: [] }
+  if (kind === 'span')
+    return { kind: 'ranges', floors: [], ranges: [[rest.slice(1).join(' '), serial, Number(rest[0])]] }
+  if (kind === 'since') return { kind: 'direct-since', node, serial }
+  if (kind === 'exact') return { kind: 'records-direct' }
+  let last = 0
+  return { kind: 'serials', node, serials: numbers.split(',').map((step) => (last += Number(step))) }
+}
+
+function exportNote(text: string): ExportNote {
+  const { to, at, missed, heard } = JSON.parse(text) as {
+    to: string
+    at: number
+    missed: string[]
+    heard: [string, number][]
+  }
+  return { to, completedTo: at, missingNodes: missed, receivedUpTo: heard }
+}

@@ -1,0 +1,59 @@
+import type { Store } from '../store/port.ts'
+import { jsonCodec, numberCodec } from '../store/tables/codecs.ts'
+import type { Table } from '../store/tables/table.ts'
+import type { TableVersion } from './gossip/remote-tables.ts'
+import type { LastReceived, SerialRange } from './handover/snapshot-frame.ts'
+import type { NodeId } from './transport/peers.ts'
+
+/** A part of what a session has received. See `ReceivedMessages`. */
+export type ReceivedNote =
+  | { readonly kind: 'ranges'; readonly floors: readonly LastReceived[]; readonly ranges: readonly SerialRange[] }
+  | { readonly kind: 'serials'; readonly node: NodeId; readonly serials: readonly number[] }
+  | { readonly kind: 'direct-since'; readonly node: NodeId; readonly serial: number }
+  | { readonly kind: 'records-direct' }
+
+/** All of a session was sent to a node, which may own it now. See `SessionExporter`. */
+export interface ExportNote {
+  readonly to: NodeId
+  readonly completedTo: number
+  readonly missingNodes: readonly NodeId[]
+  readonly receivedUpTo: readonly LastReceived[]
+}
+
+/** The state of the cluster in the store, apart from its queues. */
+export interface ClusterTables {
+  readonly node: Table<number>
+  /** By node: all its messages for this node, up to this serial, were received. */
+  readonly serials: Table<number>
+  /** By node and stream id: the seq of the last message that was received and that its sender has stored. */
+  readonly incomingStreams: Table<number>
+  /** By node and key of its gossip table. */
+  readonly peerValues: Table<number>
+  /** By node. */
+  readonly peerVersions: Table<TableVersion>
+  /** By session number and index, see `SessionNotes`. */
+  readonly received: Table<ReceivedNote>
+  readonly exports: Table<ExportNote>
+}
+
+export function clusterTables(store: Store): ClusterTables {
+  return {
+    node: store.table('cluster-node', numberCodec),
+    serials: store.table('received-serials', numberCodec),
+    incomingStreams: store.table('incoming-streams', numberCodec),
+    peerValues: store.table('peer-tables', numberCodec),
+    peerVersions: store.table('peer-versions', jsonCodec()),
+    received: store.table('session-notes', jsonCodec()),
+    exports: store.table('session-exports', jsonCodec()),
+  }
+}
+
+/** The key of a row that belongs to a node or a session. Names of nodes contain no U+0000. */
+export function rowKey(owner: NodeId | number, name: string | number): string {
+  return `${owner}\0${name}`
+}
+
+export function parseRowKey(key: string): [owner: string, name: string] {
+  const at = key.indexOf('\0')
+  return [key.slice(0, at), key.slice(at + 1)]
+}
