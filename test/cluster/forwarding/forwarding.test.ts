@@ -329,6 +329,7 @@ describe('shared subscriptions', () => {
     const near = network.client('a', 'a1')
     network.subscribe(near, '$share/g/t')
     network.publish(publisher, 't', numbers(30))
+    network.run(10)
     expect(near.came.length).toBe(30)
     expect(far.map(({ came }) => came.length)).toEqual([10, 10, 10])
     network.audit()
