@@ -14,6 +14,7 @@ import { dropSeconds } from '../store/store-time.ts'
 import { isSourceKey } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
+import { internalQueues } from '../services/stored/stored-sessions.ts'
 
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
@@ -97,8 +98,8 @@ export class DeadLetters extends StoredMessages {
   readonly #pending: OwnedLetter[] = []
 
   constructor(context: DeadLetterContext) {
-    super('\0dead-letters', context)
-    context.stored.onRestore('\0dead-letters', ([session]) => session && this.restore(session))
+    super(internalQueues.deadLetters.prefix, context)
+    context.stored.onRestore(internalQueues.deadLetters.prefix, ([session]) => session && this.restore(session))
     this.#context = context
     const { quotas, limits } = context.queues
     this.#countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)

@@ -1,3 +1,4 @@
+import { internalQueues } from '../services/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
@@ -12,7 +13,7 @@ import type { Definition } from './definition.ts'
 //   ADDRESS/group/NAME       stream-offsets                             the offset of a consumer group
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
 
-export const sourcePrefix = '\0source/'
+export const sourcePrefix = internalQueues.source.prefix
 
 export function keyOfSession({ clientId }: { readonly clientId: string }): string {
   return clientId.slice(sourcePrefix.length)

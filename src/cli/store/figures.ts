@@ -1,3 +1,4 @@
+import { internalQueues } from '../../services/stored/stored-sessions.ts'
 import type { OfflineStore } from '../../store/inspect/offline.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural, sum } from '../text.ts'
@@ -31,13 +32,13 @@ export function figuresOf(store: OfflineStore): QueueFigures {
 /** The sessions of clients, queues and streams, and the other sessions in which messages of users wait. */
 export function userQueues(store: OfflineStore): ListedSession[] {
   return listedSessions(store).filter(({ session: { head }, messages }) => {
-    if (!head.clientId.startsWith('\0') || head.clientId.startsWith('\0source/')) return true
+    if (!head.clientId.startsWith('\0') || head.clientId.startsWith(internalQueues.source.prefix)) return true
     return messages > 0 && !ownMessages.some((prefix) => head.clientId.startsWith(prefix))
   })
 }
 
 /** The messages of these sessions are blocks of ids, or copies of messages that another node has. */
-const ownMessages = ['\0dedup/', '\0tx/outcomes', '\0arriving/']
+const ownMessages = ['\0dedup/', '\0tx/outcomes', internalQueues.arriving.prefix]
 
 /** The number of rows by table. */
 export function tableFigures({ tables }: OfflineStore): Record<string, number> {

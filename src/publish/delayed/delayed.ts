@@ -11,6 +11,7 @@ import { dropSeconds } from '../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget } from './delayed-schedule.ts'
 import { dueTime, parseDelayed, storedTopic } from './delayed-topic.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { internalQueues } from '../../services/stored/stored-sessions.ts'
 import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../services/stored/stored-publisher.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */
@@ -60,13 +61,13 @@ export class DelayedMessages extends StoredMessages {
   readonly #owners = new Map<number, string>()
 
   constructor(context: DelayedContext) {
-    super('\0delayed', context)
+    super(internalQueues.delayed.prefix, context)
     const { wheel, clock, quotas, limits } = (this.#context = context)
     this.#countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
     this.#bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
     const { store } = this.context
     this.#schedule = new DelayedSchedule({ wheel, clock, store, messages: this, target: () => this.target })
-    context.stored.onRestore('\0delayed', ([session]) => {
+    context.stored.onRestore(internalQueues.delayed.prefix, ([session]) => {
       if (session === undefined) return
       this.restore(session)
       if (quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))

@@ -3,6 +3,7 @@ import type { Timed } from '../../sessions/wheel.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { internalQueues } from '../../services/stored/stored-sessions.ts'
 
 /** A row of the table `transactions`. */
 export interface TransactionState {
@@ -27,7 +28,7 @@ export interface TransactionState {
   readonly needsCount: boolean
 }
 
-export const sessionPrefix = '\0tx/'
+export const sessionPrefix = internalQueues.transaction.prefix
 /** How long the outcome of an ended transaction is kept. */
 export const outcomeSeconds = 24 * 3600
 
