@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { format } from '../../../src/store/index/format.ts'
 import type { SimDisk } from '../../sim/disk.ts'
@@ -16,7 +16,8 @@ export function saveFolder(disk: SimDisk, storeId: number, folder: string): void
 
 /** Puts the files of a data folder on a simulated disk. */
 export function loadFolder(folder: string, disk: SimDisk): void {
-  for (const part of parts)
+  // Git does not keep the empty index of a store without a checkpoint.
+  for (const part of parts.filter((one) => existsSync(join(folder, one))))
     for (const name of readdirSync(join(folder, part)))
       disk.put(`${part}/${name}`, readFileSync(join(folder, part, name)))
 }
