@@ -35,7 +35,7 @@ export class StoredMessages extends Ring implements SessionState {
   size = 0
   readonly #stored: StoredSessions
 
-  /** @param clientId begins with a prefix of `StoredSessions` */
+  /** @param clientId begins with a prefix of `internalQueues` */
   constructor(
     readonly clientId: string,
     { queues, stored }: StoredContext,
@@ -55,7 +55,7 @@ export class StoredMessages extends Ring implements SessionState {
   /** Takes over what the store has read. */
   restore({ number, queue }: RecoveredSession): void {
     this.number = number
-    this.#stored.byNumber.set(number, this)
+    this.#stored.add(this)
     const { head, next } = queue
     this.startAt(head, next - head)
     for (let seq = head; seq < next; seq++) {
@@ -78,7 +78,7 @@ export class StoredMessages extends Ring implements SessionState {
     const { store } = this.context
     if (this.number === 0) {
       this.number = store.newSessionNumber()
-      if (this.number !== 0) this.#stored.byNumber.set(this.number, this)
+      this.#stored.add(this)
     }
     store.session(this)
   }
@@ -87,7 +87,7 @@ export class StoredMessages extends Ring implements SessionState {
   delete(): Lsn {
     while (this.size > 0) this.remove(this.head)
     this.clear()
-    this.#stored.byNumber.delete(this.number)
+    this.#stored.remove(this)
     return this.context.store.ended(this.number)
   }
 
