@@ -80,7 +80,7 @@ test('backups contain all acknowledged messages, while the broker writes checkpo
   }
 }, 600_000)
 
-test.each([1, 2, 3, 4])('a stopped store of format %i is restored byte for byte', async (format) => {
+test.each([1, 2, 3, 4, 5])('a stopped store of format %i is restored byte for byte', async (format) => {
   const [source, data] = [golden(format), temporaryFolder()]
   const backup = await backUp(source)
   expect(statSync(backup).mode & 0o077).toBe(0)

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { format } from '../../src/store/index/format.ts'
+import { readStore } from '../../src/store/inspect/offline.ts'
 import { PersistenceSimulation } from '../aedes/simulation.ts'
 import type { TestCluster } from '../cluster/support/test-cluster.ts'
 import { Deployment } from '../sim/replica/deployment.ts'
@@ -43,6 +44,28 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
   test('a broker has all its state', () => expectWhole(machinesOf([join(golden, 'broker')])))
 
   test('a cluster has all its state', () => expectWhole(machinesOf(nodeFolders(golden))))
+
+  test('after a start, all internal sessions are queues of messages', async () => {
+    const queues = /^\0(delayed$|dead-letters$|source\/.*\/log\/|tx\/(?!outcomes)|out\/|moved\/|arriving\/|in-flight\0)/
+    const aedes = await aedesOf(golden)
+    await aedes.goOn(25)
+    const stores = [readStore({ disk: aedes.disk, storeId: 7 })]
+    for (const cluster of [machinesOf([join(golden, 'broker')]), machinesOf(nodeFolders(golden))]) {
+      startAll(cluster)
+      cluster.run(1500)
+      for (const { disk, name: node } of cluster.machines.values())
+        stores.push(readStore({ disk, storeId: node.charCodeAt(0) }))
+    }
+    for (const { head, subscriptions } of stores.flatMap(({ sessions }) => [...sessions.values()])) {
+      const { clientId, username, epoch } = head
+      expect([...subscriptions.keys()].filter((filter) => filter.startsWith('$match/'))).toEqual([])
+      if (!clientId.startsWith('\0')) continue
+      expect(clientId).toMatch(queues)
+      // These are parts of the session of a client.
+      if (/^\0(moved|arriving)\//.test(clientId)) continue
+      expect([clientId, username, epoch <= 1, subscriptions.size]).toEqual([clientId, undefined, true, 0])
+    }
+  })
 
   test('a node stores messages for the subscriptions of one that has not started', () => {
     const cluster = machinesOf(nodeFolders(golden))
@@ -132,7 +155,7 @@ describe('a conversion from format 4 is interrupted', () => {
   )
 
   test.each(layouts)('in all nodes of a cluster, when $when', (layout) =>
-    interruptEach(nodeFolders(golden), layout, layout.step * bySize(13, 13, 1)),
+    interruptEach(nodeFolders(golden), layout, layout.step * bySize(23, 23, 1)),
   )
 
   test.each(['kill', 'crash'] as const)('in the persistence for Aedes: %s', async (how) => {
