@@ -1,6 +1,7 @@
 import type { Hooks } from './access/hooks.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import { silentLog } from './api/log-level.ts'
+import { definedOnly } from './config/overrides.ts'
 import type { Limits } from './services/limits.ts'
 import type { Observer } from './services/observer.ts'
 import { loadConfig } from './config/config.ts'
@@ -147,7 +148,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     adminByDefault: false,
   })
   const events = new BrokerEmitter(log)
-  const given = Object.fromEntries(Object.entries(limits ?? {}).filter(([, limit]) => limit !== undefined))
+  const given = definedOnly(limits ?? {})
   const node = await startNode({ ...config, limits: { ...config.limits, ...given } }, log, {
     hooks: options,
     observer: events.observer,
@@ -195,12 +196,8 @@ class BrokerEmitter {
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void {
     const listeners = this.#listeners.get(name) ?? new Set()
     this.#listeners.set(name, listeners.add(listener))
-    this.#observe(name)
+    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#emitters[name as ObservedEvent] })
     return () => void listeners.delete(listener)
-  }
-
-  #observe(name: keyof BrokerEvents): void {
-    if (name !== 'failed') Object.assign(this.observer, { [name]: this.#emitters[name] })
   }
 
   emit<Name extends keyof BrokerEvents>(name: Name, event: BrokerEvents[Name]): void {

@@ -1,4 +1,5 @@
 import { parseFilter } from '../mqtt/topic.ts'
+import type { LineFault } from './mosquitto-passwords.ts'
 import { patternOf } from './placeholders.ts'
 import { Act, type Policy, RuleStage, type Statement } from './rules.ts'
 import { finish, itemsPerStep, linesOf, type Steps } from './steps.ts'
@@ -20,11 +21,6 @@ import { TopicLines } from './topic-lines.ts'
 // One difference is stricter: a pattern that allows something does not apply to a client whose id or user name contains
 // a slash, or begins with "$" where the topic begins. Patterns that deny do apply.
 
-export interface AclProblem {
-  readonly line: number
-  readonly message: string
-}
-
 const read = Act.receive
 // Write access includes retained messages and wills.
 const write = Act.publish | Act.retain | Act.will
@@ -40,12 +36,12 @@ const accesses = new Map([
  * @param source the name of the file, for explanations of decisions
  * @returns undefined when there are `problems`
  */
-export function readAclFile(source: string, text: string, problems: AclProblem[]): Policy | undefined {
+export function readAclFile(source: string, text: string, problems: LineFault[]): Policy | undefined {
   return finish(readAcl(source, [text], problems))
 }
 
 /** As `readAclFile`, in steps. */
-export function* readAcl(source: string, pieces: readonly string[], problems: AclProblem[]): Steps<Policy | undefined> {
+export function* readAcl(source: string, pieces: readonly string[], problems: LineFault[]): Steps<Policy | undefined> {
   const topics = new TopicLines(source)
   const patterns: Statement[] = []
   let user = ''

@@ -1,4 +1,5 @@
 import type { PeerCertificate } from '../host.ts'
+import { parseJson } from '../platform/attempt.ts'
 import { type AuthenticationResult, type Authenticator, type Credentials, isName } from './identity.ts'
 
 /** The field of a certificate that contains the user name: the common name, or a kind of subject alternative name. */
@@ -72,9 +73,6 @@ function entryAt(text: string, at: number): { label: string; value: string; end:
   while (quote < text.length && text[quote] !== '"') quote += text[quote] === '\\' ? 2 : 1
   const after = text.slice(quote + 1, quote + 3)
   if (quote >= text.length || (after !== '' && after !== ', ')) return undefined
-  try {
-    return { label, value: JSON.parse(text.slice(colon + 1, quote + 1)) as string, end: quote + 3 }
-  } catch {
-    return undefined
-  }
+  const value = parseJson(text.slice(colon + 1, quote + 1)) as string | undefined
+  return value === undefined ? undefined : { label, value, end: quote + 3 }
 }

@@ -1,4 +1,5 @@
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { attempt } from '../platform/attempt.ts'
 import { type Identity, isName, type CredentialSource } from './identity.ts'
 import { type Action, actions, checkTopic, type Rule } from './rules.ts'
 
@@ -66,13 +67,7 @@ function isAction(value: unknown): value is Action {
 }
 
 function isTopic(value: unknown): value is string {
-  if (typeof value !== 'string') return false
-  try {
-    checkTopic(value)
-    return true
-  } catch {
-    return false
-  }
+  return typeof value === 'string' && attempt(() => checkTopic(value)) !== undefined
 }
 
 function isList<T>(value: unknown, maxLength: number, is: (item: unknown) => item is T): value is readonly T[] {

@@ -1,4 +1,5 @@
 import type { Bytes, Clock, DigestFunctions, HttpService, Random } from '../host.ts'
+import { attempt } from '../platform/attempt.ts'
 import { identityOf, type ClaimedIdentity } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials, Identity } from './identity.ts'
 
@@ -125,25 +126,18 @@ const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** The port is left out, as it differs with each connection. */
 function requestBodyOf({ clientId, username, password, remote, protocol }: Credentials): string | undefined {
-  try {
-    const address = remote.replace(/:[0-9]+$/, '')
-    const secret = password && utf8.decode(password)
-    return JSON.stringify({ clientId, user: username, password: secret, remote: address, protocol })
-  } catch {
-    return undefined
-  }
+  const address = remote.replace(/:[0-9]+$/, '')
+  const secret = password && attempt(() => utf8.decode(password))
+  if (password && secret === undefined) return undefined
+  return JSON.stringify({ clientId, user: username, password: secret, remote: address, protocol })
 }
 
 function answerOf({ status, body }: { status: number; body: Bytes }, { username }: Credentials): AuthenticationResult {
   // An internal error of the service does not count as a failed attempt.
   if (status !== 200)
     return { denied: `http: the answer has the status ${status}`, ...(status >= 500 && { busy: true }) }
-  let answer: unknown
-  try {
-    answer = JSON.parse(utf8.decode(body))
-  } catch {
-    return { denied: 'http: the answer is not JSON' }
-  }
+  const answer = attempt((): unknown => JSON.parse(utf8.decode(body)))
+  if (answer === undefined) return { denied: 'http: the answer is not JSON' }
   const { result, ...claimed } = (answer ?? {}) as Partial<ClaimedIdentity> & { readonly result?: unknown }
   if (result === 'ignore') return 'not-mine'
   if (result === 'deny') return { denied: 'http: denied' }

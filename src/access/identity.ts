@@ -1,4 +1,5 @@
 import type { PeerCertificate } from '../host.ts'
+import { attempt } from '../platform/attempt.ts'
 import type { JwtKey } from './jwt-keys.ts'
 import type { Rule } from './rules.ts'
 
@@ -8,19 +9,28 @@ export type CredentialSource = (typeof sources)[number]
 /** What can deny a log-in. */
 export type DenyingSource = CredentialSource | 'host-program'
 
+/** What a user belongs to. */
+export interface Affiliation {
+  readonly tenant?: string
+  readonly groups?: readonly string[]
+}
+
 /** An authenticated client. */
-export interface Identity {
+export interface Identity extends Affiliation {
   readonly user: string
   /** The authenticator that has accepted the client. */
   readonly source: CredentialSource
-  readonly tenant?: string
-  readonly groups?: readonly string[]
   /** When the identity expires, in Unix seconds. */
   readonly expiresAt?: number
   /** The key that has signed the client's token. */
   readonly signedWith?: JwtKey
   /** Rules from a token or HTTP hook. The client then needs a rule that allows each action. */
   readonly permissions?: readonly Rule[]
+}
+
+/** The identity of a user in a file. */
+export function userIdentity(user: string, { tenant, groups }: Affiliation, source: CredentialSource): Identity {
+  return { user, source, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
 }
 
 /** The credentials of a client. */
@@ -88,10 +98,5 @@ export function isName(value: unknown): value is string {
 // The types of Node.js 20 do not have `String.prototype.isWellFormed`. `encodeURIComponent` throws for a lone
 // surrogate.
 function isWellFormed(text: string): boolean {
-  try {
-    encodeURIComponent(text)
-    return true
-  } catch {
-    return false
-  }
+  return attempt(() => encodeURIComponent(text)) !== undefined
 }

@@ -1,3 +1,5 @@
+import { parseJson } from '../platform/attempt.ts'
+
 // Keys for tokens. The key determines the allowed algorithms, not the token: if a public key were used as an HMAC
 // secret, anyone could sign tokens (CVE-2015-9235).
 
@@ -65,12 +67,9 @@ function bytesOf(base64url: unknown): number {
 
 /** Parses a JWKS file of an identity provider. @returns an error text without contents of the file */
 export function parseJwks(text: string): readonly JwtKey[] | string {
-  let keys: unknown
-  try {
-    keys = (JSON.parse(text) as { keys?: unknown } | null)?.keys
-  } catch {
-    return 'is not JSON'
-  }
+  const file = parseJson(text) as { keys?: unknown } | null | undefined
+  if (file === undefined) return 'is not JSON'
+  const keys = file?.keys
   if (!Array.isArray(keys)) return 'is not a JWKS: an object with a list named keys'
   if (keys.length > maxKeys) return `has more than ${maxKeys} keys`
   const usable: JwtKey[] = []

@@ -32,16 +32,21 @@ interface Kind {
   /** Checks the fields between the "$" signs. Returns an error text. */
   fault(fields: readonly string[]): string | undefined
   /** @param fields without errors */
-  open(text: string, fields: readonly string[]): PasswordHash
+  work(fields: readonly string[], password: Bytes, salt: Bytes): PasswordWork
+  readonly encode: (bytes: Bytes) => string
 }
 
-/** Keeps the text and decodes it when needed: a million users would otherwise need two million buffers. */
+/**
+ * Keeps the text and decodes it when needed: a million users would otherwise need two million buffers. In all formats, the last
+ * two fields are the salt and the hash.
+ */
 class TextHash implements PasswordHash {
-  readonly text: string
   readonly #kind: Kind
 
-  constructor(text: string, kind: Kind) {
-    this.text = text
+  constructor(
+    readonly text: string,
+    kind: Kind,
+  ) {
     this.#kind = kind
   }
 
@@ -50,19 +55,19 @@ class TextHash implements PasswordHash {
   }
 
   get expected(): Bytes {
-    return this.#open().expected
+    return fromBase64(this.text.split('$').at(-1)!)
   }
 
   work(password: Bytes): PasswordWork {
-    return this.#open().work(password)
+    const fields = this.text.split('$')
+    return this.#kind.work(fields, password, fromBase64(fields.at(-2)!))
   }
 
   decoy(salt: Bytes, expected: Bytes): PasswordHash {
-    return this.#open().decoy(salt, expected)
-  }
-
-  #open(): PasswordHash {
-    return this.#kind.open(this.text, this.text.split('$'))
+    const fields = this.text.split('$')
+    const like = (bytes: Bytes, field: string): string => this.#kind.encode(sized(bytes, fromBase64(field)))
+    const text = [...fields.slice(0, -2), like(salt, fields.at(-2)!), like(expected, fields.at(-1)!)].join('$')
+    return new TextHash(text, this.#kind)
   }
 }
 
@@ -75,18 +80,13 @@ const hashBytes = 32
 export async function hashPassword(hasher: PasswordHasher, random: Random, password: Bytes): Promise<string> {
   const salt = random.bytes(saltBytes)
   const hash = await hasher.hash({ kind: 'argon2id', password, salt, ...cost, bytes: hashBytes })
-  return argon2idText(cost, salt, hash)
+  return argon2idText(salt, hash)
 }
 
 /** A hash with the cost of a new one that no password matches. */
 export function newDecoy(salt: Bytes, expected: Bytes): PasswordHash {
-  return argon2idHash('', cost, new Uint8Array(saltBytes), new Uint8Array(hashBytes)).decoy(salt, expected)
-}
-
-interface Argon2Cost {
-  readonly memoryKiB: number
-  readonly passes: number
-  readonly lanes: number
+  const zeros = argon2idText(new Uint8Array(saltBytes), new Uint8Array(hashBytes))
+  return new TextHash(zeros, argon2id).decoy(salt, expected)
 }
 
 const argon2id: Kind = {
@@ -102,32 +102,21 @@ const argon2id: Kind = {
       lanes >= 1 && lanes <= 16 && passes >= 1 && passes <= 100 && memoryKiB >= 8 * lanes && memoryKiB <= 1_048_576
     return fits ? undefined : 'is an argon2id hash whose cost (m, t, p) is out of range'
   },
-  open: (text, fields) => argon2idHash(text, costOf(fields[3]!), fromBase64(fields[4]!), fromBase64(fields[5]!)),
+  work(fields, password, salt) {
+    return { kind: 'argon2id', password, salt, ...costOf(fields[3]!), bytes: fromBase64(fields[5]!).length }
+  },
+  encode: unpadded,
 }
 
 const costPattern = /^m=([0-9]{1,7}),t=([0-9]{1,4}),p=([0-9]{1,3})$/
 
-function costOf(text: string): Argon2Cost {
+function costOf(text: string): typeof cost {
   const [, m, t, p] = costPattern.exec(text)!
   return { memoryKiB: Number(m), passes: Number(t), lanes: Number(p) }
 }
 
-function argon2idHash(text: string, cost: Argon2Cost, salt: Bytes, expected: Bytes): PasswordHash {
-  const bytes = expected.length
-  return {
-    text,
-    expected,
-    weak: false,
-    work: (password) => ({ kind: 'argon2id', password, salt, ...cost, bytes }),
-    decoy: (other, wanted) => {
-      const own = sized(other, salt)
-      const hash = sized(wanted, expected)
-      return argon2idHash(argon2idText(cost, own, hash), cost, own, hash)
-    },
-  }
-}
-
-function argon2idText({ memoryKiB, passes, lanes }: Argon2Cost, salt: Bytes, hash: Bytes): string {
+function argon2idText(salt: Bytes, hash: Bytes): string {
+  const { memoryKiB, passes, lanes } = cost
   return `$argon2id$v=19$m=${memoryKiB},t=${passes},p=${lanes}$${unpadded(salt)}$${unpadded(hash)}`
 }
 
@@ -139,21 +128,10 @@ const pbkdf2: Kind = {
     if (!isBase64(salt!, 1, 64) || !isBase64(expected!, 64, 64)) return 'is not a hash of the kind $7$'
     return Number(iterations) > 10_000_000 ? 'is a $7$ hash with more than 10,000,000 iterations' : undefined
   },
-  open: (text, fields) => pbkdf2Hash(text, Number(fields[2]), fromBase64(fields[3]!), fromBase64(fields[4]!)),
-}
-
-function pbkdf2Hash(text: string, iterations: number, salt: Bytes, expected: Bytes): PasswordHash {
-  return {
-    text,
-    expected,
-    weak: true,
-    work: (password) => ({ kind: 'pbkdf2', digest: 'sha512', password, salt, iterations, bytes: 64 }),
-    decoy: (other, wanted) => {
-      const own = sized(other, salt)
-      const hash = sized(wanted, expected)
-      return pbkdf2Hash(`$7$${iterations}$${padded(own)}$${padded(hash)}`, iterations, own, hash)
-    },
-  }
+  work(fields, password, salt) {
+    return { kind: 'pbkdf2', digest: 'sha512', password, salt, iterations: Number(fields[2]), bytes: 64 }
+  },
+  encode: padded,
 }
 
 const sha512: Kind = {
@@ -162,21 +140,8 @@ const sha512: Kind = {
     fields.length === 4 && isBase64(fields[2]!, 1, 64) && isBase64(fields[3]!, 64, 64)
       ? undefined
       : 'is not a hash of the kind $6$',
-  open: (text, fields) => sha512Hash(text, fromBase64(fields[2]!), fromBase64(fields[3]!)),
-}
-
-function sha512Hash(text: string, salt: Bytes, expected: Bytes): PasswordHash {
-  return {
-    text,
-    expected,
-    weak: true,
-    work: (password) => ({ kind: 'sha512', password, salt }),
-    decoy: (other, wanted) => {
-      const own = sized(other, salt)
-      const hash = sized(wanted, expected)
-      return sha512Hash(`$6$${padded(own)}$${padded(hash)}`, own, hash)
-    },
-  }
+  work: (_fields, password, salt) => ({ kind: 'sha512', password, salt }),
+  encode: padded,
 }
 
 /** `bytes`, repeated or cut to the length of `like`. */

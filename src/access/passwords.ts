@@ -1,12 +1,13 @@
 import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../host.ts'
-import type {
-  AuthenticationResult,
-  Authenticator,
-  Credentials,
-  Decoys,
-  Identity,
-  CredentialSource,
-  PasswordTurn,
+import {
+  userIdentity,
+  type AuthenticationResult,
+  type Authenticator,
+  type Credentials,
+  type CredentialSource,
+  type Decoys,
+  type Affiliation,
+  type PasswordTurn,
 } from './identity.ts'
 import { ShardedMap } from './sharded-map.ts'
 import { newDecoy, type PasswordHash } from './password-hash.ts'
@@ -77,10 +78,8 @@ export class PasswordCheck {
 }
 
 /** A user of a password file. */
-export interface PasswordUser {
+export interface PasswordUser extends Affiliation {
   readonly password: PasswordHash
-  readonly tenant?: string
-  readonly groups?: readonly string[]
 }
 
 /**
@@ -123,28 +122,38 @@ function withPassword(user: TableUser | undefined): PasswordUser | undefined {
 }
 
 /** Authenticates clients by user name and password. */
-export class PasswordAuthenticator implements Authenticator {
+export class PasswordAuthenticator implements Authenticator, Decoys {
   readonly source: CredentialSource
-  readonly decoys: Decoys
+  readonly decoys: Decoys = this
   readonly #table: PasswordTable
-  readonly #check: PasswordCheck
+  readonly #passwords: PasswordCheck
   readonly #onVerified: (username: string, hash: PasswordHash, password: Bytes) => void
 
   /**
    * @param table only read here; the owner of the file may change it
-   * @param verified called with each correct password, so that its hash can be replaced by a better one
+   * @param onVerified called with each correct password, so that its hash can be replaced by a better one
    */
   constructor(
     source: CredentialSource,
     table: PasswordTable,
-    check: PasswordCheck,
-    verified: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
+    passwords: PasswordCheck,
+    onVerified: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
   ) {
     this.source = source
     this.#table = table
-    this.#check = check
-    this.#onVerified = verified
-    this.decoys = new TableDecoys(table, check)
+    this.#passwords = passwords
+    this.#onVerified = onVerified
+  }
+
+  get count(): number {
+    return this.#table.size
+  }
+
+  async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
+    const salt = this.#passwords.derive('salt', username)
+    const expected = this.#passwords.derive('hash', username)
+    const decoy = this.#table.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
+    await this.#passwords.matches(decoy, password, turn)
   }
 
   authenticate({ username, password, turn }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
@@ -160,33 +169,8 @@ export class PasswordAuthenticator implements Authenticator {
     password: Bytes,
     turn?: PasswordTurn,
   ): Promise<AuthenticationResult> {
-    if (!(await this.#check.matches(user.password, password, turn))) return { denied: 'wrong password' }
+    if (!(await this.#passwords.matches(user.password, password, turn))) return { denied: 'wrong password' }
     this.#onVerified(username, user.password, password)
-    return { identity: identityOf(username, user, this.source) }
-  }
-}
-
-function identityOf(name: string, { tenant, groups }: PasswordUser, source: CredentialSource): Identity {
-  return { user: name, source, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
-}
-
-class TableDecoys implements Decoys {
-  readonly #table: PasswordTable
-  readonly #check: PasswordCheck
-
-  constructor(table: PasswordTable, check: PasswordCheck) {
-    this.#table = table
-    this.#check = check
-  }
-
-  get count(): number {
-    return this.#table.size
-  }
-
-  async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
-    const salt = this.#check.derive('salt', username)
-    const expected = this.#check.derive('hash', username)
-    const decoy = this.#table.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
-    await this.#check.matches(decoy, password, turn)
+    return { identity: userIdentity(username, user, this.source) }
   }
 }

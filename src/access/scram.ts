@@ -1,5 +1,6 @@
 import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../host.ts'
-import { type Denial, type Identity, isName } from './identity.ts'
+import { attempt } from '../platform/attempt.ts'
+import { isName, userIdentity, type Denial, type Identity, type Affiliation } from './identity.ts'
 
 // The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677). The server never receives the password, and a stolen
 // verifier cannot be used to log in.
@@ -20,10 +21,8 @@ export interface ScramVerifier {
   readonly serverKey: Bytes
 }
 
-export interface ScramUser {
+export interface ScramUser extends Affiliation {
   readonly scram: ScramVerifier
-  readonly tenant?: string
-  readonly groups?: readonly string[]
 }
 
 const saltBytes = 16
@@ -57,9 +56,14 @@ export async function makeVerifier(
   const salt = random.bytes(saltBytes)
   const work = { digest: 'sha256', password: Buffer.from(prepared), salt, iterations: defaultIterations } as const
   const salted = await hasher.hash({ kind: 'pbkdf2', ...work, bytes: keyBytes })
-  const stored = digests.sha256(digests.hmacSha256(salted, Buffer.from('Client Key')))
-  const server = digests.hmacSha256(salted, Buffer.from('Server Key'))
-  return `${scramMethod}$${defaultIterations}:${base64(salt)}$${base64(stored)}:${base64(server)}`
+  const storedKey = digests.sha256(digests.hmacSha256(salted, Buffer.from('Client Key')))
+  const serverKey = digests.hmacSha256(salted, Buffer.from('Server Key'))
+  return verifierText({ iterations: defaultIterations, salt, storedKey, serverKey })
+}
+
+/** The inverse of `parseVerifier`. */
+export function verifierText({ iterations, salt, storedKey, serverKey }: ScramVerifier): string {
+  return `${scramMethod}$${iterations}:${base64(salt)}$${base64(storedKey)}:${base64(serverKey)}`
 }
 
 /** Normalizes a password as clients do (RFC 4013), so that different encodings of "ü" are equal. */
@@ -159,9 +163,7 @@ export class ScramExchange {
     const known = this.#users.get(user)
     if (!known) return { denied: 'unknown user' }
     if (!isCorrect || known.scram !== verifier) return { denied: 'wrong password' }
-    const { tenant, groups } = known
-    const more = { ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
-    return { identity: { user, source: 'scram', ...more }, data: Buffer.from(`v=${base64(signature)}`) }
+    return { identity: userIdentity(user, known, 'scram'), data: Buffer.from(`v=${base64(signature)}`) }
   }
 }
 
@@ -233,12 +235,7 @@ function nameOf(text: string): string | undefined {
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 function textOf(message: Bytes): string | undefined {
-  if (message.length > maxMessageBytes) return undefined
-  try {
-    return utf8.decode(message)
-  } catch {
-    return undefined
-  }
+  return message.length > maxMessageBytes ? undefined : attempt(() => utf8.decode(message))
 }
 
 function base64(bytes: Bytes): string {

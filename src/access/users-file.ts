@@ -1,6 +1,8 @@
 import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, Scalar, type YAMLMap } from 'yaml'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
-import { isName } from './identity.ts'
+import { attempt } from '../platform/attempt.ts'
+import { isName, type Affiliation } from './identity.ts'
+import type { NewHash } from './rehashing.ts'
 import { ShardedMap } from './sharded-map.ts'
 import type { LineFault } from './mosquitto-passwords.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
@@ -17,21 +19,19 @@ import { type EntryFields, type Layout, layoutOf, readEntry, writeEntry } from '
 //       tenant: north
 //       groups: [operators]
 
-export interface FileUser {
+export interface FileUser extends Affiliation {
   /** Undefined: the user can only log in with SCRAM. */
   readonly password: PasswordHash | undefined
   readonly scram: ScramVerifier | undefined
-  readonly tenant?: string
-  readonly groups?: readonly string[]
 }
 
+type ParsedUserFields = { -readonly [Key in keyof FileUser]?: FileUser[Key] }
+
 /** The fields of a new user, or the fields to change. */
-export interface UserFields {
+export interface UserFields extends Affiliation {
   readonly password?: string
   /** Null removes it, as it belongs to the old password. */
   readonly scram?: string | null
-  readonly tenant?: string
-  readonly groups?: readonly string[]
 }
 
 /** Parses a users file. The messages in `faults` do not contain values of the file. */
@@ -191,10 +191,7 @@ class UsersDocument implements UsersText {
 }
 
 /** Replaces password hashes that are still in the file. @returns undefined when nothing was changed */
-export function* withHashes(
-  text: string,
-  hashes: ReadonlyMap<string, { readonly old: string; readonly new: string }>,
-): Steps<string | undefined> {
+export function* withHashes(text: string, hashes: ReadonlyMap<string, NewHash>): Steps<string | undefined> {
   const faults: LineFault[] = []
   const file = yield* openUsers(text, faults)
   if (faults.length > 0) return undefined
@@ -249,13 +246,6 @@ function listedTwice(name: string): string {
   return `"${name}" is listed twice`
 }
 
-interface ParsedUserFields {
-  password?: PasswordHash
-  scram?: ScramVerifier
-  tenant?: string
-  groups?: readonly string[]
-}
-
 function readUser(document: Document, map: YAMLMap, fault: ReportFault): FileUser | undefined {
   const found: ParsedUserFields = {}
   let isValid = true
@@ -297,12 +287,8 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
 }
 
 function jsOf(node: unknown, document: Document): unknown {
-  try {
-    return isNode(node) ? node.toJS(document) : null
-  } catch {
-    // An alias without an anchor, such as a password that begins with "*". The error would quote it.
-    return undefined
-  }
+  // It throws for an alias without an anchor, such as a password that begins with "*". The error would quote it.
+  return isNode(node) ? attempt((): unknown => node.toJS(document)) : null
 }
 
 function offsetOf(node: unknown): number {

@@ -1,5 +1,6 @@
 import type { Page, PageRequest } from '../api/pages.ts'
 import type { Bytes } from '../host.ts'
+import type { HttpRequest } from '../platform/http/server.ts'
 import { mergePages, parsePage } from './pages.ts'
 import { AdminProblem, knownProblem } from './problem.ts'
 import type { Route } from './route.ts'
@@ -23,11 +24,7 @@ export const noOtherNodes: OtherNodes = {
 }
 
 /** A request as one node sends it to another. */
-export interface ForwardedRequest {
-  readonly method: string
-  readonly target: string
-  readonly remote: string
-}
+export type ForwardedRequest = Omit<HttpRequest, 'header'>
 
 /** What a node answers to another one: `value`, or a problem. */
 interface PeerAnswer {

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import type { AdminEvent } from '../access/audit.ts'
 import { includes, type Scope } from '../api/scopes.ts'
 import type { Bytes, Log } from '../host.ts'
-import type { HttpAnswer } from '../platform/http/server.ts'
+import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../platform/http/server.ts'
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
 import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
@@ -14,25 +14,6 @@ import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
 import type { Caller, Exchange, Route } from './route.ts'
 
 export const defaultBodyBytes = 65_536
-
-/** A request without its body. */
-export interface RequestHead {
-  readonly method: string
-  /** Path and query. */
-  readonly target: string
-  /** Takes names in lower case. */
-  readonly header: (name: string) => string | undefined
-  /** Address and port. */
-  readonly remote: string
-}
-
-/** A request whose body is still to be read. */
-export interface OpenRequest {
-  /** Largest body. */
-  readonly bodyBytes: number
-  /** Never rejects. */
-  answer(body: Bytes): Promise<AdminResponse>
-}
 
 export interface AdminToken {
   readonly secret: string
@@ -76,7 +57,7 @@ export class AdminApi {
   }
 
   /** A file of the dashboard, which needs no token. Undefined: the request is for `open`. */
-  file(head: RequestHead): HttpAnswer | undefined {
+  file(head: HttpRequest): HttpAnswer | undefined {
     const { dashboard, host, log } = this.#options
     try {
       return isOwnHost(head.header('host'), host) ? dashboard?.files.answer(head) : undefined
@@ -87,7 +68,7 @@ export class AdminApi {
   }
 
   /** Checks the head of a request, so that only permitted clients can send a large body. */
-  open(head: RequestHead): OpenRequest {
+  open(head: HttpRequest): OpenHttpRequest<AdminResponse> {
     const audit = new RequestAudit(this.#options.audited, head)
     try {
       this.#checkHost(head)
@@ -106,7 +87,7 @@ export class AdminApi {
     }
   }
 
-  async #answer({ method, target }: RequestHead, handle: () => Promise<AdminResponse>): Promise<AdminResponse> {
+  async #answer({ method, target }: HttpRequest, handle: () => Promise<AdminResponse>): Promise<AdminResponse> {
     try {
       return await handle()
     } catch (fault) {
@@ -120,7 +101,7 @@ export class AdminApi {
     }
   }
 
-  #checkHost({ method, target, header }: RequestHead): void {
+  #checkHost({ method, target, header }: HttpRequest): void {
     // Prevents DNS rebinding, where a web page sends requests under its own host name.
     if (isOwnHost(header('host'), this.#options.host)) return
     // Prometheus finds nodes by names that are not configured here. A web page does not have the token.
@@ -129,7 +110,7 @@ export class AdminApi {
       throw new AdminProblem(403, 'host', 'the Host header is neither an address of this listener nor localhost')
   }
 
-  #authorize(head: RequestHead, needed: Scope, audit: RequestAudit): Caller {
+  #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Caller {
     if (needed === 'public') return { scope: needed }
     const authorization = head.header('authorization')
     const caller = authorization === undefined ? this.#byCookie(head) : this.#byToken(authorization)
@@ -151,7 +132,7 @@ export class AdminApi {
     return tokens.filter(({ secret }) => sameSecret(given, secret)).at(0)?.scope
   }
 
-  #byCookie(head: RequestHead): Caller | undefined {
+  #byCookie(head: HttpRequest): Caller | undefined {
     const given = cookieOf(head)
     const cookie = given === undefined ? undefined : this.#options.dashboard?.logIns.cookies.find(given)
     if (cookie === undefined) return undefined
@@ -169,7 +150,7 @@ export class AdminApi {
   }
 
   /** Reports an unknown path or method only to callers with a token. */
-  #findFor(head: RequestHead, audit: RequestAudit): FoundRoute {
+  #findFor(head: HttpRequest, audit: RequestAudit): FoundRoute {
     try {
       return this.#find(head, audit)
     } catch (fault) {
@@ -178,7 +159,7 @@ export class AdminApi {
     }
   }
 
-  #find({ method, target }: Pick<RequestHead, 'method' | 'target'>, audit: RequestAudit): FoundRoute {
+  #find({ method, target }: Pick<HttpRequest, 'method' | 'target'>, audit: RequestAudit): FoundRoute {
     const cut = target.indexOf('?')
     const path = cut < 0 ? target : target.slice(0, cut)
     // The router would also accept a whole URL.
@@ -197,7 +178,7 @@ export class AdminApi {
   }
 
   async #handle(
-    head: RequestHead,
+    head: HttpRequest,
     found: FoundRoute,
     body: Bytes,
     caller: Caller,

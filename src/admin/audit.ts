@@ -1,5 +1,6 @@
 import type { AdminEvent, AuditOutcome } from '../access/audit.ts'
 import type { Scope } from '../api/scopes.ts'
+import type { ForwardedRequest } from './across-nodes.ts'
 import { knownProblem } from './problem.ts'
 import type { Route } from './route.ts'
 
@@ -19,10 +20,7 @@ export class RequestAudit {
   scope: Scope | undefined
 
   /** @param request its query is left out: a parameter that the route does not have may be a token */
-  constructor(
-    write: (event: AdminEvent) => void,
-    request: { readonly method: string; readonly target: string; readonly remote: string },
-  ) {
+  constructor(write: (event: AdminEvent) => void, request: ForwardedRequest) {
     this.#write = write
     this.#remote = request.remote
     this.#action = `${request.method === 'POST' ? '' : `${request.method} `}${request.target.split('?', 1)[0]!}`

@@ -1,4 +1,5 @@
 import type { Bytes } from '../host.ts'
+import { attempt } from '../platform/attempt.ts'
 import { malformed } from './problem.ts'
 
 /** The deepest value of any route is at level 6: the name of a user property of a message. */
@@ -12,11 +13,9 @@ const maxKeys = 50_000
 export function parseBody(body: Bytes): unknown {
   if (body.length === 0) return {}
   checkStructure(body)
-  try {
-    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body))
-  } catch {
-    throw malformed('the body is not valid JSON')
-  }
+  const value = attempt((): unknown => JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body)))
+  if (value === undefined) throw malformed('the body is not valid JSON')
+  return value
 }
 
 const Char = {

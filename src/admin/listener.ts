@@ -2,13 +2,10 @@ import type { Scope } from '../api/scopes.ts'
 import type { Log } from '../host.ts'
 import { openToken, removeAdminUrl, tokenFileOf, writeAdminUrl } from '../platform/files/admin-files.ts'
 import { type OpenHttp, openHttp, sameSecret } from '../platform/http/server.ts'
-import type { OtherNodes } from './across-nodes.ts'
 import { AdminApi, type ApiOptions } from './api.ts'
 import { errorAnswer } from './responses.ts'
-import type { Route } from './route.ts'
 
-export interface AdminOptions {
-  readonly host: string
+export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> {
   readonly port: number
   /** The port is configured. Otherwise a free one is used when it is taken. */
   readonly chosen: boolean
@@ -17,11 +14,6 @@ export interface AdminOptions {
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
   /** Undefined without a data folder; then `tokenFile` is required. */
   readonly data: string | undefined
-  readonly routes: readonly Route[]
-  readonly nodes: OtherNodes
-  readonly audited: ApiOptions['audited']
-  readonly dashboard?: ApiOptions['dashboard']
-  readonly log: Log
 }
 
 export interface OpenAdmin {

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { parseTopicName } from '../mqtt/topic.ts'
+import { attempt } from '../platform/attempt.ts'
 import { int } from './fields.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
@@ -33,13 +34,8 @@ const busiestParts = z.object({
 })
 export type Busiest = z.infer<typeof busiestParts>
 
-const topicName = z.string().refine((text) => {
-  try {
-    return parseTopicName(text) === text
-  } catch {
-    return false
-  }
-}, 'must be the name of a topic, without wildcards')
+const isTopicName = (text: string): boolean => attempt(() => parseTopicName(text)) === text
+const topicName = z.string().refine(isTopicName, 'must be the name of a topic, without wildcards')
 
 /** A message that might be published. */
 const possibleMessage = {

@@ -12,16 +12,23 @@ export function wholeNumber(min: number, max: number): z.ZodInt {
 const nodeRule = 'must be a name of up to 63 small letters, digits and "-", with "-" at neither end'
 export const nodeName = z.string(nodeRule).regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, nodeRule)
 
+/** A text that `parse` converts. What it throws is the issue. @param rule the message for a value that is not a text */
+export function parsedText<T>(rule: string, parse: (text: string) => T) {
+  return z.string(rule).transform((text, context) => {
+    try {
+      return parse(text)
+    } catch (fault) {
+      context.addIssue((fault as Error).message)
+      return z.NEVER
+    }
+  })
+}
+
 /** A topic filter without a group. */
-export const plainFilter = z.string('must be a topic filter').transform((text, context) => {
-  try {
-    const parsed = parseFilter(text)
-    if (parsed.group === undefined) return parsed.filter
-    context.addIssue('must not be a shared subscription: leave out $share/<group>/')
-  } catch (fault) {
-    context.addIssue((fault as Error).message)
-  }
-  return z.NEVER
+export const plainFilter = parsedText('must be a topic filter', (text) => {
+  const { filter, group } = parseFilter(text)
+  if (group !== undefined) throw new Error('must not be a shared subscription: leave out $share/<group>/')
+  return filter
 })
 
 /** `limit` in the query of a list. */

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { parseJson } from '../platform/attempt.ts'
 import { int, pageLimit } from './fields.ts'
 import type { Scope } from './scopes.ts'
 
@@ -13,7 +14,7 @@ export const pageQuery = z.object({
     .optional()
     .transform((text, context) => {
       if (text === undefined) return undefined
-      const key = parseCursor(text)
+      const key: SortKey | undefined = keySchema.safeParse(parseJson(Buffer.from(text, 'base64url').toString())).data
       if (key) return key
       context.addIssue('must be `next` of an earlier answer')
       return z.NEVER
@@ -46,13 +47,6 @@ export function cursorOf(key: SortKey): string {
   return Buffer.from(JSON.stringify(key)).toString('base64url')
 }
 
-function parseCursor(text: string): SortKey | undefined {
-  try {
-    return keySchema.parse(JSON.parse(Buffer.from(text, 'base64url').toString()))
-  } catch {
-    return undefined
-  }
-}
 export const keySchema = z.tuple([z.union([z.string(), z.number()]), z.string()])
 
 // The routes of the admin API as methods of `createBroker`.

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
-import { contractOf } from './route.ts'
+import { contractOf, type Infer } from './route.ts'
 
 const counts = z.record(z.string(), z.number())
 const tenant = z.object({
@@ -30,7 +30,13 @@ export const statsContract = contractOf(paths.stats, () => ({
     answer: z.object({
       connections: counts.describe('Connections refused before CONNECT.'),
       rates: counts.describe('Those refused by a rate, by limit.'),
-      logIns: z.looseObject({}),
+      logIns: z.object({
+        denied: counts.describe('Denied log-ins, by the source that denied them.'),
+        waited: int.describe('Attempts that had to wait because of earlier failures.'),
+        waiting: int.describe('Those that wait now.'),
+        failing: int.describe('Pairs of address and user with failed attempts.'),
+        forgotten: int.describe('Such pairs that were dropped because there were too many.'),
+      }),
       reasons: counts.describe('Refusals and connections closed for an error, by MQTT reason code.'),
     }),
   },
@@ -44,3 +50,6 @@ export const metricsContract = contractOf(paths.metrics, () => ({
     answer: z.string(),
   },
 }))
+
+/** Refusals since the start, counted by reason. */
+export type Refusals = Infer<typeof statsContract.refusals.answer>

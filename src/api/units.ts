@@ -23,3 +23,8 @@ export function parseSize(text: string): number {
   const [, count, unit = ''] = /^([0-9]{1,15}(?:\.[0-9]{1,3})?) ?([KMGT]?)(?:i?B)?$/i.exec(text) ?? []
   return Math.round(Number(count) * 1024 ** ' KMGT'.indexOf(unit.toUpperCase() || ' '))
 }
+
+/** `logLevel` is `log-level` on the command line. */
+export function flagName(key: string): string {
+  return key.replace(/[A-Z]/g, '-$&').toLowerCase()
+}

@@ -76,6 +76,15 @@ export function usageError(message: string): CliError {
   return new CliError(Exit.usage, message)
 }
 
+/** Runs `parse`, and converts its error to a usage error. @param prefix of the message */
+export function checkUsage<T>(prefix: string, parse: () => T): T {
+  try {
+    return parse()
+  } catch (fault) {
+    throw usageError(prefix + (fault as Error).message)
+  }
+}
+
 /** Parses -V of the commands that do not support MQTT 3.1. */
 export function protocolVersion(text: string): 4 | 5 {
   if (text === '5' || text === 'mqttv5') return 5

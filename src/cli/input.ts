@@ -1,4 +1,5 @@
 import type { Readable } from 'node:stream'
+import { readWhole } from '../platform/read-whole.ts'
 import { CliError, Exit } from './io.ts'
 
 /** The largest payload that a PUBLISH could carry, and so the longest line that makes sense. */
@@ -34,15 +35,8 @@ export async function* lineBatches(input: Readable): AsyncGenerator<readonly Buf
 }
 
 /** All of a stream. */
-export async function wholeInput(input: Readable): Promise<Buffer> {
-  const chunks: Buffer[] = []
-  let bytes = 0
-  for await (const chunk of input as AsyncIterable<Buffer | string>) {
-    chunks.push(Buffer.from(chunk as Buffer))
-    bytes += chunk.length
-    if (bytes > maxPayloadBytes) throw tooLong('stdin')
-  }
-  return Buffer.concat(chunks)
+export function wholeInput(input: Readable): Promise<Buffer> {
+  return readWhole(input, maxPayloadBytes, () => tooLong('stdin'))
 }
 
 function tooLong(what: string): CliError {

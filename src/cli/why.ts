@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
+import type { Explanation } from '../admin/methods.ts'
 import { api } from '../api/index.ts'
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from './admin/client.ts'
@@ -17,11 +17,7 @@ interface WhyFlags extends AdminFlags {
   readonly json?: true
 }
 
-interface NodeExplanation {
-  readonly node?: string | undefined
-  readonly checks: readonly Check[]
-  readonly recent: readonly RecentMessageRecord[]
-}
+type NodeExplanation = Pick<Explanation, 'checks' | 'recent'> & { readonly node?: string | undefined }
 
 const help = `
 The checks are those of a real delivery, in the same order. The last line is the answer:

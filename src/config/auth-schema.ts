@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { certificateNames } from '../access/certificate.ts'
 import { isName } from '../access/identity.ts'
 import { wholeNumber } from '../api/fields.ts'
+import { withoutBrackets } from './host-port.ts'
 import { isLoopback } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
@@ -124,6 +125,6 @@ export function urlFault(url: string, allowPlaintext: boolean): string | undefin
   if (protocol !== 'https:' && protocol !== 'http:') return 'must be https:// or http://'
   // The configuration file may be readable by others.
   if (username || password) return 'must not contain a password: name a file with tokenFile'
-  if (protocol === 'https:' || allowPlaintext || isLoopback(hostname.replace(/^\[|\]$/g, ''))) return undefined
+  if (protocol === 'https:' || allowPlaintext || isLoopback(withoutBrackets(hostname))) return undefined
   return 'passwords would cross the network unencrypted: make it https://, or set allowPlaintext: true'
 }

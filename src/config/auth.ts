@@ -12,6 +12,7 @@ import { publicJwk } from '../platform/identity/public-keys.ts'
 import { authOrder, type AuthStep, type FileAuth, type SameClientId, urlFault } from './auth-schema.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
+import { definedOnly } from './overrides.ts'
 import type { Problem } from './problem.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */
@@ -106,13 +107,7 @@ function orderOf(auth: FileAuth, reader: SecretReader): readonly AuthStep[] {
 
 function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reader: SecretReader): JwtSettings {
   const { issuer, audience, claims, leewaySeconds } = jwt
-  const { user, tenant, groups, permissions } = claims
-  const names = {
-    user,
-    ...(tenant !== undefined && { tenant }),
-    ...(groups !== undefined && { groups }),
-    ...(permissions !== undefined && { permissions }),
-  }
+  const names = { user: claims.user, ...definedOnly(claims) }
   return { keys: keysOf(jwt, reader), issuer, audience, claims: names, leewaySeconds }
 }
 

@@ -2,7 +2,7 @@ import { type ClusterSettings, defaultClusterSettings } from '../cluster/cluster
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile } from './files.ts'
 import { type HostPort, hostPortText } from './host-port.ts'
-import { clusterFlags, type Overrides, variableOf } from './overrides.ts'
+import { flagKeys, flagOf, variableOf, type Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 import type { ClusterKey } from './schema.ts'
 
@@ -35,7 +35,7 @@ export function clusterOf(
   const first = (Object.keys(merged) as ClusterKey[])[0]
   if (first === undefined && inFile === undefined) return undefined
   const where = (key: ClusterKey): ProblemPlace => {
-    if (flags[key] !== undefined) return { source: clusterFlags[key] ?? key }
+    if (flags[key] !== undefined) return { source: flagOf(flagKeys[`cluster.${key}`]!) }
     if (env[key] !== undefined) return { source: variableOf('cluster', key) }
     return file!.where(inFile?.[key] === undefined ? ['cluster'] : ['cluster', key])
   }

@@ -114,7 +114,7 @@ export function withoutPastedSecret(problem: Problem, file: ParsedFile | undefin
   return { ...problem, message: 'cannot read the file: it does not exist. Give the name of a file, not its content' }
 }
 
-function valueAt(values: unknown, path: readonly PropertyKey[]): unknown {
+export function valueAt(values: unknown, path: readonly PropertyKey[]): unknown {
   return path.reduce<unknown>((value, key) => (value as Record<PropertyKey, unknown> | null)?.[key], values)
 }
 

@@ -21,3 +21,8 @@ export function parseHostPort(text: string): HostPort | string {
 export function hostPortText({ host, port }: HostPort): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`
 }
+
+/** `[::1]` is the address ::1 in a URL. */
+export function withoutBrackets(host: string): string {
+  return host.replace(/^\[(.*)\]$/, '$1')
+}

@@ -1,4 +1,4 @@
-import { flagOf, type Flags, variables } from './overrides.ts'
+import { flagKeys, flagOf, variables } from './overrides.ts'
 import { configSchema, type JsonSchema } from './schema.ts'
 
 /** A key of the configuration file. */
@@ -20,31 +20,11 @@ export function* keysOf(schema: JsonSchema = configSchema(), path = ''): Generat
   for (const [name, inner] of Object.entries(map.properties ?? {})) {
     const key = prefix + name
     const required = map.required?.includes(name) ?? false
-    const flag = inner.type === 'object' ? undefined : flagFor(key)
+    const flag = inner.type === 'object' ? undefined : flagKeys[key]
     yield { key, schema: inner, required, flag: flag && flagOf(flag), variable: variableFor(key) }
     yield* keysOf(inner, key)
   }
   if (typeof map.additionalProperties === 'object') yield* keysOf(map.additionalProperties, `${prefix}NAME`)
-}
-
-const flags: Readonly<Record<string, keyof Flags>> = {
-  listeners: 'listen',
-  data: 'data',
-  logLevel: 'logLevel',
-  allowPublic: 'allowPublic',
-  durability: 'durability',
-  'admin.listen': 'admin',
-  'cluster.directory': 'cluster',
-  'cluster.node': 'node',
-  'cluster.listen': 'clusterListen',
-  'cluster.advertise': 'clusterAdvertise',
-  'cluster.join': 'join',
-  'cluster.joinToken': 'joinToken',
-}
-
-/** The flag that sets a key, as a member of `Flags`. */
-export function flagFor(key: string): keyof Flags | undefined {
-  return flags[key]
 }
 
 function variableFor(key: string): string | undefined {

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import type { Durability } from '../store/port.ts'
+import { parsedText } from '../api/fields.ts'
 import { parseV4, parseV6 } from '../access/address.ts'
 import { parseAddress } from './listener.ts'
 import { fileName, flag, object } from './schema-parts.ts'
@@ -11,11 +12,10 @@ const durabilities: readonly Durability[] = ['replicated', 'fsync', 'os', 'memor
 export const durability = z.enum(durabilities, `must be ${durabilities.join(', ')}`)
 const offByDefault = flag.default(false)
 
-export const address = z.string('must be an address like tcp://127.0.0.1:1883').transform((text, context) => {
+export const address = parsedText('must be an address like tcp://127.0.0.1:1883', (text) => {
   const parsed = parseAddress(text)
-  if (typeof parsed !== 'string') return parsed
-  context.addIssue(parsed)
-  return z.NEVER
+  if (typeof parsed === 'string') throw new Error(parsed)
+  return parsed
 })
 
 const hostName = 'must be a host name like mqtt.example.com, or *.example.com'

@@ -1,17 +1,15 @@
 import type { PemFile, TlsSettings } from '../platform/tls/contexts.ts'
 import type { Durability } from '../store/port.ts'
+import { hostPortText, parseHostPort, type HostPort } from './host-port.ts'
 
 /** How clients reach a listener. */
 export type Transport = 'tcp' | 'tls' | 'ws' | 'wss'
 
 export type { PemFile, TlsSettings }
 
-export interface ListenAddress {
+/** An address to bind. Port 0: any free one. */
+export interface ListenAddress extends HostPort {
   readonly transport: Transport
-  /** A name or address to bind, without brackets. */
-  readonly host: string
-  /** 0: any free port. */
-  readonly port: number
   /** Path of the WebSocket URL; empty for tcp and tls. */
   readonly path: string
   /** No path is configured: all are accepted, and `path` is shown in messages. */
@@ -44,10 +42,9 @@ export function parseAddress(text: string): ListenAddress | string {
   const [, scheme, bracketed, portText, path = ''] = shape.exec(text) ?? []
   if (scheme === undefined || bracketed === undefined) return addressFault(text)
   const transport = scheme.toLowerCase() as Transport
-  const port = portText === undefined ? defaultPorts[transport] : Number(portText)
-  if (port > 65_535) return `port ${port} is above 65535`
-  const host = bracketed.startsWith('[') ? bracketed.slice(1, -1) : bracketed
-  if (bracketed.startsWith('[') && !bracketed.includes(':')) return `${bracketed} is not an IPv6 address`
+  const address = parseHostPort(`${bracketed}:${portText ?? defaultPorts[transport]}`)
+  if (typeof address === 'string') return address
+  const { host, port } = address
   if (transport === 'tcp' || transport === 'tls') {
     return path === '' || path === '/' ? { transport, host, port, path: '' } : `a ${transport}:// address has no path`
   }
@@ -56,7 +53,7 @@ export function parseAddress(text: string): ListenAddress | string {
 
 /** The inverse of `parseAddress`; `port` may be the actual port. */
 export function addressUrl({ transport, host, port, path }: ListenAddress): string {
-  return `${transport}://${host.includes(':') ? `[${host}]` : host}:${port}${path}`
+  return `${transport}://${hostPortText({ host, port })}${path}`
 }
 
 /** Whether only this machine can reach `host`. Unknown spellings count as public, to be safe. */

@@ -13,17 +13,12 @@ import {
 import { isEncrypted, type KeyPair } from '../platform/tls/contexts.ts'
 import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
-import type { Overrides } from './overrides.ts'
+import { definedOnly, type Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 
 /** A requested listener, and its place in the configuration for messages. */
-export interface RequestedListener {
+export interface RequestedListener extends Omit<FileListener, 'url'> {
   readonly address: ListenAddress
-  readonly tls: FileListener['tls']
-  readonly proxy: FileListener['proxy']
-  readonly origins: FileListener['origins']
-  readonly allowAnonymous: boolean
-  readonly durability: Durability | undefined
   /** Place of the listener, or of a key in it. */
   readonly where: (...path: PropertyKey[]) => ProblemPlace
 }
@@ -40,20 +35,15 @@ export function requestedListeners(
 ): readonly RequestedListener[] {
   if (named) return named.map(({ address, source }) => plain(address, source))
   if (!file?.values.listeners) return defaultAddresses.map((address) => plain(address, 'default'))
-  return file.values.listeners.map(({ url, tls, proxy, origins, allowAnonymous, durability }, at) => ({
+  return file.values.listeners.map(({ url, ...listener }, at) => ({
+    ...listener,
     address: url,
-    tls,
-    proxy,
-    origins,
-    allowAnonymous,
-    durability,
     where: (...path) => file.where(['listeners', at, ...path]),
   }))
 }
 
 function plain(address: ListenAddress, source: string): RequestedListener {
-  const nothing = { tls: undefined, proxy: undefined, origins: undefined, durability: undefined }
-  return { address, ...nothing, allowAnonymous: false, where: () => ({ source }) }
+  return { address, allowAnonymous: false, where: () => ({ source }) }
 }
 
 /**
@@ -68,14 +58,7 @@ export function openListener(
 ): Listener {
   const { address, tls, proxy, origins, allowAnonymous } = wanted
   const url = addressUrl(address)
-  const listener = {
-    ...address,
-    url,
-    allowAnonymous,
-    durability,
-    ...(proxy && { proxy }),
-    ...(origins && { origins }),
-  }
+  const listener = { ...address, url, allowAnonymous, durability, ...definedOnly({ proxy, origins }) }
   if (origins && !address.transport.startsWith('ws'))
     problems.push({
       ...wanted.where('origins'),
@@ -114,7 +97,7 @@ function openTls(
     return { file, pem: text ?? '' }
   }
   const certificate = '-----BEGIN CERTIFICATE-----'
-  const pair = (named: NamedPair, ...at: PropertyKey[]): KeyPair => {
+  const pair = (named: Pick<typeof tls, 'cert' | 'key' | 'passphraseFile'>, ...at: PropertyKey[]): KeyPair => {
     const cert = pem(certificate, named.cert, ...at, 'cert')
     const key = pem('PRIVATE KEY-----', named.key, ...at, 'key')
     if (named.passphraseFile === undefined) {
@@ -142,12 +125,6 @@ function openTls(
     ...(crl && { crl: crl.map((file, at) => pem('-----BEGIN X509 CRL-----', file, 'crl', at)) }),
     ...(sni && { sni: sni.map(({ hosts, ...named }, at) => ({ hosts, ...pair(named, 'sni', at) })) }),
   }
-}
-
-interface NamedPair {
-  readonly cert: string
-  readonly key: string
-  readonly passphraseFile?: string | undefined
 }
 
 /** A repeated host would silently get the last certificate. */

@@ -1,3 +1,4 @@
+import { withoutBrackets } from './host-port.ts'
 import { isLoopback, type Listener } from './listener.ts'
 
 export const originShape = 'must be an origin like https://app.example.com, null, or *'
@@ -26,5 +27,5 @@ export function isOriginAllowed(
 function hostOf(url: string): string | undefined {
   if (!URL.canParse(url)) return undefined
   const { hostname } = new URL(url)
-  return hostname === '' ? undefined : hostname.replace(/^\[|\]$/g, '')
+  return hostname === '' ? undefined : withoutBrackets(hostname)
 }

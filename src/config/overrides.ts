@@ -1,5 +1,6 @@
 import type { z } from 'zod'
 import type { LogLevel } from '../api/log-level.ts'
+import { flagName } from '../api/units.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'
@@ -69,14 +70,20 @@ export const variables: ReadonlySet<string> = new Set([
   ...Object.keys(fields.admin).map((name) => variableOf('admin', name)),
 ])
 
-/** Flags of `start` that set a key of `cluster`. */
-export const clusterFlags: Partial<Record<ClusterKey, string>> = {
-  directory: '--cluster',
-  node: '--node',
-  listen: '--cluster-listen',
-  advertise: '--cluster-advertise',
-  join: '--join',
-  joinToken: '--join-token',
+/** The flag that sets a key of the file. */
+export const flagKeys: Readonly<Record<string, keyof Flags>> = {
+  listeners: 'listen',
+  data: 'data',
+  logLevel: 'logLevel',
+  allowPublic: 'allowPublic',
+  durability: 'durability',
+  'admin.listen': 'admin',
+  'cluster.directory': 'cluster',
+  'cluster.node': 'node',
+  'cluster.listen': 'clusterListen',
+  'cluster.advertise': 'clusterAdvertise',
+  'cluster.join': 'join',
+  'cluster.joinToken': 'joinToken',
 }
 
 // Kubernetes and Docker set variables for each service: one named godwit creates GODWIT_SERVICE_HOST, GODWIT_PORT and
@@ -92,7 +99,7 @@ function isForOthers(name: string): boolean {
 export type NameOf = (key: keyof Flags) => string
 
 /** `--log-level` */
-export const flagOf: NameOf = (key) => `--${key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
+export const flagOf: NameOf = (key) => `--${flagName(key)}`
 
 /** Parses the flags of `start`. Adds mistakes to `problems`. */
 export function readFlags(flags: Flags, nameOf: NameOf, problems: Problem[]): Overrides {
@@ -106,18 +113,10 @@ export function readFlags(flags: Flags, nameOf: NameOf, problems: Problem[]): Ov
     threads: undefined,
     limits: {},
     store: {},
-    cluster: cluster(
-      {
-        directory: flags.cluster,
-        node: flags.node,
-        listen: flags.clusterListen,
-        advertise: flags.clusterAdvertise,
-        join: flags.join,
-        joinToken: flags.joinToken,
-      },
-      (key) => clusterFlags[key]!,
-      problems,
-    ),
+    cluster: cluster((key) => {
+      const flag = flagKeys[`cluster.${key}`]
+      return flag ? [flagOf(flag), flags[flag]] : [key, undefined]
+    }, problems),
     admin: definedOnly({ listen: check('--admin', fields.admin.listen, flags.admin, problems) }),
   }
 }
@@ -152,17 +151,12 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
     threads: check('GODWIT_THREADS', fields.threads, asNumber(env['GODWIT_THREADS']), problems),
     limits: numbers('limits'),
     store: numbers('store'),
-    cluster: cluster(
-      Object.fromEntries(
-        Object.keys(fields.cluster).map((key): [string, unknown] => {
-          const given = text(variableOf('cluster', key))
-          if (key === 'join') return [key, given?.split(',').map((address) => address.trim())]
-          return [key, (clusterNumberNames as string[]).includes(key) ? asNumber(given) : given]
-        }),
-      ),
-      (key) => variableOf('cluster', key),
-      problems,
-    ),
+    cluster: cluster((key) => {
+      const variable = variableOf('cluster', key)
+      const given = text(variable)
+      if (key === 'join') return [variable, given?.split(',').map((address) => address.trim())]
+      return [variable, (clusterNumberNames as string[]).includes(key) ? asNumber(given) : given]
+    }, problems),
     admin: definedOnly({
       listen: check('GODWIT_ADMIN_LISTEN', fields.admin.listen, text('GODWIT_ADMIN_LISTEN'), problems),
       tokenFile: check('GODWIT_ADMIN_TOKEN_FILE', fields.admin.tokenFile, text('GODWIT_ADMIN_TOKEN_FILE'), problems),
@@ -171,14 +165,9 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
 }
 
 /** Checks the keys of `cluster`, and each address of a list separately. */
-function cluster(
-  given: { readonly [Key in ClusterKey]?: unknown },
-  sourceOf: (key: ClusterKey) => string,
-  problems: Problem[],
-): FileCluster {
+function cluster(given: (key: ClusterKey) => [source: string, value: unknown], problems: Problem[]): FileCluster {
   const entries = (Object.keys(fields.cluster) as ClusterKey[]).map((key) => {
-    const value = given[key]
-    const source = sourceOf(key)
+    const [source, value] = given(key)
     if (!Array.isArray(value)) return [key, check<unknown>(source, fields.cluster[key], value, problems)] as const
     const { element } = fields.cluster.join
     return [key, value.flatMap((text: unknown) => check(source, element, text, problems) ?? [])] as const
@@ -187,7 +176,7 @@ function cluster(
 }
 
 /** Removes undefined values. */
-function definedOnly<T extends object>(values: T): { [Key in keyof T]?: Exclude<T[Key], undefined> } {
+export function definedOnly<T extends object>(values: T): { [Key in keyof T]?: Exclude<T[Key], undefined> } {
   return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as never
 }
 

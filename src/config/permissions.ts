@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { type Action, actions, checkTopic, compileRules, type Policy, type Rule, type Who } from '../access/rules.ts'
+import { parsedText } from '../api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
@@ -27,20 +28,12 @@ const who = object(
   when: ({ issues }) => issues.length === 0,
 })
 
-const action = z.string('must be an action').transform((text, context): Action => {
+const action = parsedText('must be an action', (text): Action => {
   if ((actions as readonly string[]).includes(text)) return text as Action
-  context.addIssue(`is none of ${actions.join(', ')}${didYouMean(text, actions)}`)
-  return z.NEVER
+  throw new Error(`is none of ${actions.join(', ')}${didYouMean(text, actions)}`)
 })
 
-const topic = z.string('must be a topic filter').transform((text, context) => {
-  try {
-    return checkTopic(text)
-  } catch (fault) {
-    context.addIssue((fault as Error).message)
-    return z.NEVER
-  }
-})
+const topic = parsedText('must be a topic filter', checkTopic)
 
 const rule = object(
   {

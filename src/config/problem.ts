@@ -1,3 +1,4 @@
+import { attempt } from '../platform/attempt.ts'
 import { mayBeSecret, minSecretLength } from './secrets.ts'
 
 /** A mistake in the configuration, and its place. */
@@ -51,15 +52,8 @@ export function shown(value: unknown, isSecret = false): string {
   if (typeof value === 'number' && isSecret) return 'a number'
   if (typeof value === 'string' && value.length >= minSecretLength && (isSecret || mayBeSecret(value)))
     return 'a text that may be secret'
-  const text = value === undefined ? 'nothing' : (jsonOf(value) ?? `a value of type ${typeof value}`)
+  // Functions, symbols and big integers have no JSON.
+  const text =
+    value === undefined ? 'nothing' : (attempt(() => JSON.stringify(value)) ?? `a value of type ${typeof value}`)
   return text.length > 80 ? `${text.slice(0, 77)}...` : text
-}
-
-/** Undefined for functions, symbols and big integers. */
-function jsonOf(value: unknown): string | undefined {
-  try {
-    return JSON.stringify(value)
-  } catch {
-    return undefined
-  }
 }

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { wholeNumber } from '../api/fields.ts'
 import { postgresUrlText } from '../platform/postgres/url.ts'
 import type { ReplicaSettings } from '../replica/replicator.ts'
 import type { ParsedFile } from './file.ts'
@@ -21,7 +22,6 @@ export interface ReplicaConfig extends ReplicaSettings {
 
 const defaults = { schema: 'godwit', whenUnreachable: 'reject', timeoutSeconds: 5 } as const
 const schemaText = 'must be a name of up to 63 small letters, digits and _ that starts with neither a digit nor pg_'
-const secondsText = 'must be a whole number from 1 to 3600'
 
 const replicaShape = {
   url: z
@@ -44,10 +44,7 @@ const replicaShape = {
     .describe(
       'While the database does not answer, `reject` refuses what must be stored, and `continue` acknowledges it from the local disk.',
     ),
-  timeoutSeconds: z
-    .int(secondsText)
-    .min(1, secondsText)
-    .max(3600, secondsText)
+  timeoutSeconds: wholeNumber(1, 3600)
     .default(defaults.timeoutSeconds)
     .describe('Time that acknowledgements wait for the database before it counts as unreachable.'),
 }

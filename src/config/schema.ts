@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { nodeName, plainFilter, wholeNumber } from '../api/fields.ts'
+import { nodeName, parsedText, plainFilter, wholeNumber } from '../api/fields.ts'
 import { logLevels } from '../api/log-level.ts'
 import { tokenScopes } from '../api/scopes.ts'
 import type { Limits } from '../services/limits.ts'
@@ -105,12 +105,11 @@ const numbers = <Name extends string>(bounds: Record<Name, Bounds>, texts: Recor
   ) as Record<Name, z.ZodInt>
 
 const hostPort = (min: number) =>
-  z.string('must be an address like 127.0.0.1:7001').transform((text, context) => {
+  parsedText('must be an address like 127.0.0.1:7001', (text) => {
     const parsed = parseHostPort(text)
-    if (typeof parsed === 'string') context.addIssue(parsed)
-    else if (parsed.port < min) context.addIssue('port 0 is not possible here: other machines must know the port')
-    else return parsed
-    return z.NEVER
+    if (typeof parsed === 'string') throw new Error(parsed)
+    if (parsed.port < min) throw new Error('port 0 is not possible here: other machines must know the port')
+    return parsed
   })
 
 const durabilityRule = object(

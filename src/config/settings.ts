@@ -1,8 +1,10 @@
+import { joined } from '../access/rule-tree.ts'
 import type { ConfigChange, Setting } from '../api/configuration.ts'
 import type { Config, ConfigSources } from './config.ts'
-import { parseFile } from './file.ts'
+import { parseFile, valueAt } from './file.ts'
 import { hostPortText } from './host-port.ts'
-import { type ConfigKey, flagFor, keysOf } from './keys.ts'
+import { keysOf, type ConfigKey } from './keys.ts'
+import { definedOnly, flagKeys } from './overrides.ts'
 import { splitPassword } from './replica-url.ts'
 import { hidden, isSecretName, mayBeSecret, shownUrl } from './secrets.ts'
 
@@ -44,9 +46,7 @@ export function settingsWithSecrets(config: Config, given: GivenSources, withLin
   const bySection = new Map<string, Setting[]>()
   for (const setting of leavesOf(file?.written ?? {}, [], sourceOf)) {
     const section = sectionOf(setting.key)
-    const others = bySection.get(section)
-    if (others) others.push(setting)
-    else bySection.set(section, [setting])
+    bySection.set(section, joined(bySection.get(section), setting))
   }
   const inUse = valuesInUse(config)
   return [...keysOf()].flatMap((key): readonly Setting[] => {
@@ -67,15 +67,8 @@ export function changesOf(before: readonly Setting[], after: readonly Setting[])
   const is = new Map(after.map((setting) => [setting.key, setting.value]))
   return [...new Set([...was.keys(), ...is.keys()])].flatMap((key) => {
     const [old, now] = [was.get(key), is.get(key)]
-    return JSON.stringify(old) === JSON.stringify(now)
-      ? []
-      : [
-          {
-            key,
-            ...(old !== undefined && { before: shownValue(key, old) }),
-            ...(now !== undefined && { after: shownValue(key, now) }),
-          },
-        ]
+    if (JSON.stringify(old) === JSON.stringify(now)) return []
+    return { key, ...definedOnly({ before: shownValue(key, old), after: shownValue(key, now) }) }
   })
 }
 
@@ -124,7 +117,7 @@ function isWithin(key: string, parent: string): boolean {
 }
 
 function overrideOf({ key, schema, flag, variable }: ConfigKey, given: GivenSources) {
-  const name = flagFor(key)
+  const name = flagKeys[key]
   const byFlag = name && given.flags[name]
   if (byFlag !== undefined) return { key, value: byFlag, source: flag! }
   const text = variable && given.env[variable]
@@ -140,9 +133,7 @@ function variableValue(text: string, type: ConfigKey['schema']['type']): unknown
 
 /** Defaults in a section that the configuration does not use are left out. */
 function defaultOf({ key, schema }: ConfigKey, inUse: object, written: readonly Setting[]): unknown {
-  const value = key
-    .split('.')
-    .reduce<unknown>((values, name) => (values as Record<string, unknown> | undefined)?.[name], inUse)
+  const value = valueAt(inUse, key.split('.'))
   // Maps have an entry for each of their keys.
   if (value === Infinity || typeof value === 'object') return undefined
   if (value !== undefined) return value

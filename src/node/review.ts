@@ -1,13 +1,7 @@
-import type { Identity } from '../access/identity.ts'
+import type { Identity, Affiliation } from '../access/identity.ts'
 import type { PasswordUser } from '../access/passwords.ts'
-import type { ScramVerifier } from '../access/scram.ts'
+import { verifierText, type ScramVerifier } from '../access/scram.ts'
 import type { AuthConfig } from '../config/auth.ts'
-
-/** A user in a file. */
-interface KnownUser {
-  readonly tenant?: string
-  readonly groups?: readonly string[]
-}
 
 /**
  * After a reload: decides which connected clients stay logged in, because their credentials would still be accepted.
@@ -59,15 +53,11 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
 }
 
 /** A connected client cannot change its tenant. */
-function renewed(identity: Identity, { tenant, groups }: KnownUser): Identity | undefined {
+function renewed(identity: Identity, { tenant, groups }: Affiliation): Identity | undefined {
   if (tenant !== identity.tenant) return undefined
   return { ...identity, groups: groups ?? [] }
 }
 
 function isSameVerifier(was: ScramVerifier | undefined, now: ScramVerifier | undefined): boolean {
-  return was !== undefined && now !== undefined && textOf(was) === textOf(now)
-}
-
-function textOf({ iterations, salt, storedKey, serverKey }: ScramVerifier): string {
-  return [iterations, ...[salt, storedKey, serverKey].map((bytes) => Buffer.from(bytes).toString('hex'))].join(' ')
+  return was !== undefined && now !== undefined && verifierText(was) === verifierText(now)
 }

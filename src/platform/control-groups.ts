@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
+import { attempt } from './attempt.ts'
 
 // Limits of this process's control group (version 1 or 2) and its parents. Node.js 20 reads only some of them.
 
@@ -54,9 +55,5 @@ function lowest(limits: readonly number[]): number {
 }
 
 function textOf(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return undefined
-  }
+  return attempt(() => readFileSync(path, 'utf8'))
 }

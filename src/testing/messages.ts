@@ -1,6 +1,7 @@
 import { decodeMessageProperties } from '../mqtt/message-properties.ts'
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
+import { parseJson } from '../platform/attempt.ts'
 import { afterRealTime } from './clock.ts'
 import { type Duration, millisecondsOf } from './duration.ts'
 
@@ -36,15 +37,7 @@ export function recorded(message: Message, client: string | undefined, nowMs: nu
   const text = Buffer.from(payload).toString()
   const expiry = message.expirySecondsLeft(nowMs)
   const properties = { ...propertiesOf(message), ...(expiry >= 0 && { messageExpiryInterval: expiry }) }
-  return { topic: topic.name, payload, text, json: parsed(text), qos, retain, client, properties }
-}
-
-function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
+  return { topic: topic.name, payload, text, json: parseJson(text), qos, retain, client, properties }
 }
 
 function propertiesOf(message: Message): MessageProperties {

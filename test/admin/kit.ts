@@ -2,8 +2,9 @@ import { connect } from 'node:net'
 import { noOtherNodes } from '../../src/admin/across-nodes.ts'
 import type { ClusterControl } from '../../src/admin/control.ts'
 import { clusterRoutes } from '../../src/admin/routes/cluster.ts'
-import { figureRoutes, type Refusals } from '../../src/admin/routes/figures.ts'
 import { healthRoutes } from '../../src/admin/routes/health.ts'
+import { bind } from '../../src/admin/route.ts'
+import { statsContract, type Refusals } from '../../src/api/stats.ts'
 import type { Log } from '../../src/host.ts'
 import { fakeTenants } from './fake-control.ts'
 
@@ -47,12 +48,13 @@ export function requestHead(
 
 /** Refusal counters that are all 0. */
 export function noRefusals(): Refusals {
-  const logIns = { denied: {} as Refusals['logIns']['denied'], waited: 0, waiting: 0, failing: 0, forgotten: 0 }
+  const logIns = { denied: {}, waited: 0, waiting: 0, failing: 0, forgotten: 0 }
   return { connections: {}, rates: {}, logIns, reasons: {} }
 }
 
 /** Options of an admin listener on which only the cluster API works. */
 export function controlled(control: ClusterControl) {
-  const routes = [...healthRoutes(control), ...clusterRoutes(control), ...figureRoutes(fakeTenants, noRefusals)]
+  const stats = bind(statsContract, { tenants: fakeTenants, refusals: noRefusals })
+  const routes = [...healthRoutes(control), ...clusterRoutes(control), ...stats]
   return { routes, nodes: noOtherNodes }
 }

@@ -1,11 +1,11 @@
 import type { ClusterStatus } from '../../api/cluster.ts'
+import type { Refusals } from '../../api/stats.ts'
 import type { Alarm } from '../../api/status.ts'
 import type { SysFigures } from '../../broker/monitoring/sys.ts'
 import type { TenantFigures } from '../../broker/monitoring/tenant-figures.ts'
 import type { ProcessFigures } from '../../platform/process-figures.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { DurationHistogram } from '../../store/duration-histogram.ts'
-import type { Refusals } from '../routes/figures.ts'
 
 /** What a scrape reads once, for all metrics. */
 export interface NodeFigures {

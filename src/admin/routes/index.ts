@@ -1,14 +1,11 @@
 import { messageContract } from '../../api/messages.ts'
-import { metricsContract } from '../../api/stats.ts'
+import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
 import { topicContract } from '../../api/topics.ts'
-import type { Broker } from '../../broker/broker.ts'
-import type { Alarms } from '../alarms/alarms.ts'
 import type { ConfigurationControl } from '../configuration.ts'
-import type { ClusterControl } from '../control.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
-import { type MetricSources, scrape } from '../metrics/scrape.ts'
+import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../openapi.ts'
 import { AdminPublishing } from '../publishing.ts'
 import { QueueAdmin } from '../queue.ts'
@@ -25,13 +22,12 @@ import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes } from './dead-letters.ts'
 import { delayedRoutes } from './delayed.ts'
 import { eventRoutes } from './events.ts'
-import { figureRoutes, type Refusals } from './figures.ts'
 import { healthRoutes } from './health.ts'
 import { liveRoutes } from './live.ts'
 import { logInRoutes } from './log-in.ts'
 import { messageRoutes } from './messages.ts'
 import { queueRoutes } from './queue.ts'
-import { type ReplicaControl, replicaRoutes } from './replica.ts'
+import { replicaRoutes } from './replica.ts'
 import { retainedRoutes } from './retained.ts'
 import { sessionRoutes } from './sessions.ts'
 import { workQueueRoutes } from './sources.ts'
@@ -40,13 +36,7 @@ import { traceRoutes } from './traces.ts'
 import type { OverviewParts } from '../status.ts'
 
 /** The parts of a node that the admin API shows and changes. */
-export interface AdminParts {
-  readonly broker: Broker
-  readonly control: ClusterControl
-  readonly refusals: () => Refusals
-  readonly measured: MetricSources
-  readonly alarms: Pick<Alarms, 'read'>
-  readonly replica?: ReplicaControl | undefined
+export interface AdminParts extends ScrapedNode, OverviewParts {
   /** The name of its copy in the replica. */
   readonly copy?: string | undefined
   /** A host program has its own settings and log. */
@@ -54,8 +44,6 @@ export interface AdminParts {
   readonly logLevels?: LogLevels | undefined
   readonly dashboard: Dashboard
   readonly access: () => AccessInUse
-  readonly version: string
-  readonly sockets?: NonNullable<OverviewParts['sockets']>
   /** The name of this node. */
   readonly name: string
 }
@@ -74,7 +62,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
     ...traceRoutes(broker.parts.packetTrace, node.name),
-    ...figureRoutes(() => broker.tenantFigures(), refusals),
+    ...bind(statsContract, { tenants: () => broker.tenantFigures(), refusals }),
     ...bind(metricsContract, { read: () => scrape(node) }),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),

@@ -1,4 +1,5 @@
-import { type AclProblem, readAclFile } from '../../access/acl-file.ts'
+import { readAclFile } from '../../access/acl-file.ts'
+import type { LineFault } from '../../access/mosquitto-passwords.ts'
 import type { Policy } from '../../access/rules.ts'
 import { type Config, loadConfig } from '../../config/config.ts'
 import { faultText } from '../../config/files.ts'
@@ -24,7 +25,7 @@ export function readRules({ config: name, aclFile }: AclSourceFlags, { env }: Io
     return { policies: policiesOf(config), config }
   }
   if (name !== undefined) throw usageError('use either --config or --acl-file')
-  const problems: AclProblem[] = []
+  const problems: LineFault[] = []
   let policy: Policy | undefined
   try {
     policy = readAclFile(aclFile, readTextFile(aclFile), problems)

@@ -1,6 +1,6 @@
 import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../publish/admission/rule-test.ts'
 import type { AclTestFlags } from '../acl.ts'
-import { usageError } from '../flags.ts'
+import { checkUsage, usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
@@ -13,7 +13,7 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
   const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
-  const answer = checked(() =>
+  const answer = checkUsage('', () =>
     answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
   )
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
@@ -22,14 +22,6 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
     for (const line of answer.unusable) note(io, `note: ${escapeControls(line)}`)
   }
   return answer.allowed
-}
-
-function checked<T>(run: () => T): T {
-  try {
-    return run()
-  } catch (fault) {
-    throw usageError((fault as Error).message)
-  }
 }
 
 function text({ user, action, topic }: Question, { allowed, decisions, receiving }: RuleAnswer): string {

@@ -1,8 +1,10 @@
 import { type IncomingMessage, request } from 'node:http'
 import { Command } from 'commander'
 import { type ApiRoute, httpRequestOf } from '../../api/index.ts'
+import { withoutBrackets } from '../../config/host-port.ts'
+import { parseJson } from '../../platform/attempt.ts'
 import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin-files.ts'
-import { withoutBrackets } from '../client/endpoint.ts'
+import { readWhole } from '../../platform/read-whole.ts'
 import { adminAddress, withContext } from '../context/file.ts'
 import { dataFault, userFault } from '../errors.ts'
 import { dataDirectory, dataHelp } from '../flags.ts'
@@ -93,23 +95,18 @@ export class AdminClient {
 
   /** @throws AdminRefusal */
   #parse<T>(status: number, text: string): T {
-    let answer: { readonly error?: unknown; readonly reason?: unknown }
-    try {
-      answer = Object(JSON.parse(text)) as object
-    } catch {
+    const value = parseJson(text)
+    if (value === undefined)
       throw new CliError(Exit.failure, `the server at ${this.#url.origin} is not an admin listener of godwit`)
-    }
+    const answer = Object(value) as { readonly error?: unknown; readonly reason?: unknown }
     if (status === 200) return answer as T
     const { error, reason } = answer
     const code = typeof error === 'string' ? error : String(status)
-    throw new AdminRefusal(
-      exitOf(status),
-      code,
-      escapeControls(typeof reason === 'string' ? reason : `it answered ${status}`),
-    )
+    const why = typeof reason === 'string' ? reason : `it answered ${status}`
+    throw new AdminRefusal(exitOf(status), code, escapeControls(why))
   }
 
-  async #send(route: ApiRoute, input: object, limitMs: number): Promise<RawAnswer> {
+  async #send(route: ApiRoute, input: object, limitMs: number): Promise<{ status: number; text: string }> {
     const { target: path, body } = httpRequestOf(route, input)
     const { host, hostname, port, origin } = this.#url
     const json = body && JSON.stringify(body)
@@ -121,30 +118,16 @@ export class AdminClient {
     const signal = Number.isFinite(limitMs) ? AbortSignal.timeout(limitMs) : undefined
     const options = { host: withoutBrackets(hostname), port, method: route.method, path, headers, agent: false, signal }
     try {
-      return await readAnswer(
-        await new Promise((resolve, reject) => request(options, resolve).on('error', reject).end(json)),
+      const response = await new Promise<IncomingMessage>((resolve, reject) =>
+        request(options, resolve).on('error', reject).end(json),
       )
+      const bytes = await readWhole(response, maxAnswerBytes, () => new Error('its answer is too long'))
+      return { status: response.statusCode ?? 0, text: bytes.toString() }
     } catch (fault) {
       if (signal?.aborted) throw new CliError(Exit.timeout, `no answer from ${origin} in time`)
       throw new CliError(Exit.failure, failureText(origin, fault as Error))
     }
   }
-}
-
-interface RawAnswer {
-  readonly status: number
-  readonly text: string
-}
-
-async function readAnswer(response: IncomingMessage): Promise<RawAnswer> {
-  const chunks: Buffer[] = []
-  let bytes = 0
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    bytes += chunk.length
-    if (bytes > maxAnswerBytes) throw new Error('its answer is too long')
-    chunks.push(chunk)
-  }
-  return { status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() }
 }
 
 function failureText(origin: string, { code, message }: Error & { code?: string }): string {

@@ -1,13 +1,14 @@
+import type { HostPort } from '../../config/host-port.ts'
 import type { ClientRole } from './client.ts'
 import { Fleet } from './fleet.ts'
 import { connectFrame } from './frames.ts'
 import type { CommonOptions } from './options.ts'
-import type { BrokerAddress, Dial } from './socket.ts'
+import type { Dial } from './socket.ts'
 import { BenchCounters } from './counters.ts'
 import { type RunEnd, RunMonitor } from './monitor.ts'
 
 export interface BenchHost {
-  readonly dial: (address: BrokerAddress, flushed: () => void) => Dial
+  readonly dial: (address: HostPort, flushed: () => void) => Dial
   readonly nowUs: () => number
   /** CPU time of this process so far. */
   readonly cpuUs: () => number
@@ -41,12 +42,7 @@ export class Bench {
     this.#startUs = host.nowUs()
     this.#keepAliveSeconds = Math.min(65_535, Math.ceil(timeoutSeconds) * 2)
     this.monitor = new RunMonitor(host.nowUs, timeoutSeconds)
-    const { protocolVersion, username, pw } = options
-    const login = {
-      version: protocolVersion,
-      ...(username === undefined ? {} : { username }),
-      ...(pw === undefined ? {} : { password: pw }),
-    }
+    const login = { version: options.protocolVersion, username: options.username, password: options.pw }
     this.fleet = new Fleet(login, this.dial(options.port), this.counters, this.monitor)
 
     host.onStart(

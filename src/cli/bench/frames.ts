@@ -5,8 +5,8 @@ export type BenchVersion = 4 | 5
 
 export interface Login {
   readonly version: BenchVersion
-  readonly username?: string
-  readonly password?: string
+  readonly username?: string | undefined
+  readonly password?: string | undefined
 }
 
 /** Long enough for a later run that reads the queues; used only with MQTT 5. */

@@ -1,13 +1,13 @@
+import type { HostPort } from '../../config/host-port.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import type { BenchVersion } from './frames.ts'
+import type { ReportOptions } from './report.ts'
 
 export const modes = ['pairs', 'fanin', 'fanout', 'shared'] as const
 export type Mode = (typeof modes)[number]
 
 /** Options of all subcommands. */
-export interface CommonOptions {
-  readonly host: string
-  readonly port: number
+export interface CommonOptions extends HostPort, ReportOptions {
   readonly protocolVersion: BenchVersion
   readonly username?: string
   readonly pw?: string
@@ -15,9 +15,7 @@ export interface CommonOptions {
   readonly atOnce: number
   readonly prefix: string
   readonly timeout: number
-  readonly json?: boolean
   readonly quiet?: boolean
-  readonly headers: boolean
 }
 
 export interface BenchPublishOptions extends CommonOptions {

@@ -1,11 +1,7 @@
 import net from 'node:net'
+import type { HostPort } from '../../config/host-port.ts'
 import type { BenchClient } from './client.ts'
 import type { BenchSocket } from './sender.ts'
-
-export interface BrokerAddress {
-  readonly host: string
-  readonly port: number
-}
 
 /** Connections of one source address: the kernel has about 28,000 ports for each. */
 const perSource = 20_000
@@ -21,7 +17,7 @@ const headroomBytes = 1 << 17
 const readBytes = 1 << 18
 
 /** @param flushed called when a write has been passed to the kernel */
-export function tcpDial(address: BrokerAddress, flushed: () => void): Dial {
+export function tcpDial(address: HostPort, flushed: () => void): Dial {
   const buffer = Buffer.allocUnsafeSlow(headroomBytes + readBytes)
   const reading = buffer.subarray(headroomBytes)
   const local = net.isIP(address.host) === 4 && address.host.startsWith('127.')
@@ -66,7 +62,7 @@ function copyRest(bytes: Buffer, from: number, to: number): Buffer | undefined {
   return from === to ? undefined : Buffer.from(bytes.subarray(from, to))
 }
 
-function explain(error: NodeJS.ErrnoException, { host, port }: BrokerAddress): string {
+function explain(error: NodeJS.ErrnoException, { host, port }: HostPort): string {
   switch (error.code) {
     case 'ECONNREFUSED':
       return `nothing listens at ${host}:${port}`

@@ -1,15 +1,11 @@
-import { hostPortText } from '../../config/host-port.ts'
+import { hostPortText, withoutBrackets, type HostPort } from '../../config/host-port.ts'
+import { attempt } from '../../platform/attempt.ts'
 
 /** A parsed broker URL. */
-export interface Endpoint {
+export interface Endpoint extends Proxy {
   readonly protocol: 'mqtt' | 'mqtts' | 'ws' | 'wss'
-  /** Without brackets. */
-  readonly host: string
-  readonly port: number
   /** Of a WebSocket; empty otherwise. */
   readonly path: string
-  readonly username?: string
-  readonly password?: string
   /** The path of an `mqtt://` URL, as in mosquitto_pub. */
   readonly topic?: string
   /** A Unix domain socket, in place of host and port. */
@@ -17,15 +13,13 @@ export interface Endpoint {
 }
 
 /** A SOCKS5 proxy. */
-export interface Proxy {
-  /** Without brackets. */
-  readonly host: string
-  readonly port: number
+export interface Proxy extends HostPort {
   readonly username?: string
   readonly password?: string
 }
 
-const ports = { mqtt: 1883, mqtts: 8883, ws: 8083, wss: 8084 } as const
+/** The default port of each protocol. */
+export const clientPorts = { mqtt: 1883, mqtts: 8883, ws: 8083, wss: 8084 } as const
 const protocols = new Map<string, Endpoint['protocol']>([
   ['mqtt', 'mqtt'],
   ['tcp', 'mqtt'],
@@ -50,7 +44,7 @@ export function parseEndpoint(text: string): Endpoint {
   return {
     protocol,
     host: withoutBrackets(bracketed),
-    port: portOf(portText, ports[protocol]),
+    port: portOf(portText, clientPorts[protocol]),
     path: overWeb ? (path === '' ? webSocketPath : path) : '',
     ...login(credentials),
     ...(!overWeb && path.length > 1 && { topic: decoded(path.slice(1)) }),
@@ -68,11 +62,6 @@ export function parseProxy(text: string): Proxy {
 /** The path of WebSockets, unless a URL has another one. */
 export const webSocketPath = '/mqtt'
 
-/** `[::1]` is the address ::1 in a URL. */
-export function withoutBrackets(host: string): string {
-  return host.replace(/^\[(.*)\]$/, '$1')
-}
-
 function portOf(text: string | undefined, otherwise: number): number {
   const port = text === undefined ? otherwise : Number(text)
   if (port < 1 || port > 65_535) throw new Error(`Port ${port} is not from 1 to 65535`)
@@ -88,20 +77,13 @@ function login(credentials: string | undefined): Pick<Proxy, 'username' | 'passw
 }
 
 function decoded(text: string): string {
-  try {
-    return decodeURIComponent(text)
-  } catch {
-    throw new Error('A % in it is not followed by two hexadecimal digits')
-  }
+  const plain = attempt(() => decodeURIComponent(text))
+  if (plain === undefined) throw new Error('A % in it is not followed by two hexadecimal digits')
+  return plain
 }
 
 /** The URL of a broker for messages: without a password. */
 export function endpointUrl({ protocol, host, port, path, socketPath }: Endpoint): string {
   if (socketPath !== undefined) return `unix:${socketPath}`
   return `${protocol}://${hostPortText({ host, port })}${path}`
-}
-
-/** The default port of a protocol. */
-export function defaultPort(protocol: Endpoint['protocol']): number {
-  return ports[protocol]
 }

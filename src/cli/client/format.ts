@@ -1,3 +1,4 @@
+import { parseJson } from '../../platform/attempt.ts'
 import { compactJson } from './json-text.ts'
 import { userProperties, type ReceivedMessage } from './message.ts'
 import { conversions, joinConversions } from './strftime.ts'
@@ -51,7 +52,7 @@ const fields: Record<string, FormatField> = {
     jsonRecord(message, message.payload.length === 0 ? 'null' : JSON.stringify(message.payload.toString())),
   J: (message) => {
     const payload = message.payload.length === 0 ? 'null' : message.payload.toString()
-    return isJson(payload) ? jsonRecord(message, compactJson(payload)) : undefined
+    return parseJson(payload) !== undefined ? jsonRecord(message, compactJson(payload)) : undefined
   },
   A: property('topicAlias'),
   C: property('contentType'),
@@ -188,13 +189,4 @@ function jsonRecord(message: ReceivedMessage, payload: string): string {
     properties: properties.length > 0 ? (Object.fromEntries(properties) as object) : undefined,
   }
   return `${JSON.stringify(head).slice(0, -1)},"payload":${payload}}`
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text)
-    return true
-  } catch {
-    return false
-  }
 }

@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import type { Io } from '../io.ts'
-import { topicName, usageError } from '../flags.ts'
-import { type Endpoint, parseEndpoint } from './endpoint.ts'
+import { checkUsage, topicName, usageError } from '../flags.ts'
+import { parseEndpoint } from './endpoint.ts'
 import type { ClientFlags } from './flags.ts'
 import { clientSettings, type ClientSettings } from './settings.ts'
 import { tlsFlags, type TlsFlags } from './tls.ts'
@@ -19,17 +19,10 @@ export function loginFlags(command: Command): Command {
 
 /** @throws CliError */
 export function loginSettings(url: string, flags: LoginFlags, { env }: Io): ClientSettings {
-  const given = { ...flags, url: endpointOf(url), keepalive: 60, qos: 0, nodelay: true } as const
+  const endpoint = checkUsage('the URL is not valid. ', () => parseEndpoint(url))
+  const given = { ...flags, url: endpoint, keepalive: 60, qos: 0, nodelay: true } as const
   if (given.url.topic !== undefined) throw usageError('the URL must not contain a topic: use --prefix')
   return clientSettings(given, env, { name: 'check', properties: [] })
-}
-
-function endpointOf(url: string): Endpoint {
-  try {
-    return parseEndpoint(url)
-  } catch (fault) {
-    throw usageError(`the URL is not valid. ${(fault as Error).message}`)
-  }
 }
 
 /** Parses the value of --prefix. */

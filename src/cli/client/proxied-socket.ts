@@ -2,24 +2,21 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { SocksClient } from 'socks'
+import type { HostPort } from '../../config/host-port.ts'
 import type { Proxy } from './endpoint.ts'
 import { causeOf } from './fault.ts'
-
-export interface ProxiedSocketOptions {
-  readonly localAddress: string | undefined
-  readonly noDelay: boolean
-}
+import type { ConnectionRoute } from './stream.ts'
 
 /** A connection through a SOCKS5 proxy (RFC 1928), which also resolves the host name. */
 export class ProxiedSocket extends Duplex {
-  readonly #target: { readonly host: string; readonly port: number }
+  readonly #target: HostPort
   readonly #proxy: Proxy
   readonly #socket: Socket
 
   constructor(
-    target: { readonly host: string; readonly port: number },
+    target: HostPort,
     proxy: Proxy,
-    { localAddress, noDelay }: ProxiedSocketOptions,
+    { localAddress, noDelay }: Pick<ConnectionRoute, 'localAddress' | 'noDelay'>,
   ) {
     super()
     this.#target = target

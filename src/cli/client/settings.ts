@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
-import { topicName, usageError } from '../flags.ts'
+import { withoutBrackets } from '../../config/host-port.ts'
+import { checkUsage, topicName, usageError } from '../flags.ts'
 import { CliError, Exit, silenced, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
-import { defaultPort, webSocketPath, withoutBrackets, type Endpoint } from './endpoint.ts'
+import { clientPorts, webSocketPath, type Endpoint } from './endpoint.ts'
 import { forever, type ClientFlags } from './flags.ts'
 import { parseProperties, type PropertyCommand, type PropertySets } from './properties.ts'
 import type { ConnectionRoute } from './stream.ts'
@@ -35,7 +36,7 @@ export interface ClientKind {
  * @throws CliError when they do not fit together, or a file cannot be read
  */
 export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientKind): ClientSettings {
-  const properties = readProperties(flags.property ?? [], kind.properties)
+  const properties = checkUsage('-D: ', () => parseProperties(flags.property ?? [], kind.properties))
   const needsVersion5 = (flags.property && '-D') ?? (flags.sessionExpiryInterval === undefined ? undefined : '-x')
   const version = flags.protocolVersion ?? (needsVersion5 ? 5 : (kind.version ?? 4))
   if (version !== 5 && needsVersion5) throw usageError(`${needsVersion5} needs -V mqttv5`)
@@ -109,7 +110,7 @@ function endpointOf(flags: ClientFlags): Endpoint {
   const secure = flags.tls && (wantsTls(flags) || flags.port === 8883)
   const protocol = flags.ws ? (secure ? 'wss' : 'ws') : secure ? 'mqtts' : 'mqtt'
   const host = withoutBrackets(flags.host ?? '127.0.0.1')
-  return { protocol, host, port: flags.port ?? defaultPort(protocol), path: flags.ws ? webSocketPath : '' }
+  return { protocol, host, port: flags.port ?? clientPorts[protocol], path: flags.ws ? webSocketPath : '' }
 }
 const withoutTls = { mqtt: 'mqtt', mqtts: 'mqtt', ws: 'ws', wss: 'ws' } as const
 
@@ -121,14 +122,6 @@ function will(flags: ClientFlags, properties: PropertySets): Pick<IClientOptions
   return {}
 }
 
-function readProperties(words: readonly string[], allowed: readonly PropertyCommand[]): PropertySets {
-  try {
-    return parseProperties(words, allowed)
-  } catch (fault) {
-    throw usageError(`-D: ${(fault as Error).message}`)
-  }
-}
-
 function firstLine(file: string): string {
   return readFile(file).split(/\r?\n/, 1)[0]!
 }
@@ -138,9 +131,5 @@ export function publishTopic(flag: string | undefined, { route }: ClientSettings
   const fromUrl = route.endpoint.topic
   if (flag !== undefined) return flag
   if (fromUrl === undefined) throw usageError('name a topic: -t TOPIC')
-  try {
-    return topicName(fromUrl)
-  } catch (fault) {
-    throw usageError(`-L: ${(fault as Error).message}`)
-  }
+  return checkUsage('-L: ', () => topicName(fromUrl))
 }

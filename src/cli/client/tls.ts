@@ -2,7 +2,9 @@ import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as tls from 'node:tls'
 import { InvalidArgumentError, type Command } from 'commander'
+import { flagName } from '../../api/units.ts'
 import { faultText } from '../../config/files.ts'
+import { attempt } from '../../platform/attempt.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { isEncrypted } from '../../platform/tls/contexts.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
@@ -50,7 +52,7 @@ export function wantsTls({ cafile, capath, cert, tlsUseOsCerts }: TlsFlags): boo
 /** The first flag that only makes sense with TLS. */
 export function tlsFlagOf(flags: TlsFlags): string | undefined {
   const given = names.find((name) => flags[name] !== undefined)
-  return given && `--${given.replace(/[A-Z]/g, '-$&').toLowerCase()}`
+  return given && `--${flagName(given)}`
 }
 const names = [
   ...(['cafile', 'capath', 'tlsUseOsCerts', 'cert', 'key', 'insecure'] as const),
@@ -135,12 +137,8 @@ function certificatesIn(folder: string): readonly string[] {
 
 /** Empty for entries that contain no usable certificates: binary and unreadable files, folders, pipes and dangling links. */
 function textOf(file: string): string {
-  try {
-    const stat = statSync(file)
-    return stat.isFile() && stat.size <= largestCertificateFile ? readText(file) : ''
-  } catch {
-    return ''
-  }
+  const stat = attempt(() => statSync(file))
+  return stat?.isFile() && stat.size <= largestCertificateFile ? (attempt(() => readText(file)) ?? '') : ''
 }
 const certificates = /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g
 const largestCertificateFile = 4_194_304

@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { Config } from '../../config/config.ts'
-import { parseFile, type ProblemPlace } from '../../config/file.ts'
+import { parseFile, valueAt, type ProblemPlace } from '../../config/file.ts'
 import type { Flags } from '../../config/overrides.ts'
 import { ConfigError, firstProblems, type Problem } from '../../config/problem.ts'
 import { readToken } from '../../platform/files/admin-files.ts'
@@ -45,11 +45,7 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
   const file = config.file && parseFile(config.file.name, config.file.text, [])
   /** Flags and variables can also name most of these files. */
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {
-    const isInFile = path.reduce<unknown>(
-      (map, key) => (map as Record<PropertyKey, unknown> | undefined)?.[key],
-      file?.written,
-    )
-    return file && isInFile !== undefined ? file.where(path) : { source: path.join('.') }
+    return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
   }
   const attempt = async (path: readonly PropertyKey[], read: () => unknown): Promise<void> => {
     try {

@@ -2,6 +2,8 @@ import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { hostPortText, parseHostPort } from '../../config/host-port.ts'
+import { parseJson } from '../../platform/attempt.ts'
+import { ifPresent } from '../../platform/files/file-system.ts'
 import type { AdminFlags } from '../admin/client.ts'
 import { usageError } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
@@ -27,19 +29,15 @@ function fileOf(env: Io['env']): string | undefined {
 /** @throws CliError when the file is damaged */
 export function readContexts(env: Io['env']): ContextsFile {
   const file = fileOf(env)
-  let text: string
+  let text: string | undefined
   try {
-    if (file === undefined) return { contexts: {} }
-    text = readFileSync(file, 'utf8')
+    text = file && ifPresent(() => readFileSync(file, 'utf8'))
   } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'ENOENT') return { contexts: {} }
     throw new CliError(Exit.failure, `cannot read ${file}: ${(fault as Error).message}`)
   }
-  try {
-    return fileSchema.parse(JSON.parse(text))
-  } catch {
-    throw new CliError(Exit.config, `${file} is damaged: correct or delete it, and add the contexts again`)
-  }
+  const contexts = text === undefined ? { contexts: {} } : fileSchema.safeParse(parseJson(text)).data
+  if (contexts) return contexts
+  throw new CliError(Exit.config, `${file} is damaged: correct or delete it, and add the contexts again`)
 }
 
 export function writeContexts(contexts: ContextsFile, env: Io['env']): void {

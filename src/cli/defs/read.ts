@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isName } from '../../access/identity.ts'
 import { parseHash } from '../../access/password-hash.ts'
-import { parseVerifier, scramMethod, type ScramVerifier } from '../../access/scram.ts'
+import { parseVerifier, verifierText } from '../../access/scram.ts'
 import type { FileUser, UserFields } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
 import { parseFile } from '../../config/file.ts'
@@ -116,9 +116,4 @@ function userProblems(source: string, users: unknown): Problem[] {
 
 function fieldsOf({ password, scram, ...rest }: FileUser): UserFields {
   return { ...(password && { password: password.text }), ...(scram && { scram: verifierText(scram) }), ...rest }
-}
-
-function verifierText({ iterations, salt, storedKey, serverKey }: ScramVerifier): string {
-  const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
-  return `${scramMethod}$${iterations}:${base64(salt)}$${base64(storedKey)}:${base64(serverKey)}`
 }

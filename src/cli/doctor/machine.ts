@@ -13,6 +13,7 @@ import {
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import type { Config } from '../../config/config.ts'
+import { attempt } from '../../platform/attempt.ts'
 import { isReadableByOthers } from '../../platform/files/file-access.ts'
 import { availableMemory } from '../../platform/memory.ts'
 import { maxSockets } from '../../platform/process.ts'
@@ -148,11 +149,7 @@ export function clock(data: string, nowMs: number): Finding {
 
 /** 0 if the directory is missing or cannot be read, which the check of the disk reports. */
 function latestChangeMs(data: string): number {
-  try {
-    return Math.max(0, ...readdirSync(data).map((name) => lstatSync(join(data, name)).mtimeMs))
-  } catch {
-    return 0
-  }
+  return attempt(() => Math.max(0, ...readdirSync(data).map((name) => lstatSync(join(data, name)).mtimeMs))) ?? 0
 }
 
 function port({ url, host, port: number }: Config['listeners'][number]): Promise<Finding> {

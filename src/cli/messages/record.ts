@@ -1,3 +1,5 @@
+import { parseJson } from '../../platform/attempt.ts'
+
 // A line of a file with messages: what `retained export`, `queue export` and `sub --json` print, or mosquitto_sub with
 // `-F %j` or `-F %J`. The result has the fields that the admin API takes, which also checks them.
 
@@ -20,12 +22,8 @@ const hopProperties = new Set(['topicAlias', 'subscriptionIdentifier'])
 
 /** @throws Error when the line is not a message */
 export function parseRecord(line: string): JsonFields {
-  let value: unknown
-  try {
-    value = JSON.parse(line)
-  } catch {
-    throw new Error('it is not valid JSON')
-  }
+  const value = parseJson(line)
+  if (value === undefined) throw new Error('it is not valid JSON')
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw new Error('it is not a JSON object')
   const fields = value as JsonFields
   const { time, properties, ...rest } = 'payloadlen' in fields ? fromMosquitto(fields) : fields

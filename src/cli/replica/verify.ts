@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeIdentity } from '../../platform/files/data-folder.ts'
-import { createFolder } from '../../platform/files/file-system.ts'
+import { createFolder, ifPresent } from '../../platform/files/file-system.ts'
 import { NodeDisk } from '../../platform/files/node-disk.ts'
 import { removeFolder } from '../../platform/files/replicated-folder.ts'
 import { type Copy, ReplicaError } from '../../replica/database.ts'
@@ -12,7 +12,8 @@ import { firstLsnOf } from '../../replica/watched-disk.ts'
 import { format } from '../../store/index/format.ts'
 import { inspectStore } from '../backup/verify.ts'
 import { withFileFaults } from '../errors.ts'
-import { CliError, Exit, interruption, type Io, note } from '../io.ts'
+import { CliError, Exit, interruptible, note, type Io } from '../io.ts'
+import { printRecord } from '../output.ts'
 import { bytesText, plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { ask, type CopyFlags, type OpenCopy, withCopy } from './copy.ts'
@@ -24,13 +25,7 @@ export function verify(flags: CopyFlags, io: Io): Promise<void> {
   return withCopy(flags, io, (open) =>
     withFileFaults(`verify the copy in ${tmpdir()}`, async () => {
       const folder = mkdtempSync(join(tmpdir(), 'godwit-replica-'))
-      const interrupted = interruption(io)
-      try {
-        await Promise.race([verifyIn(folder, open, flags, io), interrupted.signalled])
-      } finally {
-        interrupted.stop()
-        removeFolder(folder)
-      }
+      await interruptible(io, verifyIn(folder, open, flags, io)).finally(() => removeFolder(folder))
     }),
   )
 }
@@ -47,10 +42,7 @@ async function verifyIn(folder: string, open: OpenCopy, { json }: CopyFlags, io:
   const damage = [...found, ...differences]
   const { node, epoch, isCurrent: current } = copy
   const sound = damage.length === 0
-  if (json)
-    io.stdout.write(
-      `${JSON.stringify({ schemaVersion: 1, node, epoch, sound, current, ...content, comparedBytes, damage })}\n`,
-    )
+  if (json) printRecord(io, { node, epoch, sound, current, ...content, comparedBytes, damage })
   else for (const line of damage) note(io, escapeControls(line))
   if (!sound)
     throw new CliError(
@@ -100,23 +92,14 @@ async function restore({ database, read, title }: OpenCopy, target: string): Pro
 /** Only the synced part of the log must be equal, and only in the folder that the copy follows. */
 function compareLogs(copy: Copy, restored: string, data: string): { comparedBytes: number; differences: string[] } {
   const result = { comparedBytes: 0, differences: [] as string[] }
-  if (readIfPresent(join(data, 'replica-id'))?.toString().trim() !== copy.folder) return result
+  if (ifPresent(() => readFileSync(join(data, 'replica-id'), 'utf8').trim()) !== copy.folder) return result
   for (const { name, size } of copy.files) {
     const bytes = Math.min(size, copy.synced - (firstLsnOf(name) ?? copy.synced))
-    const local = bytes > 0 ? readIfPresent(join(data, name)) : undefined
+    const local = bytes > 0 ? ifPresent(() => readFileSync(join(data, name))) : undefined
     if (local === undefined) continue
     result.comparedBytes += bytes
     if (!local.subarray(0, bytes).equals(readFileSync(join(restored, name)).subarray(0, bytes)))
       result.differences.push(`${name} differs from the file in ${data}`)
   }
   return result
-}
-
-function readIfPresent(path: string): Buffer | undefined {
-  try {
-    return readFileSync(path)
-  } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw fault
-  }
 }

@@ -2,6 +2,7 @@ import { type Command, Option } from 'commander'
 import { z } from 'zod'
 import { api } from '../../api/index.ts'
 import { definitionSchemas, settingShapes, type SourceKind } from '../../api/source-settings.ts'
+import { flagName } from '../../api/units.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
@@ -64,8 +65,4 @@ function optionsOf(key: string, field: z.ZodType): readonly Option[] {
   if (type === 'integer') return [new Option(`--${name} <number>`, text).argParser((given) => Number(given || NaN))]
   const option = new Option(`--${name} <${placeholders[key] ?? name}>`, text)
   return [choices ? option.choices(choices.map(String)) : option]
-}
-
-function flagName(key: string): string {
-  return key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)
 }

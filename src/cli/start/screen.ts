@@ -1,6 +1,7 @@
 import { dashboardUrl } from '../../admin/dashboard/link.ts'
 import { hostPortText } from '../../config/host-port.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../../config/listener.ts'
+import type { RunningNode } from '../../node.ts'
 import { version } from '../../version.ts'
 import { shellWord } from '../terminal.ts'
 
@@ -15,7 +16,7 @@ export interface StartInfo {
   readonly admin: string | undefined
   /** Log-in link. */
   readonly dashboard?: string | undefined
-  readonly cluster: ClusterStartInfo | undefined
+  readonly cluster: RunningNode['cluster']
   /** Certificate of the first TLS listener, for clients that do not know its authority. */
   readonly certificate: string | undefined
   /** Clients must log in. */
@@ -24,14 +25,6 @@ export interface StartInfo {
   readonly rules: boolean
   /** Command that starts godwit. */
   readonly invocation: string
-}
-
-export interface ClusterStartInfo {
-  readonly node: string
-  /** Address for other nodes. */
-  readonly address: string
-  /** The cluster directory; undefined when it is on another machine. */
-  readonly directory: string | undefined
 }
 
 /** Text after the start of a node: addresses, data directory, and two commands to paste. */
@@ -72,7 +65,7 @@ function localOnlyHint(addresses: readonly ListenAddress[], { logIns, cluster, i
 }
 
 /** Commands that start further nodes. */
-function joinHints({ address, directory }: ClusterStartInfo, invocation: string): string[] {
+function joinHints({ address, directory }: NonNullable<StartInfo['cluster']>, invocation: string): string[] {
   const rest = '--node NAME --cluster-listen HOST:PORT --listen URL --data DIR'
   const join = `--join ${shellWord(address)}`
   if (directory === undefined)

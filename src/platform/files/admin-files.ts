@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { readFileSync, rmSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { isMissing, writeAtomically } from './file-system.ts'
+import { ifPresent, isMissing, writeAtomically } from './file-system.ts'
 import { readText } from './read-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { isReadableByOthers } from './file-access.ts'
@@ -83,10 +83,5 @@ export async function readAdminUrl(data: string): Promise<string | undefined> {
   } catch (fault) {
     if (!(fault instanceof LockedError)) throw fault
   }
-  try {
-    return readFileSync(join(resolve(data), 'admin'), 'utf8').trim()
-  } catch (fault) {
-    if (isMissing(fault)) return undefined
-    throw fault
-  }
+  return ifPresent(() => readFileSync(join(resolve(data), 'admin'), 'utf8').trim())
 }

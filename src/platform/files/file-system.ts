@@ -5,10 +5,15 @@ import { dirname } from 'node:path'
 
 /** The entries of a folder; none if it does not exist. */
 export function namesIn(folder: string): string[] {
+  return ifPresent(() => readdirSync(folder)) ?? []
+}
+
+/** The result of `read`; undefined if its file or folder does not exist. */
+export function ifPresent<T>(read: () => T): T | undefined {
   try {
-    return readdirSync(folder)
+    return read()
   } catch (error) {
-    if (isMissing(error)) return []
+    if (isMissing(error)) return undefined
     throw error
   }
 }

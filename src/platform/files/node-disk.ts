@@ -19,7 +19,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk, DiskFault, DiskFile } from '../../host.ts'
-import { isMissing } from './file-system.ts'
+import { ifPresent } from './file-system.ts'
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
 export class NodeDisk implements Disk {
@@ -36,13 +36,8 @@ export class NodeDisk implements Disk {
   }
 
   list(folder: string): string[] {
-    try {
-      const entries = readdirSync(join(this.#root, folder), { withFileTypes: true })
-      return entries.flatMap((entry) => (entry.isFile() ? [entry.name] : [])).sort()
-    } catch (error) {
-      if (isMissing(error)) return []
-      throw error
-    }
+    const entries = ifPresent(() => readdirSync(join(this.#root, folder), { withFileTypes: true })) ?? []
+    return entries.flatMap((entry) => (entry.isFile() ? [entry.name] : [])).sort()
   }
 
   makeFolder(folder: string): void {

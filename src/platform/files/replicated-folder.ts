@@ -1,8 +1,9 @@
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk } from '../../host.ts'
+import { parseJson } from '../attempt.ts'
 import { type DataFolder, writeIdentity } from './data-folder.ts'
-import { createFolder, sync } from './file-system.ts'
+import { createFolder, ifPresent, sync } from './file-system.ts'
 import { PositionFile } from './position-file.ts'
 
 const markName = 'replica-id'
@@ -64,16 +65,9 @@ export class MarkedFolder<Entry> {
   }
 
   #readHistory(): readonly Entry[] | undefined {
-    try {
-      const stored = JSON.parse(readFileSync(join(this.#root, historyName), 'utf8')) as {
-        mark: string
-        history: Entry[]
-      }
-      return stored.mark === this.mark ? stored.history : undefined
-    } catch (error) {
-      if (error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw error
-    }
+    const text = ifPresent(() => readFileSync(join(this.#root, historyName), 'utf8')) ?? ''
+    const stored = parseJson(text) as { mark: string; history: Entry[] } | undefined
+    return stored?.mark === this.mark ? stored?.history : undefined
   }
 
   #replace(name: string, line: string): void {

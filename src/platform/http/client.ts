@@ -1,6 +1,7 @@
 import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import type { HttpService } from '../../host.ts'
+import { readWhole } from '../read-whole.ts'
 
 export interface HttpClientOptions {
   /** http: or https:. */
@@ -106,12 +107,6 @@ export class HttpClient implements HttpService {
 }
 
 async function collect(response: IncomingMessage): Promise<{ status: number; body: Uint8Array }> {
-  const chunks: Buffer[] = []
-  let bytes = 0
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    bytes += chunk.length
-    if (bytes > maxBytes) throw new Error(`an answer of more than ${maxBytes} bytes`)
-    chunks.push(chunk)
-  }
-  return { status: response.statusCode ?? 0, body: Buffer.concat(chunks) }
+  const body = await readWhole(response, maxBytes, () => new Error(`an answer of more than ${maxBytes} bytes`))
+  return { status: response.statusCode ?? 0, body }
 }

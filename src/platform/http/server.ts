@@ -17,11 +17,11 @@ export interface HttpRequest {
 }
 
 /** A request whose body is still to be read. */
-export interface OpenHttpRequest {
+export interface OpenHttpRequest<Answer = HttpAnswer> {
   /** Largest body. */
   readonly bodyBytes: number
   /** Never rejects. */
-  answer(body: Bytes): Promise<HttpAnswer>
+  answer(body: Bytes): Promise<Answer>
 }
 
 export interface HttpAnswer {

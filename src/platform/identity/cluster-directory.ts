@@ -8,6 +8,7 @@ import {
 } from 'node:crypto'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { attempt } from '../attempt.ts'
 import { signAuthorities } from './authorities.ts'
 import { type CertificatePair, issue, makeAuthority } from './certificates.ts'
 import { certificateOwner, isNodeName } from './cluster-names.ts'
@@ -236,13 +237,9 @@ function readRotation(file: string): Rotation | undefined {
 
 /** The id of the cluster that a certificate is the authority of. @throws ClusterIdentityError */
 export function authorityOf(pem: string, source: string): string {
-  try {
-    const certificate = new X509Certificate(pem)
-    const owner = certificateOwner(certificate)
-    if (certificate.ca && owner && owner.node === undefined) return owner.clusterId
-  } catch {
-    // Not a certificate.
-  }
+  const certificate = attempt(() => new X509Certificate(pem))
+  const owner = certificate?.ca ? certificateOwner(certificate) : undefined
+  if (owner && owner.node === undefined) return owner.clusterId
   throw new ClusterIdentityError(
     `${source} is not the certificate of a cluster authority, or is damaged: restore it from a backup`,
   )
@@ -264,12 +261,8 @@ function hashOf(data: string | Buffer): string {
 /** A name and a public key as they came over the wire. @throws JoinRefusal */
 export function parseJoinRequest(node: unknown, publicKey: unknown): { node: string; publicKey: KeyObject } {
   if (typeof node !== 'string' || !isNodeName(node)) throw new JoinRefusal('the name of the node is invalid')
-  try {
-    if (typeof publicKey !== 'string' || publicKey.length > 500) throw new Error('no key')
-    const key = createPublicKey({ key: Buffer.from(publicKey, 'base64'), type: 'spki', format: 'der' })
-    if (key.asymmetricKeyDetails?.namedCurve === 'prime256v1') return { node, publicKey: key }
-  } catch {
-    // Not a key.
-  }
+  const der = Buffer.from(typeof publicKey === 'string' && publicKey.length <= 500 ? publicKey : '', 'base64')
+  const key = attempt(() => createPublicKey({ key: der, type: 'spki', format: 'der' }))
+  if (key?.asymmetricKeyDetails?.namedCurve === 'prime256v1') return { node, publicKey: key }
   throw new JoinRefusal('the public key of the node is not a P-256 key')
 }

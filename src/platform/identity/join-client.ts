@@ -1,15 +1,19 @@
 import { createHash, createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, type ConnectionOptions, type DetailedPeerCertificate, type TLSSocket } from 'node:tls'
+import { attempt } from '../attempt.ts'
 import { splitAddress } from '../net/sockets.ts'
 import { isIssuedBy, verifyAuthorities } from './authorities.ts'
 import { certificateOwner } from './cluster-names.ts'
 import { parseToken } from './join-token.ts'
 import { alpn, readLine, writeLine } from './join-wire.ts'
+import type { NodeIdentity } from './node-identity.ts'
 
 /** No node issued a certificate. The message contains the reason of each. */
 export class JoinError extends Error {
   override readonly name = 'JoinError'
 }
+
+type IssuedCertificate = Pick<NodeIdentity, 'certificate' | 'authority'>
 
 export interface FetchOptions {
   /** Addresses of nodes, tried in order. */
@@ -18,16 +22,14 @@ export interface FetchOptions {
   /** PEM. */
   readonly key: string
   /** A token, or the certificate to renew. */
-  readonly proof: string | { readonly certificate: string; readonly authority: string }
+  readonly proof: string | IssuedCertificate
 }
 
 /** Time limit for the handshake, and for the answer. */
 const timeoutMs = 10_000
 
 /** Requests a certificate for `key` from a node with the cluster directory. All texts are PEM. @throws JoinError */
-export async function fetchCertificate(
-  options: FetchOptions,
-): Promise<{ readonly certificate: string; readonly authority: string }> {
+export async function fetchCertificate(options: FetchOptions): Promise<IssuedCertificate> {
   const { join, proof } = options
   const parsed = typeof proof === 'string' ? parseToken(proof) : undefined
   if (typeof proof === 'string' && !parsed)
@@ -55,7 +57,7 @@ async function fetchFrom(
   address: string,
   trusted: string,
   { node, key, proof }: FetchOptions,
-): Promise<{ readonly certificate: string; readonly authority: string }> {
+): Promise<IssuedCertificate> {
   const socket = await connectTls(address, {
     ...(typeof proof !== 'string' && { cert: proof.certificate, key }),
     ca: trusted,
@@ -72,7 +74,7 @@ async function fetchFrom(
     if (typeof answer.refused === 'string') throw new Error(printable(answer.refused))
     const { certificate } = answer
     const authority = authoritiesIn(answer, trusted)
-    if (typeof certificate !== 'string' || !isFor(certificate, node, key, authority))
+    if (typeof certificate !== 'string' || !attempt(() => isFor(certificate, node, key, authority)))
       throw new Error('its answer contains no certificate for this node')
     return { certificate, authority }
   } finally {
@@ -132,16 +134,9 @@ function reasonOf({ message, code }: Error & { readonly code?: string }): string
 }
 
 function isFor(certificate: string, node: string, key: string, authority: string): boolean {
-  try {
-    const parsed = new X509Certificate(certificate)
-    return (
-      certificateOwner(parsed)?.node === node &&
-      parsed.checkPrivateKey(createPrivateKey(key)) &&
-      isIssuedBy(parsed, authority)
-    )
-  } catch {
-    return false
-  }
+  const parsed = new X509Certificate(certificate)
+  const isOwn = certificateOwner(parsed)?.node === node && parsed.checkPrivateKey(createPrivateKey(key))
+  return isOwn && isIssuedBy(parsed, authority)
 }
 
 /** Replaces characters that could control a terminal. */

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import { parseJson } from '../attempt.ts'
 
 // Protocol with which a node gets or renews its certificate from a node that has the cluster directory:
 //
@@ -38,13 +39,9 @@ export function readLine(socket: Socket, timeoutMs: number): Promise<object> {
       bytes += chunk.length
       if (bytes > lineBytes) return fail(new Error('its message is too long'))
       if (!chunk.includes(0x0a)) return
-      try {
-        const message: unknown = JSON.parse(Buffer.concat(chunks).toString())
-        if (typeof message !== 'object' || message === null) throw new Error('no object')
-        end(() => resolve(message))
-      } catch {
-        fail(new Error('its message is not valid JSON'))
-      }
+      const message = parseJson(Buffer.concat(chunks).toString())
+      if (typeof message !== 'object' || message === null) return fail(new Error('its message is not valid JSON'))
+      end(() => resolve(message))
     }
     const timer = setTimeout(() => fail(new Error('it does not answer in time')), timeoutMs)
     socket.on('data', take).on('error', fail).on('close', closed)

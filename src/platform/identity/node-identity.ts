@@ -171,8 +171,7 @@ function openKey(data: string): string {
   makeSecretFolder(folder)
   const file = join(folder, files.key)
   const found = readSecret(file)
-  if (found !== undefined) return found
-  const made = newKey()
-  writeSecret(file, made)
-  return made
+  const key = found ?? newKey()
+  if (found === undefined) writeSecret(file, key)
+  return key
 }
