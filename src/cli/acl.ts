@@ -1,20 +1,14 @@
 import { Argument, Command } from 'commander'
 import { showFlags, type ShowFlags } from './output.ts'
-import { repeated, integer } from './flags.ts'
+import { integer, repeated, type CommonFlags } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 
-export interface AclSourceFlags {
+export interface AclFlags extends CommonFlags {
   readonly config?: string
   readonly aclFile?: string
 }
 
-export interface AclChangeFlags {
-  readonly config?: string
-  readonly dryRun?: true
-  readonly yes?: true
-}
-
-export interface AclSetFlags extends AclChangeFlags {
+export interface AclSetFlags extends AclFlags {
   readonly user?: readonly string[]
   readonly group?: readonly string[]
   readonly client?: readonly string[]
@@ -23,12 +17,11 @@ export interface AclSetFlags extends AclChangeFlags {
   readonly rule?: number
 }
 
-export interface AclTestFlags extends AclSourceFlags {
+export interface AclTestFlags extends AclFlags {
   readonly client?: string
   readonly group?: readonly string[]
   readonly retain?: true
   readonly will?: true
-  readonly json?: true
 }
 
 /** `godwit acl`: lists, changes and checks permissions. */
@@ -59,7 +52,7 @@ function listCommand(io: Io): Command {
     .option('--config <file>', configHelp)
     .option('--acl-file <file>', aclFileHelp)
     .addHelpText('after', listHelp)
-    .action(async (flags: AclSourceFlags & ShowFlags) => (await import('./acl/list.ts')).listRules(flags, io))
+    .action(async (flags: AclFlags & ShowFlags) => (await import('./acl/list.ts')).listRules(flags, io))
 }
 
 const setHelp = `
@@ -105,9 +98,7 @@ function removeCommand(io: Io): Command {
     .option('--dry-run', dryRunHelp)
     .option('-y, --yes', 'do not ask')
     .addHelpText('after', removeHelp)
-    .action(async (number: number, flags: AclChangeFlags) =>
-      (await import('./acl/change.ts')).removeRule(number, flags, io),
-    )
+    .action(async (number: number, flags: AclFlags) => (await import('./acl/change.ts')).removeRule(number, flags, io))
 }
 
 const help = `

@@ -1,8 +1,8 @@
 import { Command, Option } from 'commander'
 import { kindNames } from '../api/alarm-kinds.ts'
-import type { ConnectFlags, NodeFlags } from './check/measure.ts'
+import type { ConnectFlags } from './check/measure.ts'
 import { type CheckMeasurement, performanceData, printResult, stateOf, type Thresholds } from './check/result.ts'
-import { adminCommand } from './admin/client.ts'
+import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { byteSize, decimal, integer, usageError } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { bytesText } from './text.ts'
@@ -19,11 +19,11 @@ export function checkCommand(io: Io): Command {
     .addHelpText('after', help)
     .addCommand(alarmsCommand(io))
     .addCommand(connCommand(io))
-    .addCommand(clusterCommand(io))
-    .addCommand(diskCommand(io))
-    .addCommand(queueCommand(io))
-    .addCommand(certCommand(io))
-    .addCommand(lagCommand(io))
+    .addCommand(measuring(clusterCommand(), 'cluster', io))
+    .addCommand(measuring(diskCommand(), 'disk', io, true))
+    .addCommand(measuring(queueCommand(), 'queue', io))
+    .addCommand(measuring(certCommand(), 'certificate', io, true))
+    .addCommand(measuring(lagCommand(), 'lag', io))
 }
 
 type CheckLimits = Omit<Thresholds, 'low'>
@@ -34,7 +34,7 @@ function alarmsCommand(io: Io): Command {
   return adminCommand('alarms', 'list the alarms of all nodes; the state is that of the most urgent one')
     .option('--node <name>', 'only those of this node')
     .addOption(new Option('--ignore <kind...>', 'kinds of alarms to leave out').choices(kindNames))
-    .action((flags: NodeFlags & { readonly ignore?: string[] }) =>
+    .action((flags: AdminFlags & { readonly ignore?: string[] }) =>
       run('alarms', undefined, io, async () => (await measures()).alarms(flags, io)),
     )
 }
@@ -49,45 +49,45 @@ function connCommand(io: Io): Command {
     .option('--timeout <seconds>', 'time limit', decimal(0.1, 3600), 10)
   return thresholds(command, 'seconds', decimal(0, 3600), [1, 5]).action(
     (url: string, flags: ConnectFlags & CheckLimits) =>
-      run('conn', limitsOf(flags, false), io, async () => (await measures()).connection(url, flags, io)),
+      run('conn', { ...flags, low: false }, io, async () => (await measures()).connection(url, flags, io)),
   )
 }
 
-function clusterCommand(io: Io): Command {
+function clusterCommand(): Command {
   const command = nodeCommand('cluster', 'count the nodes that this one cannot reach')
-  return thresholds(command, 'nodes', integer(0, 10_000), [1, 2]).action((flags: NodeFlags & CheckLimits) =>
-    run('cluster', limitsOf(flags, false), io, async () => (await measures()).cluster(flags, io)),
-  )
+  return thresholds(command, 'nodes', integer(0, 10_000), [1, 2])
 }
 
-function diskCommand(io: Io): Command {
+function diskCommand(): Command {
   const command = nodeCommand('disk', 'check the free space for the data directory')
-  const defaults = [2 * 2 ** 30, 512 * 2 ** 20] as const
-  return thresholds(command, 'size', byteSize, defaults, bytesText).action((flags: NodeFlags & CheckLimits) =>
-    run('disk', limitsOf(flags, true), io, async () => (await measures()).disk(flags, io)),
-  )
+  return thresholds(command, 'size', byteSize, [2 * 2 ** 30, 512 * 2 ** 20], bytesText)
 }
 
-function queueCommand(io: Io): Command {
+function queueCommand(): Command {
   const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client')
   command.option('--client <id>', 'only those for this client, on any node')
-  return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000]).action(
-    (flags: NodeFlags & CheckLimits & { readonly client?: string }) =>
-      run('queue', limitsOf(flags, false), io, async () => (await measures()).queue(flags, io)),
-  )
+  return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000])
 }
 
-function certCommand(io: Io): Command {
+function certCommand(): Command {
   const command = nodeCommand('cert', 'check when the first certificate of the node expires')
-  return thresholds(command, 'days', integer(0, 10_000), [21, 7]).action((flags: NodeFlags & CheckLimits) =>
-    run('cert', limitsOf(flags, true), io, async () => (await measures()).certificate(flags, io)),
-  )
+  return thresholds(command, 'days', integer(0, 10_000), [21, 7])
 }
 
-function lagCommand(io: Io): Command {
+function lagCommand(): Command {
   const command = nodeCommand('lag', 'check the event loop delay of the last minute, which every client waits for')
-  return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5]).action((flags: NodeFlags & CheckLimits) =>
-    run('lag', limitsOf(flags, false), io, async () => (await measures()).lag(flags, io)),
+  return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5])
+}
+
+/** @param low small values are bad */
+function measuring(
+  command: Command,
+  measure: 'cluster' | 'disk' | 'queue' | 'certificate' | 'lag',
+  io: Io,
+  low = false,
+) {
+  return command.action((flags: AdminFlags & CheckLimits) =>
+    run(command.name(), { ...flags, low }, io, async () => (await measures())[measure](flags, io)),
   )
 }
 
@@ -109,11 +109,6 @@ function thresholds(
       for (const [name, value] of Object.entries({ warning, critical }))
         if (action.getOptionValue(name) === undefined) action.setOptionValue(name, value)
     })
-}
-
-/** @param low small values are bad */
-function limitsOf({ warning, critical }: CheckLimits, low: boolean): Thresholds {
-  return { warning, critical, low }
 }
 
 async function run(

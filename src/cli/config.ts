@@ -4,7 +4,6 @@ import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import { configFlags } from './config-flags.ts'
 import type { ConvertFlags } from './config/convert.ts'
-import type { ReloadFlags } from './config/reload.ts'
 import type { Io } from './io.ts'
 
 /** `godwit config`: checks, shows, compares and converts configurations, and makes a node read its own again. */
@@ -99,5 +98,5 @@ function reloadCommand(io: Io): Command {
     .option('--dry-run', 'only tell what would change, and what it would do to connected clients')
     .option('--node <name>', 'another node of the cluster')
     .addHelpText('after', reloadHelp)
-    .action(async (flags: ReloadFlags) => (await import('./config/reload.ts')).reload(flags, io))
+    .action(async (flags: AdminFlags & ShowFlags) => (await import('./config/reload.ts')).reload(flags, io))
 }

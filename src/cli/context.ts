@@ -59,10 +59,10 @@ function listCommand(io: Io): Command {
 
 const columns: readonly Column<Context & { readonly name: string; readonly current: boolean }>[] = [
   { head: 'CURRENT', plain: ({ current }) => (current ? '*' : '') },
-  { head: 'NAME', plain: ({ name }) => name },
-  { head: 'ADMIN', plain: ({ admin = '' }) => admin },
-  { head: 'TOKEN FILE', plain: ({ tokenFile = '' }) => tokenFile },
-  { head: 'DATA', plain: ({ data = '' }) => data },
+  'name',
+  'admin',
+  'tokenFile',
+  'data',
 ]
 
 function useCommand(io: Io): Command {

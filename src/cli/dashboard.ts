@@ -9,7 +9,7 @@ import { escapeControls } from './terminal.ts'
 export function dashboardCommand(io: Io): Command {
   return adminCommand('dashboard', 'print a link to the web dashboard, valid for one log-in within 10 minutes')
     .option('--json', 'print JSON')
-    .action(async (flags: AdminFlags & { readonly json?: boolean }) => {
+    .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const { code, ...rest } = await client.call(api.logIn.code, {})
       const url = logInLink(client.origin, code)

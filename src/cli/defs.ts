@@ -1,12 +1,11 @@
 import { Command } from 'commander'
+import type { CommonFlags } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
 
-export interface DefsFlags extends ShowFlags {
+export interface DefsFlags extends CommonFlags, ShowFlags {
   readonly config?: string
   readonly prune?: true
-  readonly dryRun?: true
-  readonly yes?: true
 }
 
 /** `godwit defs`: copies definitions between the configurations of brokers. */

@@ -14,7 +14,7 @@ const columns: readonly Column<DelayedItem>[] = [
   { head: 'TOPIC', plain: ({ topic = '(damaged)' }) => topic },
   { head: 'QOS', plain: ({ qos = '' }) => qos, right: true },
   { head: 'BYTES', plain: ({ bytes = '' }) => bytes, right: true },
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   { head: 'ID', plain: ({ id }) => id, right: true },
 ]
 
@@ -44,7 +44,7 @@ export function delayedCommand(io: Io): Command {
         .option('--node <name>', 'node of the message; required in a cluster')
         .option('--yes', 'do not ask for confirmation')
         .addHelpText('after', removeHelp)
-        .action(async (id: number, flags: AdminFlags & { readonly node?: string; readonly yes?: true }) => {
+        .action(async (id: number, flags: AdminFlags) => {
           const client = await clientForItems(flags, 'godwit delayed ls', io)
           await confirm(io, `Cancel delayed message ${id}?`, flags.yes)
           await client.call(api.delayed.delete, { id, node: flags.node })

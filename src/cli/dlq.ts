@@ -6,29 +6,24 @@ import { parseFilter, type QoS } from '../mqtt/topic.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { clientForItems } from './admin/node-items.ts'
-import type { Column } from './output.ts'
+import { formatOf, type Column } from './output.ts'
 import { confirm } from './confirm.ts'
-import { integer } from './flags.ts'
+import { integer, repeatedly } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
 type FullLetter = AnswerOf<typeof api.deadLetters.show>
 
-interface LetterFlags extends AdminFlags {
-  readonly node?: string
-  readonly yes?: true
-}
-
 const columns: readonly Column<DeadLetterItem>[] = [
   { head: 'TIME', plain: ({ at = '(damaged)' }) => at },
-  { head: 'REASON', plain: ({ reason = '' }) => reason },
-  { head: 'CLIENT', plain: ({ client = '' }) => client },
-  { head: 'TOPIC', plain: ({ topic = '' }) => topic },
+  'reason',
+  'client',
+  'topic',
   { head: 'QOS', plain: ({ qos = '' }) => qos, right: true },
   { head: 'BYTES', plain: ({ bytes = '' }) => bytes, right: true },
   { head: 'COUNT', plain: ({ count = '' }) => count, right: true },
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   { head: 'ID', plain: ({ id }) => id, right: true },
 ]
 
@@ -60,7 +55,7 @@ export function dlqCommand(io: Io): Command {
     .addCommand(
       letterCommand('show', 'print a dead letter with its payload')
         .addHelpText('after', '\nExample:\n  godwit dlq show 17')
-        .action(async (ids: readonly number[], flags: LetterFlags) => {
+        .action(async (ids: readonly number[], flags: AdminFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
           for (const id of ids) show(await client.call(api.deadLetters.show, { id, node: flags.node }), io)
         }),
@@ -69,7 +64,7 @@ export function dlqCommand(io: Io): Command {
       letterCommand('replay', 'send messages again, to the clients that did not get them')
         .option('--to-client <client>', 'send them to this client')
         .addHelpText('after', replayHelp)
-        .action(async (ids: readonly number[], flags: LetterFlags & { readonly toClient?: string }) => {
+        .action(async (ids: readonly number[], flags: AdminFlags & { readonly toClient?: string }) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
           for (const id of ids) await replay(client, id, flags, io)
         }),
@@ -78,7 +73,7 @@ export function dlqCommand(io: Io): Command {
       letterCommand('rm', 'remove dead letters')
         .option('--yes', 'do not ask for confirmation')
         .addHelpText('after', '\nExample:\n  godwit dlq rm 17 18 --yes')
-        .action(async (ids: readonly number[], flags: LetterFlags) => {
+        .action(async (ids: readonly number[], flags: AdminFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
           await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
           for (const id of ids) await client.call(api.deadLetters.delete, { id, node: flags.node })
@@ -88,17 +83,16 @@ export function dlqCommand(io: Io): Command {
 }
 
 function letterCommand(name: string, description: string): Command {
-  const id = integer(0, Number.MAX_SAFE_INTEGER)
+  const ids = repeatedly(integer(0, Number.MAX_SAFE_INTEGER))
   return adminCommand(name, description)
-    .argument('<id...>', 'ids, as `dlq ls` shows them', (text: string, before: readonly number[] = []) => [
-      ...before,
-      id(text),
-    ])
+    .argument('<id...>', 'ids, as `dlq ls` shows them', ids)
     .option('--node <name>', 'node of the messages; required in a cluster')
 }
 
 function show({ payload = '', encoding, properties, ...letter }: FullLetter, io: Io): void {
-  const fields = columns.map(({ head, plain }) => `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`)
+  const line = ({ head, plain }: ReturnType<typeof formatOf<DeadLetterItem>>): string =>
+    `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`
+  const fields = columns.map(formatOf).map(line)
   const more = properties ? `properties\t${escapeControls(JSON.stringify(properties))}\n` : ''
   io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${escapeControlsInLines(payload)}\n`)
 }
@@ -106,7 +100,7 @@ function show({ payload = '', encoding, properties, ...letter }: FullLetter, io:
 async function replay(
   client: AdminClient,
   id: number,
-  flags: LetterFlags & { readonly toClient?: string },
+  flags: AdminFlags & { readonly toClient?: string },
   io: Io,
 ): Promise<void> {
   const letter = await client.call(api.deadLetters.show, { id, node: flags.node })

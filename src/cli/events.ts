@@ -13,7 +13,6 @@ import { clockText } from './text.ts'
 interface EventFlags extends AdminFlags, ShowFlags {
   readonly type?: EventRecord['type']
   readonly client?: string
-  readonly node?: string
   readonly last: number
   readonly interval: number
   /** Commander's name for `--no-follow`. */
@@ -94,14 +93,14 @@ function sentence({ at, node, type, client, tenant, remote, by, packet, topic, r
 
 const columns: readonly Column<ShownEvent>[] = [
   { head: 'TIME', plain: ({ at }) => at },
-  { head: 'NODE', plain: ({ node }) => node },
-  { head: 'TYPE', plain: ({ type }) => type },
-  { head: 'CLIENT', plain: ({ client }) => client },
-  { head: 'TENANT', plain: ({ tenant = '' }) => tenant },
-  { head: 'REMOTE', plain: ({ remote = '' }) => remote },
-  { head: 'BY', plain: ({ by = '' }) => by },
-  { head: 'PACKET', plain: ({ packet = '' }) => packet },
-  { head: 'TOPIC', plain: ({ topic = '' }) => topic },
-  { head: 'REASON', plain: ({ reason = '' }) => reason },
-  { head: 'COUNT', plain: ({ count }) => count },
+  'node',
+  'type',
+  'client',
+  'tenant',
+  'remote',
+  'by',
+  'packet',
+  'topic',
+  'reason',
+  'count',
 ]

@@ -55,10 +55,12 @@ export function topicFilter(text: string): string {
   return text
 }
 
-/** Gathers a flag that may be given many times. */
-export function repeated(text: string, before: readonly string[] | undefined): readonly string[] {
-  return [...(before ?? []), text]
+/** Gathers the values of a flag that may be given many times. */
+export function repeatedly<T>(parse: (text: string) => T): (text: string, before?: readonly T[]) => readonly T[] {
+  return (text, before = []) => [...before, parse(text)]
 }
+
+export const repeated = repeatedly(String)
 
 /** Converts a parser that throws to a parser of a flag. */
 export function flagParser<T>(parse: (text: string) => T): (text: string) => T {
@@ -97,4 +99,13 @@ export const dataHelp = 'data directory of the node (default: GODWIT_DATA, or el
 /** @param flag the value of --data */
 export function dataDirectory(flag: string | undefined, env: Io['env']): string {
   return flag ?? (env['GODWIT_DATA'] || './godwit-data')
+}
+
+/** Flags that mean the same in each command that has them. */
+export interface CommonFlags {
+  readonly node?: string
+  readonly tenant?: string
+  readonly json?: true
+  readonly yes?: true
+  readonly dryRun?: true
 }

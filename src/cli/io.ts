@@ -79,7 +79,7 @@ export function silenced(io: Io): Io {
 export interface Interruption {
   /** Rejects at the first signal. */
   readonly signalled: Promise<never>
-  stop(): void
+  readonly stop: () => void
 }
 
 /** The result of `work`. @throws CliError at Ctrl-C or SIGTERM; the work itself is not stopped */
@@ -90,6 +90,13 @@ export async function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
   } finally {
     interrupted.stop()
   }
+}
+
+/** Calls `run` at the first Ctrl-C or SIGTERM. @returns a function that stops listening before that */
+export function onInterrupt(io: Io, run: (fault: CliError) => void): () => void {
+  const { signalled, stop } = interruption(io)
+  signalled.finally(stop).catch(run)
+  return stop
 }
 
 /** Listens for Ctrl-C and SIGTERM until `stop`. */

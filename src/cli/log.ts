@@ -20,7 +20,6 @@ export function logCommand(io: Io): Command {
 interface LevelFlags extends AdminFlags, ShowFlags {
   readonly component?: LogComponent
   readonly for?: number
-  readonly node?: string
 }
 
 const help = `
@@ -61,9 +60,4 @@ async function changeLevel(level: LogLevel | 'configured' | undefined, flags: Le
   for (const name of unreachable) note(io, `node ${escapeControls(name)} does not answer${unchanged}`)
 }
 
-const columns: readonly Column<LevelReport & { readonly node: string }>[] = [
-  { head: 'NODE', plain: ({ node }) => node },
-  { head: 'COMPONENT', plain: ({ component }) => component },
-  { head: 'LEVEL', plain: ({ level }) => level },
-  { head: 'UNTIL', plain: ({ until = '' }) => until },
-]
+const columns: readonly Column<LevelReport & { readonly node: string }>[] = ['node', 'component', 'level', 'until']

@@ -14,7 +14,15 @@ export function showFlags(command: Command): Command {
   return command.option('--json', 'print JSON').option('--no-headers', 'print no column names')
 }
 
-export interface Column<Row> {
+/** The name of a field stands for a column with its value: `tokenFile` has the head `TOKEN FILE`. */
+export type Column<Row> = (keyof Row & string) | ColumnFormat<Row>
+
+export function formatOf<Row>(column: Column<Row>): ColumnFormat<Row> {
+  if (typeof column !== 'string') return column
+  return { head: column.replace(/[A-Z]/g, ' $&').toUpperCase(), plain: (row) => (row[column] ?? '') as string }
+}
+
+interface ColumnFormat<Row> {
   readonly head: string
   /** Value for pipes. */
   readonly plain: (row: Row) => string | number | boolean
@@ -24,9 +32,10 @@ export interface Column<Row> {
   readonly right?: true
 }
 
-/** A column of numbers. @param text the number on a terminal */
-export function numbers<Row>(head: string, plain: (row: Row) => number, text = countText): Column<Row> {
-  return { head, plain, shown: (row) => text(plain(row)), right: true }
+/** A column of numbers, with `-` for a row without one. @param text the number on a terminal */
+export function numbers<Row>(head: string, value: (row: Row) => number | undefined, text = countText): Column<Row> {
+  const shown = (row: Row): string => (value(row) === undefined ? '-' : text(value(row)!))
+  return { head, plain: (row) => value(row) ?? '-', shown, right: true }
 }
 
 /** A column of texts from clients, which a terminal shows shortened. */
@@ -60,7 +69,8 @@ export function jsonLines(items: readonly object[]): string {
 }
 
 /** A table on a terminal; in a pipe a line for each row, with tabs. */
-export function rowsText<Row>(rows: readonly Row[], columns: readonly Column<Row>[], flags: ShowFlags, io: Io): string {
+export function rowsText<Row>(rows: readonly Row[], given: readonly Column<Row>[], flags: ShowFlags, io: Io): string {
+  const columns = given.map(formatOf)
   const heads = columns.map(({ head }) => head)
   if (io.stdout.isTTY) {
     const cells = rows.map((row) => columns.map(({ plain, shown }) => escapeControls(String((shown ?? plain)(row)))))

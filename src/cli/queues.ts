@@ -1,8 +1,9 @@
 import { Command } from 'commander'
 import { api } from '../api/index.ts'
+import type { AdminFlags } from './admin/client.ts'
 import type { Io } from './io.ts'
 import { addCommand } from './sources/add.ts'
-import { removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
+import { removalFlags, sourceCommand } from './sources/command.ts'
 import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
 import { listCommand, peekCommand, showCommand } from './sources/show.ts'
 
@@ -26,12 +27,12 @@ export function queuesCommand(io: Io): Command {
 
 function removeCommand(io: Io): Command {
   const command = sourceCommand('queue', 'rm', 'delete a queue with its messages', 'jobs --yes')
-  return removalFlags(command).action((name: string, flags: SourceFlags) => removeSource('queue', name, flags, io))
+  return removalFlags(command).action((name: string, flags: AdminFlags) => removeSource('queue', name, flags, io))
 }
 
 function purgeCommand(io: Io): Command {
   const command = sourceCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
-  return removalFlags(command).action(async (name: string, flags: SourceFlags) => {
+  return removalFlags(command).action(async (name: string, flags: AdminFlags) => {
     const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
     noteRemoved(await client.call(api.queues.purge, { name, node: flags.node }), io)
   })

@@ -49,7 +49,7 @@ function rebuildCommand(io: Io): Command {
   return adminCommand('rebuild', 'copy the whole store again, while the broker runs')
     .option('--node <name>', 'another node of the cluster')
     .addHelpText('after', rebuildHelp)
-    .action(async (flags: AdminFlags & { node?: string }) => {
+    .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const { copy } = await client.call(api.replica.rebuild, { node: flags.node })
       note(

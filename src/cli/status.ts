@@ -66,8 +66,8 @@ function alarmLines(status: BrokerStatus): string {
 }
 
 const general: readonly Column<Overview>[] = [
-  { head: 'NODE', plain: ({ node }) => node },
-  { head: 'VERSION', plain: ({ version }) => version },
+  'node',
+  'version',
   numbers('UPTIME', ({ uptimeSeconds }) => Math.floor(uptimeSeconds), durationText),
   numbers('CLIENTS', ({ clients }) => clients),
   numbers('SESSIONS', ({ sessions }) => sessions),

@@ -2,12 +2,12 @@ import { Command, InvalidArgumentError } from 'commander'
 import { api, type ApiRoute } from '../api/index.ts'
 import type { GroupSummary } from '../api/sources.ts'
 import { parseDuration } from '../api/units.ts'
-import { AdminClient } from './admin/client.ts'
+import { AdminClient, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { type Column, numbers } from './output.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { addCommand } from './sources/add.ts'
-import { partFlag, removalFlags, sourceCommand, type SourceFlags } from './sources/command.ts'
+import { partFlag, removalFlags, sourceCommand } from './sources/command.ts'
 import { parsePosition, positionRule } from './sources/position.ts'
 import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
 import { listCommand, peekCommand, showCommand } from './sources/show.ts'
@@ -15,7 +15,7 @@ import { plural } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 const groupColumns: readonly Column<GroupSummary>[] = [
-  { head: 'GROUP', plain: ({ group }) => group },
+  'group',
   numbers('OFFSET', ({ offset }) => offset, String),
   numbers('LAG', ({ lag }) => lag),
   numbers('INFLIGHT', ({ inFlight }) => inFlight),
@@ -46,7 +46,7 @@ function removeCommand(io: Io): Command {
   const description = 'delete a stream with its messages, or one of its consumer groups'
   return removalFlags(sourceCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
     .option('--group <name>', 'delete only this consumer group')
-    .action(async (name: string, { group, ...flags }: SourceFlags & { readonly group?: string }) => {
+    .action(async (name: string, { group, ...flags }: AdminFlags & { readonly group?: string }) => {
       if (group === undefined) return removeSource('stream', name, flags, io)
       const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
       await client.call(api.streams.deleteGroup, { name, node: flags.node, group })
@@ -58,7 +58,7 @@ function trimCommand(io: Io): Command {
   const examples = ['history --before 7d', 'history --before latest --yes']
   return removalFlags(sourceCommand('stream', 'trim', 'delete the messages before a position', ...examples))
     .requiredOption('--before <position>', positionRule, position)
-    .action(async (name: string, { before, ...flags }: SourceFlags & { readonly before: string }) => {
+    .action(async (name: string, { before, ...flags }: AdminFlags & { readonly before: string }) => {
       const question = `Delete the messages of the stream ${name} before ${before}?`
       const client = await confirmedClient('stream', name, question, flags, io)
       noteRemoved(await client.call(api.streams.trim, { name, node: flags.node, before }), io)
@@ -77,7 +77,7 @@ function resetCommand(io: Io): Command {
   return partFlag(sourceCommand('stream', 'reset', description, 'history billing --to earliest'))
     .argument('<group>', 'consumer group')
     .requiredOption('--to <position>', positionRule, position)
-    .action((name: string, group: string, flags: SourceFlags & { readonly to: string }) =>
+    .action((name: string, group: string, flags: AdminFlags & { readonly to: string }) =>
       moveGroup(api.streams.resetGroup, { name, group, to: flags.to }, flags, io),
     )
 }
@@ -87,7 +87,7 @@ function rewindCommand(io: Io): Command {
   return partFlag(sourceCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
     .argument('<group>', 'consumer group')
     .requiredOption('--by <distance>', 'a number of messages, or a time like 10m', distance)
-    .action((name: string, group: string, flags: SourceFlags & { readonly by: ReturnType<typeof distance> }) =>
+    .action((name: string, group: string, flags: AdminFlags & { readonly by: ReturnType<typeof distance> }) =>
       moveGroup(api.streams.rewindGroup, { name, group, ...flags.by }, flags, io),
     )
 }
@@ -102,7 +102,7 @@ function distance(text: string): { messages: number } | { seconds: number } {
 async function moveGroup<Input extends object>(
   route: ApiRoute<Input, GroupSummary>,
   input: NoInfer<Input>,
-  flags: SourceFlags,
+  flags: AdminFlags,
   io: Io,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
@@ -117,7 +117,7 @@ function replayCommand(io: Io): Command {
     .requiredOption('--since <position>', positionRule, position)
     .option('--user <name>', 'user name, if each user has client ids of its own')
     .action(
-      async (name: string, id: string, flags: SourceFlags & { readonly since: string; readonly user?: string }) => {
+      async (name: string, id: string, flags: AdminFlags & { readonly since: string; readonly user?: string }) => {
         const client = await AdminClient.of(flags, io.env)
         const request = { name, node: flags.node, client: id, user: flags.user, since: flags.since }
         const { messages, problem } = await client.call(api.streams.replay, request, Infinity)

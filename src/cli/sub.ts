@@ -9,7 +9,7 @@ import { type Printer, printerFor } from './client/printer.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
 import { watchPrinter } from './client/watch.ts'
-import { decimal, repeated, qos, topicFilter, usageError, integer } from './flags.ts'
+import { decimal, integer, qos, repeatedly, topicFilter, usageError } from './flags.ts'
 import type { Io } from './io.ts'
 
 interface SubFlags extends ClientFlags, OutputFlags, InboxFlags {
@@ -29,7 +29,7 @@ const retainHandling = { always: 0, new: 1, never: 2 } as const
 
 /** `godwit sub`: shows the messages of any broker, with mosquitto_sub's flags. */
 export function subCommand(io: Io): Command {
-  const filters = (text: string, before?: readonly string[]): readonly string[] => repeated(topicFilter(text), before)
+  const filters = repeatedly(topicFilter)
   const command = new ClientCommand('sub')
     .description('show messages, with the options of mosquitto_sub')
     .usage('-t FILTER [options]')

@@ -25,7 +25,6 @@ interface SubsFlags extends ListFlags {
   readonly filter?: string
   readonly client?: string
   readonly group?: string
-  readonly tenant?: string
 }
 
 /** `godwit subs`: shows subscriptions. */
@@ -64,18 +63,18 @@ function matchCommand(io: Io): Command {
 
 const subscriptionColumns: readonly Column<SubscriptionSummary>[] = [
   shortened('CLIENT', ({ client }) => client),
-  { head: 'FILTER', plain: ({ filter }) => filter },
+  'filter',
   { head: 'OPTIONS', plain: optionsText },
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
 ]
 
 const recipientColumns: readonly Column<Recipient>[] = [
   shortened('CLIENT', ({ client }) => client),
-  { head: 'STATE', plain: ({ state }) => state },
-  { head: 'QOS', plain: ({ qos }) => qos },
+  'state',
+  'qos',
   { head: 'ALLOWED', plain: ({ allowed }) => (allowed ? 'yes' : 'no') },
   { head: 'NEXT', plain: ({ next }) => (next === undefined ? '-' : next ? 'yes' : 'no') },
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   { head: 'FILTERS', plain: ({ filters }) => filters.join(' ') },
 ]

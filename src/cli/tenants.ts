@@ -22,7 +22,7 @@ export function tenantsCommand(io: Io): Command {
 }
 
 const columns: readonly Column<AnswerOf<typeof api.stats.tenants>['tenants'][number]>[] = [
-  { head: 'TENANT', plain: ({ tenant }) => tenant },
+  'tenant',
   numbers('CLIENTS', ({ connections }) => connections),
   numbers('SESSIONS', ({ sessions }) => sessions),
   numbers('SUBSCRIPTIONS', ({ subscriptions }) => subscriptions),

@@ -15,7 +15,6 @@ import { escapeControls } from './terminal.ts'
 
 interface TopFlags extends AdminFlags {
   readonly interval: number
-  readonly json?: true
 }
 
 // The alternate screen, without a cursor. Leaving it brings back what was there before.
@@ -119,11 +118,7 @@ const clientColumns: readonly Column<{
   readonly node: string
   readonly client: string
   readonly tenant?: string | undefined
-}>[] = [
-  shortened('BUSIEST CLIENT', ({ client }) => client),
-  { head: 'TENANT', plain: ({ tenant = '' }) => tenant },
-  { head: 'NODE', plain: ({ node }) => node },
-]
+}>[] = [shortened('BUSIEST CLIENT', ({ client }) => client), 'tenant', 'node']
 
 const topicColumns: readonly Column<{ readonly filter: string }>[] = [
   shortened('BUSIEST TOPICS', ({ filter }) => filter),

@@ -13,7 +13,6 @@ interface TraceFlags extends AdminFlags {
   readonly for: number
   readonly interval: number
   readonly payload?: true
-  readonly json?: true
 }
 
 type ShownStep = TraceStepRecord & { readonly node: string }

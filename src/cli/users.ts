@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { repeated } from './flags.ts'
+import { repeated, type CommonFlags } from './flags.ts'
 import type { Io } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
 
@@ -16,7 +16,7 @@ export function usersCommand(io: Io): Command {
 }
 
 /** Flags that select the users file. */
-export interface FileFlags {
+export interface FileFlags extends CommonFlags {
   readonly file?: string
   readonly config?: string
 }
@@ -26,14 +26,12 @@ export interface PasswordFlags {
 }
 
 export interface AddUserFlags extends FileFlags, PasswordFlags {
-  readonly tenant?: string
   readonly group?: readonly string[]
   readonly scram?: true
 }
 
 export interface ImportUsersFlags extends FileFlags {
   readonly replace?: true
-  readonly dryRun?: true
 }
 
 function command(name: string, description: string): Command {
@@ -74,9 +72,7 @@ function removeCommand(io: Io): Command {
   return command('rm', 'remove a user')
     .argument('<name>', 'user name')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (name: string, flags: FileFlags & { readonly yes?: true }) =>
-      (await import('./users/change.ts')).remove(name, flags, io),
-    )
+    .action(async (name: string, flags: FileFlags) => (await import('./users/change.ts')).remove(name, flags, io))
 }
 
 function listCommand(io: Io): Command {

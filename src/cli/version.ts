@@ -1,6 +1,7 @@
 import { Command } from 'commander'
 import { version } from '../version.ts'
 import type { Io } from './io.ts'
+import { printRecord } from './output.ts'
 
 /** `godwit version`: versions for bug reports. */
 export function versionCommand(io: Io): Command {
@@ -9,9 +10,7 @@ export function versionCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .action(({ json }: { json?: true }) => {
       const { version: node, platform, arch } = process
-      const record = { schemaVersion: 1, name: 'godwit', version, node: node.slice(1), platform, arch }
-      io.stdout.write(
-        json ? `${JSON.stringify(record)}\n` : `godwit ${version} (Node.js ${node}, ${platform} ${arch})\n`,
-      )
+      if (json) printRecord(io, { name: 'godwit', version, node: node.slice(1), platform, arch })
+      else io.stdout.write(`godwit ${version} (Node.js ${node}, ${platform} ${arch})\n`)
     })
 }

@@ -13,8 +13,6 @@ interface WhyFlags extends AdminFlags {
   readonly retain?: true
   readonly size: number
   readonly from?: string
-  readonly tenant?: string
-  readonly json?: true
 }
 
 type NodeExplanation = Pick<Explanation, 'checks' | 'recent'> & { readonly node?: string | undefined }

@@ -4,7 +4,7 @@ import { type Rule, ruleText } from '../../access/rules.ts'
 import { issueText, parseFile } from '../../config/file.ts'
 import { permissionsSchema } from '../../config/permissions.ts'
 import { changeOwned } from '../../platform/files/owned-file.ts'
-import type { AclChangeFlags, AclSetFlags } from '../acl.ts'
+import type { AclFlags, AclSetFlags } from '../acl.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { confirm } from '../confirm.ts'
 import { usageError } from '../flags.ts'
@@ -42,7 +42,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
 }
 
 /** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
-export async function removeRule(number: number, flags: AclChangeFlags, io: Io): Promise<void> {
+export async function removeRule(number: number, flags: AclFlags, io: Io): Promise<void> {
   const file = readRulesFile(flags, io)
   const old = describeRule(file, number)
   if (file.rules.length === 1 && !hasAclFile(file))
@@ -80,7 +80,7 @@ function parseRule(written: object): Rule {
   throw usageError(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
 }
 
-function readRulesFile({ config }: AclChangeFlags, { env }: Io): RulesFile {
+function readRulesFile({ config }: AclFlags, { env }: Io): RulesFile {
   const source = config ?? env['GODWIT_CONFIG']
   if (!source) throw usageError('name the configuration: --config FILE')
   const file = readConfigFile(source)

@@ -1,11 +1,11 @@
 import { actionsOf, type Statement, whoText } from '../../access/rules.ts'
-import type { AclSourceFlags } from '../acl.ts'
+import type { AclFlags } from '../acl.ts'
 import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
 import { type Io, note } from '../io.ts'
 import { readRules } from './source.ts'
 
 /** `godwit acl ls`. */
-export function listRules(flags: AclSourceFlags & ShowFlags, io: Io): void {
+export function listRules(flags: AclFlags & ShowFlags, io: Io): void {
   const { policies, config } = readRules(flags, io)
   const numbered = config?.permissions?.length ?? 0
   const rules = policies
@@ -31,7 +31,7 @@ function rowOf({ allows, who, actions: bits, patterns, place }: Statement, numbe
 
 const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
   { head: 'RULE', plain: ({ number }) => number ?? '-' },
-  { head: 'EFFECT', plain: ({ effect }) => effect },
+  'effect',
   { head: 'WHO', plain: ({ who }) => whoText(who) },
   { head: 'ACTIONS', plain: ({ actions }) => actions.join(',') },
   { head: 'TOPICS', plain: ({ topics }) => topics.join(', ') },

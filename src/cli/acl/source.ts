@@ -5,7 +5,7 @@ import { type Config, loadConfig } from '../../config/config.ts'
 import { faultText } from '../../config/files.ts'
 import { policiesOf } from '../../config/permissions.ts'
 import { ConfigError } from '../../config/problem.ts'
-import type { AclSourceFlags } from '../acl.ts'
+import type { AclFlags } from '../acl.ts'
 import { usageError } from '../flags.ts'
 import type { Io } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
@@ -17,7 +17,7 @@ interface Rules {
 }
 
 /** Reads the rules that the flags name. @throws ConfigError, or CliError when they name none */
-export function readRules({ config: name, aclFile }: AclSourceFlags, { env }: Io): Rules {
+export function readRules({ config: name, aclFile }: AclFlags, { env }: Io): Rules {
   if (aclFile === undefined) {
     if (name === undefined && !env['GODWIT_CONFIG'])
       throw usageError('name the rules: --config FILE or --acl-file FILE')

@@ -7,12 +7,12 @@ import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin
 import { readWhole } from '../../platform/read-whole.ts'
 import { adminAddress, withContext } from '../context/file.ts'
 import { dataFault, userFault } from '../errors.ts'
-import { dataDirectory, dataHelp } from '../flags.ts'
+import { dataDirectory, dataHelp, type CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 
-/** Flags that select the node. */
-export interface AdminFlags {
+/** Also the flags that select the admin listener. */
+export interface AdminFlags extends CommonFlags {
   readonly data?: string
   readonly admin?: string
   readonly tokenFile?: string

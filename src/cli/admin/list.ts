@@ -11,7 +11,6 @@ import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
 /** Flags of commands that show a list. */
 export interface ListFlags extends AdminFlags, ShowFlags {
   readonly limit?: number
-  readonly node?: string
 }
 
 /** Most items that the API returns at once. */

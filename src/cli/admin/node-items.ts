@@ -8,11 +8,7 @@ import { AdminClient, type AdminFlags } from './client.ts'
  * @param list command that shows the ids and their nodes
  * @throws CliError when the cluster has several nodes and none is named
  */
-export async function clientForItems(
-  flags: AdminFlags & { readonly node?: string },
-  list: string,
-  io: Io,
-): Promise<AdminClient> {
+export async function clientForItems(flags: AdminFlags, list: string, io: Io): Promise<AdminClient> {
   const client = await AdminClient.of(flags, io.env)
   const { nodes } = await client.call(api.cluster.status, {})
   if (flags.node === undefined && nodes.length > 1)

@@ -8,10 +8,6 @@ import { bytesText, plural, sum } from '../text.ts'
 import type { CheckMeasurement } from './result.ts'
 import { type Sample, samplesOf } from '../admin/samples.ts'
 
-export interface NodeFlags extends AdminFlags {
-  readonly node?: string
-}
-
 export interface ConnectFlags {
   readonly username?: string
   readonly pwFile?: string
@@ -43,7 +39,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
 }
 
 /** The alarms of all nodes. The state is that of the most urgent one. */
-export async function alarms(flags: NodeFlags & { readonly ignore?: string[] }, io: Io): Promise<CheckMeasurement> {
+export async function alarms(flags: AdminFlags & { readonly ignore?: string[] }, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
   const status = await client.call(api.diagnostics.status, { node: flags.node })
   const active = alarmsOf(status).filter(({ alarm }) => !flags.ignore?.includes(alarm))
@@ -55,7 +51,7 @@ export async function alarms(flags: NodeFlags & { readonly ignore?: string[] }, 
   return { text, details, name: 'alarms', value: active.length, unit: '', state: active[0]?.severity ?? 'ok' }
 }
 
-export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
+export async function cluster(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const client = await AdminClient.of(flags, io.env)
   const { nodes, state } = await client.call(api.cluster.status, { node: flags.node })
   const members = nodes.filter((node) => !['left', 'evicted'].includes(node.state))
@@ -73,7 +69,7 @@ export async function cluster(flags: NodeFlags, io: Io): Promise<CheckMeasuremen
   }
 }
 
-export async function disk(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
+export async function disk(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const samples = await scraped(flags, io)
   const value = valueOf(samples, 'godwit_store_free_bytes', 'this node stores nothing on disk')
   const isFull = samples.some(({ name, value: full }) => name === 'godwit_store_full' && full > 0)
@@ -81,7 +77,7 @@ export async function disk(flags: NodeFlags, io: Io): Promise<CheckMeasurement> 
   return { text, name: 'free', value, unit: 'B', ...(isFull && { state: 'critical' }) }
 }
 
-export async function queue(flags: NodeFlags & { readonly client?: string }, io: Io): Promise<CheckMeasurement> {
+export async function queue(flags: AdminFlags & { readonly client?: string }, io: Io): Promise<CheckMeasurement> {
   const { client: id } = flags
   if (id === undefined) {
     const samples = await scraped(flags, io)
@@ -95,7 +91,7 @@ export async function queue(flags: NodeFlags & { readonly client?: string }, io:
 
 const dayMs = 86_400_000
 
-export async function certificate(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
+export async function certificate(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const name = 'godwit_certificate_expiry_timestamp_seconds'
   const expiries = (await scraped(flags, io)).filter((sample) => sample.name === name)
   const first = expiries.sort((a, b) => a.value - b.value)[0]
@@ -106,13 +102,13 @@ export async function certificate(flags: NodeFlags, io: Io): Promise<CheckMeasur
   return { text, name: 'days', value, unit: 'd' }
 }
 
-export async function lag(flags: NodeFlags, io: Io): Promise<CheckMeasurement> {
+export async function lag(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const value = valueOf(await scraped(flags, io), 'godwit_event_loop_delay_p99_seconds', 'this node has no such metric')
   const text = `the event loop delay was at most ${(value * 1000).toFixed(1)} ms for 99% of the last minute`
   return { text, name: 'delay', value, unit: 's' }
 }
 
-async function scraped(flags: NodeFlags, io: Io): Promise<readonly Sample[]> {
+async function scraped(flags: AdminFlags, io: Io): Promise<readonly Sample[]> {
   const client = await AdminClient.of(flags, io.env)
   return samplesOf(await client.text(api.metrics.read, { node: flags.node }))
 }

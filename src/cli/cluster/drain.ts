@@ -28,7 +28,6 @@ export function drainCommand(io: Io): Command {
 
 interface DrainFlags extends AdminFlags {
   readonly rate?: number
-  readonly json?: true
 }
 
 async function drain(flags: DrainFlags, io: Io): Promise<void> {

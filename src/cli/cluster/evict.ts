@@ -17,7 +17,7 @@ export function evictCommand(io: Io): Command {
     .option('--yes', 'do not ask for confirmation')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (node: string, flags: AdminFlags & { yes?: true; json?: true }) => {
+    .action(async (node: string, flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const { nodes } = await client.call(api.cluster.status, {})
       const found = nodes.find((one) => one.node === node)

@@ -2,7 +2,7 @@ import { Command } from 'commander'
 import { parseHostPort } from '../../config/host-port.ts'
 import { openDataFolder } from '../../platform/files/data-folder.ts'
 import { expiryOf, joinCluster } from '../../platform/identity/node-identity.ts'
-import { flagParser, usageError } from '../flags.ts'
+import { flagParser, usageError, type CommonFlags } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
@@ -17,11 +17,9 @@ Examples:
   godwit cluster join 10.0.0.1:7001 --join-token TOKEN --node d --data ./d
   godwit cluster join 10.0.0.1:7001 --data ./d`
 
-interface JoinFlags {
+interface JoinFlags extends CommonFlags {
   readonly joinToken?: string
-  readonly node?: string
   readonly data?: string
-  readonly json?: true
 }
 
 /** `godwit cluster join ADDRESS`: gets the certificate of a node without starting it. */

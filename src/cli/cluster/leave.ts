@@ -19,7 +19,7 @@ export function leaveCommand(io: Io): Command {
     .option('--yes', 'do not ask for confirmation when sessions, queues or streams stay on the node')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (flags: AdminFlags & { node?: string; yes?: true; json?: true }) => {
+    .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const leave = (force: boolean) => client.call(api.cluster.leave, { node: flags.node, force })
       const answer = await leave(flags.yes ?? false).catch(async (fault: unknown) => {

@@ -1,7 +1,7 @@
 import { Argument, Command } from 'commander'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../platform/identity/key-rotation.ts'
-import { usageError } from '../flags.ts'
+import { repeatedly, usageError } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
 import { shellWord } from '../terminal.ts'
@@ -39,7 +39,7 @@ export function rotateKeyCommand(io: Io): Command {
     .option(
       '--without <node>',
       'exclude a lost or removed node: it gets no new certificate (may be repeated)',
-      (text: string, earlier: readonly string[] = []) => [...earlier, nodeName(text)],
+      repeatedly(nodeName),
     )
     .option('--json', 'print JSON')
     .addHelpText('after', help)

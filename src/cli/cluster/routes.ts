@@ -53,9 +53,9 @@ function checkTables({ asked, silent, differences }: Verified, io: Io): void {
 }
 
 const columns: readonly Column<TableReport>[] = [
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   { head: 'INCARNATION', plain: ({ incarnation }) => incarnation, right: true },
   { head: 'VERSION', plain: ({ version }) => version, right: true },
   numbers('ENTRIES', ({ entries }) => entries),
-  { head: 'HASH', plain: ({ hash }) => hash },
+  'hash',
 ]

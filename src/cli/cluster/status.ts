@@ -40,9 +40,9 @@ function summary({
 }
 
 const columns: readonly Column<ClusterStatus['nodes'][number]>[] = [
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   { head: 'STATE', plain: ({ state, draining }) => (draining && state !== 'dead' ? 'draining' : state) },
-  { head: 'ADDRESS', plain: ({ address }) => address },
+  'address',
   { head: 'INCARNATION', plain: ({ incarnation }) => incarnation, right: true },
   // The wire version.
   { head: 'LINK', plain: ({ version }) => version, shown: ({ version }) => (version === 0 ? '-' : `v${version}`) },

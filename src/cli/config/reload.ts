@@ -6,13 +6,8 @@ import { plural } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 import { changeColumns } from './diff.ts'
 
-export interface ReloadFlags extends AdminFlags, ShowFlags {
-  readonly dryRun?: true
-  readonly node?: string
-}
-
 /** `godwit config reload`. @throws CliError with exit code 3 when the configuration is invalid */
-export async function reload(flags: ReloadFlags, io: Io): Promise<void> {
+export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { dryRun = false, node } = flags
   const report = await client.call(api.config.reload, { node, dryRun }, Infinity).catch((fault: unknown) => {

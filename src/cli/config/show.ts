@@ -14,7 +14,7 @@ export function show(flags: Flags & ShowFlags, io: Io): void {
 const columns: readonly Column<Setting>[] = [
   { head: 'SETTING', plain: ({ key }) => key },
   { head: 'VALUE', plain: ({ value }) => valueText(value) },
-  { head: 'SOURCE', plain: ({ source }) => source },
+  'source',
 ]
 
 /** A value as in the file; `-` for none. */

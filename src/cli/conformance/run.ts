@@ -3,7 +3,7 @@ import { endpointUrl } from '../client/endpoint.ts'
 import type { ClientSettings } from '../client/settings.ts'
 import type { ConformanceFlags } from '../conformance.ts'
 import { usageError } from '../flags.ts'
-import { CliError, Exit, interruption, type Io, note } from '../io.ts'
+import { CliError, Exit, note, onInterrupt, type Io } from '../io.ts'
 import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
 import { UnsupportedFeature } from './client.ts'
@@ -35,12 +35,8 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
   for (const { version } of plan) if (!support.has(version)) support.set(version, await probe(settings, version, flags))
   const rows: CheckRow[] = []
   const stop = new AbortController()
-  const interrupted = interruption(io)
   // The running check still cleans up, unless a second signal ends the process.
-  interrupted.signalled.catch((fault: unknown) => {
-    interrupted.stop()
-    stop.abort(fault)
-  })
+  const stopListening = onInterrupt(io, (fault) => stop.abort(fault))
   const progress = new Progress(io)
   progress.poll(() => `${rows.length} of ${plan.length} checks`)
   for (const { version, clause, check } of plan) {
@@ -49,7 +45,7 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
     rows.push({ mqtt: version === 5 ? '5.0' : '3.1.1', clause, check: check.title, ...outcome })
   }
   progress.end()
-  interrupted.stop()
+  stopListening()
   printRows(rows, columns, flags, io)
   const count = (wanted: CheckOutcome['result']): number => rows.filter(({ result }) => result === wanted).length
   note(io, `${count('pass')} passed, ${count('fail')} failed, ${count('skip')} skipped`)
@@ -82,7 +78,7 @@ async function probe(settings: ClientSettings, version: 4 | 5, flags: Conformanc
     const exit = fault instanceof CliError ? fault.exit : Exit.failure
     throw new CliError(exit, `cannot connect to ${target}: ${(fault as Error).message}`)
   } finally {
-    await scope.cleanUp(false)
+    await scope.cleanUp()
   }
 }
 
@@ -93,20 +89,17 @@ async function runCheck(
   io: Io,
 ): Promise<CheckOutcome> {
   if (support instanceof UnsupportedFeature) return { result: 'skip', detail: support.message }
-  if (check.needs && support[check.needs] === false) return { result: 'skip', detail: `CONNACK has ${check.needs} 0` }
   try {
+    scope.features = support
     await check.run(scope)
     return { result: 'pass', detail: '' }
   } catch (fault) {
     return { result: fault instanceof UnsupportedFeature ? 'skip' : 'fail', detail: (fault as Error).message }
   } finally {
-    await scope.cleanUp(check.needs === 'retainAvailable').catch(({ message }: Error) => {
+    await scope.cleanUp().catch(({ message }: Error) => {
       note(io, escapeControls(`the session ${scope.id} or the retained message ${scope.topic} may remain: ${message}`))
     })
   }
 }
 
-const columns = (['result', 'mqtt', 'clause', 'check', 'detail'] as const).map((key): Column<CheckRow> => ({
-  head: key.toUpperCase(),
-  plain: (row) => row[key],
-}))
+const columns: readonly Column<CheckRow>[] = ['result', 'mqtt', 'clause', 'check', 'detail']

@@ -14,10 +14,12 @@ export interface ConformanceCheck {
   readonly title: string
   /** Number of the clause by protocol level: 4 is MQTT 3.1.1. */
   readonly clauses: { readonly 4?: string; readonly 5?: string }
-  /** The check is skipped when CONNACK turns this off. */
-  readonly needs?: Extract<keyof BrokerFeatures, `${string}Available`>
   /** Rejects when the check fails. */
-  run(scope: CheckScope): Promise<void>
+  readonly run: (scope: CheckScope) => Promise<void>
+}
+
+export function check(title: string, clauses: ConformanceCheck['clauses'], run: ConformanceCheck['run']) {
+  return { title, clauses, run }
 }
 
 /** @throws when the values differ */
@@ -32,17 +34,26 @@ export class CheckScope {
   /** Every broker accepts client ids of up to 23 letters and digits [MQTT-3.1.3-5]. */
   readonly id = `godwit${randomBytes(7).toString('hex')}`
   readonly topic: string
+  /** What CONNACK of the broker states. */
+  features: BrokerFeatures = {}
   readonly #settings: ClientSettings
   readonly #version: 4 | 5
   readonly #timeoutMs: number
   readonly #clients: CheckClient[] = []
   #hasSession = false
+  #hasRetained = false
 
   constructor(settings: ClientSettings, version: 4 | 5, { prefix, timeout }: ConformanceFlags) {
     this.#settings = settings
     this.#version = version
     this.#timeoutMs = timeout * 1000
     this.topic = `${prefix}/${this.id}`
+  }
+
+  /** Skips the check when CONNACK turns the feature off. @throws UnsupportedFeature */
+  needs(feature: Extract<keyof BrokerFeatures, `${string}Available`>): void {
+    if (this.features[feature] === false) throw new UnsupportedFeature(`CONNACK has ${feature} 0`)
+    this.#hasRetained ||= feature === 'retainAvailable'
   }
 
   connectPacket(options: Partial<IConnectPacket> = {}): IConnectPacket {
@@ -80,6 +91,13 @@ export class CheckScope {
     return this.connect({ clientId: this.id, clean: false, properties: { sessionExpiryInterval: 300 } })
   }
 
+  /** Leaves the persistent session with a subscription to the topic, and without a client. */
+  async offlineSubscriber(): Promise<void> {
+    const client = await this.resume()
+    await client.subscribe(this.topic, { qos: 1 })
+    await client.disconnect()
+  }
+
   /** Connects a client, and subscribes to the topic. */
   async subscriber(options: Partial<ISubscription> = {}): Promise<CheckClient> {
     const client = await this.connect()
@@ -94,14 +112,14 @@ export class CheckScope {
   }
 
   /** Disconnects all clients, and removes the session and the retained message. */
-  async cleanUp(hasRetained: boolean): Promise<void> {
+  async cleanUp(): Promise<void> {
     const disconnect = (): Promise<unknown> => Promise.all(this.#clients.map((client) => client.disconnect()))
     await disconnect()
-    if (!this.#hasSession && !hasRetained) return
+    if (!this.#hasSession && !this.#hasRetained) return
     try {
       const client = await this.connect({ clientId: this.id })
       const qos = client.connack!.properties?.maximumQoS === 0 ? 0 : 1
-      if (hasRetained) await client.publish(this.topic, '', { retain: true, qos })
+      if (this.#hasRetained) await client.publish(this.topic, '', { retain: true, qos })
     } finally {
       await disconnect()
     }

@@ -64,8 +64,8 @@ function print(changes: readonly DefinitionChange[], flags: ShowFlags, io: Io): 
 }
 
 const columns: readonly Column<ChangeRow>[] = [
-  { head: 'ACTION', plain: ({ action }) => action },
-  { head: 'SECTION', plain: ({ section }) => section },
-  { head: 'NAME', plain: ({ name = '' }) => name },
+  'action',
+  'section',
+  'name',
   { head: 'DIFFERENCE', plain: ({ detail }) => detail },
 ]

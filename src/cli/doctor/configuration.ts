@@ -4,7 +4,7 @@ import { firstProblems, type Problem } from '../../config/problem.ts'
 import { isReadableByOthers } from '../../platform/files/file-access.ts'
 import { TlsContexts } from '../../platform/tls/contexts.ts'
 import { checkNamedFiles } from '../config/check.ts'
-import type { Finding } from './finding.ts'
+import { ok, warning, type Finding } from './finding.ts'
 
 const dayMs = 86_400_000
 const warningDays = 21
@@ -14,20 +14,18 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
   const { problems, warnings } = await checkNamedFiles(config)
   const findings: Finding[] = []
   if (problems.length > 0) findings.push(problemsFinding(problems))
-  else findings.push({ level: 'ok', subject: 'configuration', message: 'it is valid' })
+  else findings.push(ok('configuration', 'it is valid'))
   if (warnings.length > 0)
     findings.push({
       ...problemsFinding(warnings),
       level: 'warning',
       advice: 'correct these places; the broker starts in spite of them',
     })
-  if (config.file && config.cluster?.joinToken !== undefined && isOpen(config.file.name))
-    findings.push({
-      level: 'warning',
-      subject: 'permissions',
-      message: `other users can read ${config.file.name}, which may contain a join token`,
-      advice: `chmod 600 ${config.file.name}`,
-    })
+  const file = config.cluster?.joinToken === undefined ? undefined : config.file?.name
+  if (file !== undefined && isReadableByOthers(statSync(file)))
+    findings.push(
+      warning('permissions', `other users can read ${file}, which may contain a join token`, `chmod 600 ${file}`),
+    )
   for (const { url, tls } of config.listeners) {
     const contexts = tls && (await TlsContexts.open(tls, Date.now()).catch(() => undefined))
     if (contexts) findings.push(expiry(url, contexts.expiresMs))
@@ -49,15 +47,11 @@ export function problemsFinding(problems: readonly Problem[]): Finding {
   }
 }
 
-function isOpen(file: string): boolean {
-  return isReadableByOthers(statSync(file))
-}
-
 export function expiry(url: string, expiresMs: number): Finding {
   const days = Math.floor((expiresMs - Date.now()) / dayMs)
   const date = new Date(expiresMs).toISOString().slice(0, 10)
   const subject = 'certificate'
-  if (days >= warningDays) return { level: 'ok', subject, message: `that of ${url} expires on ${date}` }
+  if (days >= warningDays) return ok(subject, `that of ${url} expires on ${date}`)
   return {
     level: days < 0 ? 'error' : 'warning',
     subject,

@@ -9,3 +9,11 @@ export interface Finding {
   /** The text for the support bundle, without names and secrets. Without it, see `bundledFinding`. */
   readonly redacted?: string
 }
+
+export function ok(subject: string, message: string): Finding {
+  return { level: 'ok', subject, message }
+}
+
+export function warning(subject: string, message: string, advice: string): Finding {
+  return { level: 'warning', subject, message, advice }
+}

@@ -16,9 +16,10 @@ import type { Config } from '../../config/config.ts'
 import { attempt } from '../../platform/attempt.ts'
 import { isReadableByOthers } from '../../platform/files/file-access.ts'
 import { availableMemory } from '../../platform/memory.ts'
+import { listening } from '../../platform/net/sockets.ts'
 import { maxSockets } from '../../platform/process.ts'
 import { bytesText, countText } from '../text.ts'
-import type { Finding } from './finding.ts'
+import { ok, warning, type Finding } from './finding.ts'
 
 const minSockets = 8192
 const minMemoryBytes = 256 * 2 ** 20
@@ -49,55 +50,31 @@ export async function machineFindings(
 
 export function openFiles(sockets: number): Finding {
   const subject = 'open files'
-  if (sockets === Infinity) return { level: 'ok', subject, message: 'no limit' }
+  if (sockets === Infinity) return ok(subject, 'no limit')
   const message = `the limit of this shell allows ${countText(sockets)} connections`
-  if (sockets >= minSockets) return { level: 'ok', subject, message }
-  return { level: 'warning', subject, message, advice: 'for more clients: ulimit -n 65536, or LimitNOFILE= in systemd' }
+  if (sockets >= minSockets) return ok(subject, message)
+  return warning(subject, message, 'for more clients: ulimit -n 65536, or LimitNOFILE= in systemd')
 }
 
 export function memory(limitBytes: number | undefined, available = availableMemory().bytes): Finding {
-  const subject = 'memory'
+  const message = `${bytesText(available)} are available`
   if (available < minMemoryBytes)
-    return {
-      level: 'warning',
-      subject,
-      message: `${bytesText(available)} are available`,
-      advice: `give the broker at least ${bytesText(minMemoryBytes)}`,
-    }
-  if (limitBytes !== undefined && limitBytes > available)
-    return {
-      level: 'warning',
-      subject,
-      message: `memory.limitBytes is ${bytesText(limitBytes)}, but only ${bytesText(available)} are available`,
-      advice: 'lower memory.limitBytes, or leave it out: the default fits the machine',
-    }
-  return { level: 'ok', subject, message: `${bytesText(available)} are available` }
+    return warning('memory', message, `give the broker at least ${bytesText(minMemoryBytes)}`)
+  if (limitBytes === undefined || limitBytes <= available) return ok('memory', message)
+  const advice = 'lower memory.limitBytes, or leave it out: the default fits the machine'
+  return warning('memory', `memory.limitBytes is ${bytesText(limitBytes)}, but only ${message}`, advice)
 }
 
 function disk(data: string): readonly Finding[] {
   const subject = 'disk'
-  if (!existsSync(data))
-    return [{ level: 'ok', subject, message: `${data} does not exist yet; the first start creates it` }]
+  if (!existsSync(data)) return [ok(subject, `${data} does not exist yet; the first start creates it`)]
   const findings: Finding[] = []
-  if (isReadableByOthers(statSync(data)))
-    findings.push({
-      level: 'warning',
-      subject: 'permissions',
-      message: `other users of this machine can open ${data}, which contains messages`,
-      advice: `chmod 700 ${data}`,
-    })
+  const readable = `other users of this machine can open ${data}, which contains messages`
+  if (isReadableByOthers(statSync(data))) findings.push(warning('permissions', readable, `chmod 700 ${data}`))
   const { bavail, bsize } = statfsSync(data)
-  const free = bavail * bsize
-  findings.push(
-    free < minFreeBytes
-      ? {
-          level: 'warning',
-          subject,
-          message: `only ${bytesText(free)} are free`,
-          advice: 'free some space, or use a larger volume',
-        }
-      : { level: 'ok', subject, message: `${bytesText(free)} are free` },
-  )
+  const free = `${bytesText(bavail * bsize)} are free`
+  if (bavail * bsize >= minFreeBytes) findings.push(ok(subject, free))
+  else findings.push(warning(subject, `only ${free}`, 'free some space, or use a larger volume'))
   try {
     findings.push(syncing(syncMs(data)))
   } catch (fault) {
@@ -109,9 +86,9 @@ function disk(data: string): readonly Finding[] {
 
 export function syncing(ms: number): Finding {
   const message = `a durable write takes ${ms.toFixed(1)} ms`
-  if (ms < slowSyncMs) return { level: 'ok', subject: 'disk', message }
+  if (ms < slowSyncMs) return ok('disk', message)
   const advice = 'use an SSD, or durability: os if a power failure may lose the last messages'
-  return { level: 'warning', subject: 'disk', message, advice }
+  return warning('disk', message, advice)
 }
 
 /** Median time of writing and syncing 4 KiB. */
@@ -138,13 +115,13 @@ export function clock(data: string, nowMs: number): Finding {
   const subject = 'clock'
   const aheadMs = latestChangeMs(data) - nowMs
   const now = new Date(nowMs).toISOString()
-  if (aheadMs < clockToleranceMs) return { level: 'ok', subject, message: `it is ${now}` }
-  return {
-    level: 'warning',
+  if (aheadMs < clockToleranceMs) return ok(subject, `it is ${now}`)
+  const message = `it is ${now}, but the data directory has files that are ${Math.round(aheadMs / 1000)} s newer`
+  return warning(
     subject,
-    message: `it is ${now}, but the data directory has files that are ${Math.round(aheadMs / 1000)} s newer`,
-    advice: 'synchronise the clock, for example with chrony: certificates and expiry depend on it',
-  }
+    message,
+    'synchronise the clock, for example with chrony: certificates and expiry depend on it',
+  )
 }
 
 /** 0 if the directory is missing or cannot be read, which the check of the disk reports. */
@@ -152,20 +129,20 @@ function latestChangeMs(data: string): number {
   return attempt(() => Math.max(0, ...readdirSync(data).map((name) => lstatSync(join(data, name)).mtimeMs))) ?? 0
 }
 
-function port({ url, host, port: number }: Config['listeners'][number]): Promise<Finding> {
-  const subject = 'port'
-  return new Promise((resolve) => {
-    const server = createServer()
-    server.once('error', ({ code, message }: NodeJS.ErrnoException) =>
-      resolve({
-        level: 'error',
-        subject,
-        message: code === 'EADDRINUSE' ? `another program uses that of ${url}` : `cannot listen on ${url}: ${message}`,
-        advice: 'stop the other program, or choose another port or address',
-      }),
-    )
-    server.listen({ host, port: number }, () =>
-      server.close(() => resolve({ level: 'ok', subject, message: `that of ${url} is free` })),
-    )
-  })
+async function port({ url, host, port: number }: Config['listeners'][number]): Promise<Finding> {
+  const server = createServer()
+  try {
+    await listening(server, { host, port: number })
+  } catch (fault) {
+    const { code, message } = fault as NodeJS.ErrnoException
+    const why = code === 'EADDRINUSE' ? `another program uses that of ${url}` : `cannot listen on ${url}: ${message}`
+    return {
+      level: 'error',
+      subject: 'port',
+      message: why,
+      advice: 'stop the other program, or choose another port or address',
+    }
+  }
+  await new Promise((resolve) => server.close(resolve))
+  return ok('port', `that of ${url} is free`)
 }

@@ -4,9 +4,9 @@ import type { ClusterStatus } from '../../api/cluster.ts'
 import { api } from '../../api/index.ts'
 import type { BrokerStatus } from '../../api/status.ts'
 import type { AdminClient } from '../admin/client.ts'
+import { warningsOf } from '../replica/status.ts'
 import { plural } from '../text.ts'
-import type { Finding } from './finding.ts'
-import { replicaFindings } from './replica.ts'
+import { ok, warning, type Finding } from './finding.ts'
 
 const orphanedDays = 30
 
@@ -15,32 +15,25 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
   const { nodes, state } = await client.call(api.cluster.status, {})
   const offline = { state: 'offline', offlineSeconds: orphanedDays * 86_400, limit: 1 } as const
   const { total } = await client.call(api.sessions.list, offline)
-  const running: Finding =
+  const running =
     state === 'serving'
-      ? { level: 'ok', subject: 'node', message: 'it runs and accepts clients' }
-      : { level: 'warning', subject: 'node', message: `it is ${state}`, advice: 'restart it when it has ended' }
-  const orphaned: Finding =
+      ? ok('node', 'it runs and accepts clients')
+      : warning('node', `it is ${state}`, 'restart it when it has ended')
+  const away = `offline for more than ${orphanedDays} days`
+  const removal = `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`
+  const orphaned =
     total === 0
-      ? { level: 'ok', subject: 'sessions', message: `none is offline for more than ${orphanedDays} days` }
-      : {
-          level: 'warning',
-          subject: 'sessions',
-          message: `${plural(total, 'session')} offline for more than ${orphanedDays} days`,
-          advice: `godwit sessions rm --offline-for ${orphanedDays}d, first with --dry-run`,
-        }
+      ? ok('sessions', `none is ${away}`)
+      : warning('sessions', `${plural(total, 'session')} ${away}`, removal)
   const status = await client.call(api.diagnostics.status, {})
-  return [
-    running,
-    orphaned,
-    ...(nodes.length > 1 ? links(nodes) : []),
-    ...(await replicaFindings(client)),
-    ...alarms(status),
-  ]
+  const database = warningsOf(await client.call(api.replica.status, {}))
+  const replica = database.map(({ message, advice }) => warning('replica', message, advice))
+  return [running, orphaned, ...(nodes.length > 1 ? links(nodes) : []), ...replica, ...alarms(status)]
 }
 
 function alarms(status: BrokerStatus): readonly Finding[] {
   const active = alarmsOf(status)
-  if (active.length === 0) return [{ level: 'ok', subject: 'alarms', message: 'there are none' }]
+  if (active.length === 0) return [ok('alarms', 'there are none')]
   const isCluster = status.nodes.length > 1
   return active.map(({ alarm, severity, node, text, summary, reason, remedy }) => ({
     level: severity === 'critical' ? 'error' : 'warning',
@@ -53,7 +46,7 @@ function alarms(status: BrokerStatus): readonly Finding[] {
 
 export function links(nodes: ClusterStatus['nodes']): readonly Finding[] {
   const lost = nodes.filter(isUnreachable)
-  if (lost.length === 0) return [{ level: 'ok', subject: 'cluster', message: 'there is a link to every other node' }]
+  if (lost.length === 0) return [ok('cluster', 'there is a link to every other node')]
   return lost.map(({ node, address, state }) => ({
     level: 'error',
     subject: 'cluster',

@@ -6,7 +6,7 @@ import { loadAsStart } from '../config/load.ts'
 import type { DoctorFlags } from '../doctor.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { writeBundle } from './bundle.ts'
-import type { Finding } from './finding.ts'
+import { ok, type Finding } from './finding.ts'
 import { machineFindings } from './machine.ts'
 import { configurationFindings, problemsFinding } from './configuration.ts'
 import { nodeFindings } from './node.ts'
@@ -32,7 +32,7 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   if (config) findings.push(...(await configurationFindings(config)))
   findings.push(...(await machineFindings(config, data, client !== undefined)))
   if (client) findings.push(...(await nodeFindings(client)))
-  else findings.push({ level: 'ok', subject: 'node', message: 'no node with an admin listener runs on this directory' })
+  else findings.push(ok('node', 'no node with an admin listener runs on this directory'))
   io.stdout.write(flags.json ? jsonLines(findings.map(shown)) : rowsText(findings, columns, flags, io))
   if (flags.bundle !== undefined) {
     const key = await writeBundle(flags.bundle, { findings, config, client, flags, env: io.env })
@@ -46,8 +46,8 @@ function shown({ level, subject, message, advice }: Finding): object {
 }
 
 const columns: readonly Column<Finding>[] = [
-  { head: 'LEVEL', plain: ({ level }) => level },
-  { head: 'SUBJECT', plain: ({ subject }) => subject },
+  'level',
+  'subject',
   { head: 'FINDING', plain: ({ message }) => message },
   { head: 'WHAT TO DO', plain: ({ advice = '' }) => advice },
 ]

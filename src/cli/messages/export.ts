@@ -3,7 +3,7 @@ import { createWriteStream, renameSync, rmSync, statSync } from 'node:fs'
 import type { Writable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { faultText } from '../../config/files.ts'
-import { CliError, Exit, interruption, type Io, note } from '../io.ts'
+import { CliError, Exit, interruptible, note, type Io } from '../io.ts'
 import { jsonLines } from '../output.ts'
 import { countText, plural } from '../text.ts'
 import { Progress } from '../progress.ts'
@@ -57,7 +57,6 @@ async function writeFile(path: string, io: Io, write: (out: Writable) => Promise
   const isSpecial = statSync(path, { throwIfNoEntry: false })?.isFile() === false
   const part = isSpecial ? path : `${path}.part`
   const out = createWriteStream(part, { mode: 0o600 })
-  const interrupted = interruption(io)
   const writeAll = async (): Promise<void> => {
     await write(out)
     out.end()
@@ -65,14 +64,12 @@ async function writeFile(path: string, io: Io, write: (out: Writable) => Promise
   }
   try {
     // `finished` also rejects when the file cannot be opened.
-    await Promise.race([writeAll(), finished(out), interrupted.signalled])
+    await interruptible(io, Promise.race([writeAll(), finished(out)]))
     if (!isSpecial) renameSync(part, path)
   } catch (fault) {
     out.destroy()
     if (!isSpecial) rmSync(part, { force: true })
     if (fault instanceof CliError) throw fault
     throw new CliError(Exit.failure, `cannot write ${path}: ${faultText(fault)}`)
-  } finally {
-    interrupted.stop()
   }
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { guessedText } from '../../config/files.ts'
-import { interruption, type Io, note } from '../io.ts'
+import { interruptible, note, type Io } from '../io.ts'
 import { readError, readTextPieces, readWith } from '../read-file.ts'
 
 export interface Line {
@@ -83,12 +83,10 @@ export async function withTemporaryFile<T>(
   work: (file: LineFile, path: string) => Promise<T>,
 ): Promise<T> {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-'))
-  const interrupted = interruption(io)
+  const path = join(folder, 'messages')
   try {
-    const path = join(folder, 'messages')
-    return await Promise.race([work(new LineFile(name, path, io), path), interrupted.signalled])
+    return await interruptible(io, work(new LineFile(name, path, io), path))
   } finally {
-    interrupted.stop()
     rmSync(folder, { recursive: true, force: true })
   }
 }

@@ -47,25 +47,12 @@ async function peek(id: string, flags: PeekFlags, io: Io): Promise<void> {
 
 const columns: readonly Column<QueueItem>[] = [
   numbers('POSITION', ({ position }) => position, String),
-  { head: 'STATE', plain: ({ state }) => state },
+  'state',
   shortened('TOPIC', ({ topic }) => topic),
-  { head: 'QOS', plain: ({ qos }) => qos },
-  optional('BYTES', ({ bytes }) => bytes, bytesText),
-  optional('AGE', ({ ageSeconds }) => ageSeconds, ageText),
+  'qos',
+  numbers('BYTES', ({ bytes }) => bytes, bytesText),
+  numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
   { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
 ]
 
 const payloadColumn: Column<QueueItem> = shortened('PAYLOAD', ({ payload }) => payload)
-
-/** A number that some messages do not have. */
-function optional(
-  head: string,
-  value: (item: QueueItem) => number | undefined,
-  text: (value: number) => string,
-): Column<QueueItem> {
-  const shown = (item: QueueItem): string => {
-    const found = value(item)
-    return found === undefined ? '-' : text(found)
-  }
-  return { head, plain: (item) => value(item) ?? '-', shown, right: true }
-}

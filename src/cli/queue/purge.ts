@@ -21,8 +21,6 @@ Examples:
 interface PurgeFlags extends QueueFlags {
   readonly all?: true
   readonly inflight?: true
-  readonly dryRun?: true
-  readonly yes?: true
 }
 
 /** `godwit queue purge`. */

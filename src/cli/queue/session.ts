@@ -7,7 +7,6 @@ import { duration, topicFilter } from '../flags.ts'
 
 /** Flags that name a session and select messages of its queue. */
 export interface QueueFlags extends AdminFlags {
-  readonly tenant?: string
   readonly user?: string
   readonly topic?: string
   readonly olderThan?: number

@@ -3,16 +3,14 @@ import { nodeHost } from '../../platform/host.ts'
 import type { Copy, CopyState, Done } from '../../replica/database.ts'
 import { PostgresDatabase } from '../../replica/postgres.ts'
 import { call, type Procedure, promiseOf } from '../../replica/procedure.ts'
+import type { CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { readTextFile } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 
-export interface CopyFlags {
+export interface CopyFlags extends CommonFlags {
   readonly config?: string
-  readonly node?: string
   readonly data?: string
-  readonly json?: true
-  readonly yes?: true
 }
 
 /** The copy that a command works on. */

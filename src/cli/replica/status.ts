@@ -2,9 +2,9 @@ import type { Command } from 'commander'
 import { type AnswerOf, api } from '../../api/index.ts'
 import type { ReplicaReport } from '../../api/replica.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
-import { type Column, rowsText, showFlags, type ShowFlags } from '../output.ts'
+import { numbers, printJson, rowsText, showFlags, type Column, type ShowFlags } from '../output.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
-import { bytesText, countText } from '../text.ts'
+import { bytesText } from '../text.ts'
 import { escapeControls } from '../terminal.ts'
 
 type ReplicaResponse = AnswerOf<typeof api.replica.status>
@@ -30,7 +30,7 @@ export function statusCommand(io: Io): Command {
     .addHelpText('after', help)
     .action(async (flags: AdminFlags & ShowFlags) => {
       const answer = await (await AdminClient.of(flags, io.env)).call(api.replica.status, {})
-      if (flags.json) return void io.stdout.write(`${JSON.stringify(answer)}\n`)
+      if (flags.json) return printJson(io, answer)
       for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
       if (!answer.nodes.some(({ replica }) => replica))
         throw new CliError(
@@ -62,17 +62,12 @@ function rowsOf({ nodes }: ReplicaResponse): readonly ReplicaRow[] {
   return [...rows.keys()].sort().map((name) => rows.get(name)!)
 }
 
-function figure(head: string, read: (row: ReplicaRow) => number | undefined, text = countText): Column<ReplicaRow> {
-  const shown = (row: ReplicaRow): string => (read(row) === undefined ? '-' : text(read(row)!))
-  return { head, plain: (row) => read(row) ?? '-', shown, right: true }
-}
-
 const columns: readonly Column<ReplicaRow>[] = [
   { head: 'NODE', plain: ({ copy }) => copy },
-  { head: 'STATE', plain: ({ state }) => state },
-  figure('EPOCH', ({ epoch }) => epoch),
-  figure('BEHIND', ({ missingBytes }) => missingBytes, bytesText),
-  figure('COPIED', ({ copiedBytes }) => copiedBytes, bytesText),
-  figure('ERRORS', ({ faults }) => faults),
+  'state',
+  numbers('EPOCH', ({ epoch }) => epoch),
+  numbers('BEHIND', ({ missingBytes }) => missingBytes, bytesText),
+  numbers('COPIED', ({ copiedBytes }) => copiedBytes, bytesText),
+  numbers('ERRORS', ({ faults }) => faults),
   { head: 'STAND-IN ON', plain: ({ standInOn }) => standInOn ?? '-' },
 ]

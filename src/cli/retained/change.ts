@@ -29,7 +29,6 @@ Examples:
   godwit retained rm '#' --older-than 365d --yes`
 
 interface SetFlags extends AdminFlags {
-  readonly tenant?: string
   readonly qos: QoS
   readonly expiresIn?: number
   readonly contentType?: string
@@ -68,11 +67,6 @@ export function setCommand(io: Io): Command {
     })
 }
 
-interface RemoveFlags extends AdminFlags, SearchFlags {
-  readonly dryRun?: true
-  readonly yes?: true
-}
-
 /** `godwit retained rm`. */
 export function removeCommand(io: Io): Command {
   const command = adminCommand('rm', 'delete the retained messages that match a topic filter')
@@ -80,10 +74,10 @@ export function removeCommand(io: Io): Command {
     .option('--dry-run', 'only count the messages')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', removeHelp)
-    .action((filter: string, flags: RemoveFlags) => remove(filter, flags, io))
+    .action((filter: string, flags: AdminFlags & SearchFlags) => remove(filter, flags, io))
 }
 
-async function remove(filter: string, flags: RemoveFlags, io: Io): Promise<void> {
+async function remove(filter: string, flags: AdminFlags & SearchFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const search = searchOf(filter, flags)
   const { total = 0 } = await client.call(api.retained.list, { ...search, limit: 1 })

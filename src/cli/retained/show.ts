@@ -35,7 +35,7 @@ export function listCommand(io: Io): Command {
 const columns: readonly Column<RetainedItem>[] = [
   shortened('TOPIC', ({ topic }) => topic),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
-  { head: 'QOS', plain: ({ qos }) => qos },
+  'qos',
   numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
   { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
   shortened('CLIENT', ({ client }) => client),
@@ -48,7 +48,7 @@ export function getCommand(io: Io): Command {
     .option('--tenant <name>', 'topic of this tenant')
     .option('--json', 'print the whole message as JSON')
     .addHelpText('after', getHelp)
-    .action(async (topic: string, flags: AdminFlags & { readonly tenant?: string; readonly json?: true }) => {
+    .action(async (topic: string, flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const message = await client.call(api.retained.get, { topic, tenant: flags.tenant, payload: true })
       if (flags.json) return printJson(io, message)

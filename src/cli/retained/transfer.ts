@@ -41,7 +41,7 @@ export function importCommand(io: Io): Command {
     .argument('<file>', 'file with a message in each line; - for stdin')
     .option('--tenant <name>', 'import them for this tenant')
     .addHelpText('after', importHelp)
-    .action(async (file: string, flags: AdminFlags & ImportFlags & { readonly tenant?: string }) => {
+    .action(async (file: string, flags: AdminFlags & ImportFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const target = {
         convert: ({

@@ -29,13 +29,7 @@ Examples:
   godwit sessions rm --offline-for 30d --dry-run
   godwit sessions rm --offline-for 30d --yes`
 
-interface SessionActionFlags extends AdminFlags, FilterFlags {
-  readonly yes?: true
-  readonly dryRun?: true
-  readonly json?: true
-}
-
-interface KickFlags extends SessionActionFlags {
+interface KickFlags extends AdminFlags, FilterFlags {
   readonly reasonCode?: number
   readonly reason?: string
 }
@@ -71,7 +65,7 @@ export function removeCommand(io: Io): Command {
   return changeFlags(adminCommand('rm', 'delete a session, or all sessions that match the filters'))
     .option('--no-will', 'do not publish the wills of the clients')
     .addHelpText('after', removeHelp)
-    .action((id: string | undefined, flags: SessionActionFlags & { readonly will: boolean }) => {
+    .action((id: string | undefined, flags: AdminFlags & FilterFlags & { readonly will: boolean }) => {
       const change = { action: 'delete', verb: 'Delete', done: 'deleted' } as const
       return changeSessions({ ...change, options: { will: flags.will } }, id, flags, io)
     })
@@ -87,7 +81,7 @@ function changeFlags(command: Command): Command {
 function changeSessions(
   change: SessionAction,
   id: string | undefined,
-  flags: SessionActionFlags,
+  flags: AdminFlags & FilterFlags,
   io: Io,
 ): Promise<void> {
   const { tenant, user, ...filter } = filterOf(flags)
@@ -102,7 +96,7 @@ function changeSessions(
 async function changeOne(
   { action, verb, done, options }: SessionAction,
   name: SessionName,
-  flags: SessionActionFlags,
+  flags: AdminFlags & FilterFlags,
   io: Io,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
@@ -122,7 +116,7 @@ async function changeOne(
 async function changeMany(
   { action, verb, done, options }: SessionAction,
   filter: SessionFilter,
-  flags: SessionActionFlags,
+  flags: AdminFlags & FilterFlags,
   io: Io,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)

@@ -18,8 +18,6 @@ Examples:
 interface SessionDrainFlags extends AdminFlags {
   readonly count: number
   readonly rate: number
-  readonly node?: string
-  readonly json?: true
 }
 
 /** A request has at most this many clients, and about this duration, so that Ctrl-C ends the drain soon. */

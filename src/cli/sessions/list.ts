@@ -34,12 +34,12 @@ export function listCommand(io: Io): Command {
 
 const columns: readonly Column<SessionSummary>[] = [
   shortened('CLIENT', ({ client }) => client),
-  { head: 'STATE', plain: ({ state }) => state },
-  { head: 'SINCE', plain: ({ since }) => since },
+  'state',
+  'since',
   shortened('USER', ({ user }) => user),
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
   { head: 'ADDRESS', plain: ({ address }) => address ?? '-' },
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   numbers('SUBSCRIPTIONS', ({ subscriptions }) => subscriptions),
   numbers('QUEUED', ({ queued }) => queued),
   numbers('IN FLIGHT', ({ inflight }) => inflight),

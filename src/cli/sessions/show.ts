@@ -1,5 +1,4 @@
 import type { Command } from 'commander'
-import type { SessionOwner } from '../../admin/methods.ts'
 import { api } from '../../api/index.ts'
 import type { SessionDetails, SubscriptionOptions } from '../../api/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
@@ -12,10 +11,6 @@ Examples:
   godwit sessions show sensor-1
   godwit sessions show sensor-1 --tenant north --json`
 
-interface SessionShowFlags extends AdminFlags, SessionOwner {
-  readonly json?: true
-}
-
 /** `godwit sessions show CLIENT`. */
 export function showCommand(io: Io): Command {
   return adminCommand('show', 'show one session with its connection, subscriptions, limits and last disconnects')
@@ -24,7 +19,7 @@ export function showCommand(io: Io): Command {
     .option('--user <name>', 'user name; needed only when each user has client ids of its own')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (id: string, flags: SessionShowFlags) => {
+    .action(async (id: string, flags: AdminFlags & { readonly user?: string }) => {
       const { tenant, user, json } = flags
       const client = await AdminClient.of(flags, io.env)
       // In the body a client id can have any length.

@@ -1,6 +1,6 @@
 import { numbers, printRows } from '../output.ts'
 import type { ClientSettings } from '../client/settings.ts'
-import { CliError, Exit, interruption, type Io, note } from '../io.ts'
+import { CliError, Exit, note, onInterrupt, type Io } from '../io.ts'
 import { Progress } from '../progress.ts'
 import type { SimulateFlags } from '../simulate.ts'
 import { type FleetContext, type FleetCounts, SimulatedDevice } from './device.ts'
@@ -13,12 +13,8 @@ const maxNotes = 10
 export async function simulate(settings: ClientSettings, flags: SimulateFlags, io: Io): Promise<void> {
   const counts = { devices: flags.devices, connects: 0, drops: 0, readings: 0, states: 0, failures: 0 }
   const fleet = new SimulatedFleet({ settings, flags, counts, io })
-  const interrupted = interruption(io)
-  interrupted.signalled.catch((fault: CliError) => {
-    // A second signal ends the process without waiting for the clean-up.
-    interrupted.stop()
-    fleet.stop(fault)
-  })
+  // A second signal ends the process without waiting for the clean-up.
+  const stopListening = onInterrupt(io, (fault) => fleet.stop(fault))
   const late = new CliError(Exit.timeout, 'the devices fell behind: use fewer, or a longer --interval or --timeout')
   const timer = setTimeout(() => fleet.stop(late), (flags.seconds + flags.timeout) * 1000)
   const progress = new Progress(io)
@@ -26,7 +22,7 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
   await fleet.run().finally(() => {
     clearTimeout(timer)
     progress.end()
-    interrupted.stop()
+    stopListening()
   })
   const columns = Object.keys(counts).map((key) => numbers(key.toUpperCase(), () => counts[key as keyof FleetCounts]))
   printRows([counts], columns, flags, io)

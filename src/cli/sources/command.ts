@@ -1,13 +1,8 @@
 import type { Command } from 'commander'
 import type { SourceKind } from '../../api/source-settings.ts'
 import { isSourceName, sourceNameRule } from '../../destinations/address.ts'
-import { adminCommand, type AdminFlags } from '../admin/client.ts'
+import { adminCommand } from '../admin/client.ts'
 import { flagParser } from '../flags.ts'
-
-export interface SourceFlags extends AdminFlags {
-  readonly node?: string
-  readonly yes?: true
-}
 
 /** A command for one queue or stream. @param examples arguments */
 export function sourceCommand(kind: SourceKind, verb: string, description: string, ...examples: string[]): Command {

@@ -1,18 +1,17 @@
 import { api } from '../../api/index.ts'
 import type { SourceKind } from '../../api/source-settings.ts'
 import type { Removed } from '../../api/sources.ts'
-import { AdminClient } from '../admin/client.ts'
+import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
 import { plural } from '../text.ts'
-import type { SourceFlags } from './command.ts'
 
 /** Checks that the queue or stream exists, and asks for confirmation. */
 export async function confirmedClient(
   kind: SourceKind,
   name: string,
   question: string,
-  flags: SourceFlags,
+  flags: AdminFlags,
   io: Io,
 ): Promise<AdminClient> {
   const client = await AdminClient.of(flags, io.env)
@@ -21,7 +20,7 @@ export async function confirmedClient(
   return client
 }
 
-export async function removeSource(kind: SourceKind, name: string, flags: SourceFlags, io: Io): Promise<void> {
+export async function removeSource(kind: SourceKind, name: string, flags: AdminFlags, io: Io): Promise<void> {
   const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
   const { messages } = await client.call(api[`${kind}s`].delete, { name, node: flags.node })
   note(io, `${kind} ${name} was deleted with ${plural(messages, 'message')}`)

@@ -2,28 +2,28 @@ import type { Command } from 'commander'
 import { api } from '../../api/index.ts'
 import type { SourceKind } from '../../api/source-settings.ts'
 import type { SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
-import { AdminClient, adminCommand } from '../admin/client.ts'
+import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
 import { type Column, jsonLines, numbers, rowsText, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
 import { bytesText } from '../text.ts'
-import { exampleNames, partFlag, sourceCommand, type SourceFlags } from './command.ts'
+import { exampleNames, partFlag, sourceCommand } from './command.ts'
 
 const columns: readonly Column<SourceSummary>[] = [
-  { head: 'NAME', plain: ({ name }) => name },
+  'name',
   shortened('FILTER', ({ filter }) => filter),
   numbers('MESSAGES', ({ messages }) => messages),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
   numbers('INFLIGHT', ({ inFlight }) => inFlight),
   numbers('CONSUMERS', ({ consumers }) => consumers),
-  { head: 'STATE', plain: ({ state }) => state },
-  { head: 'ORIGIN', plain: ({ origin }) => origin },
-  { head: 'NODE', plain: ({ node }) => node },
+  'state',
+  'origin',
+  'node',
 ]
 
 const consumerColumns: readonly Column<SourceDetails['clients'][number]>[] = [
   shortened('CONSUMER', ({ client }) => client),
-  { head: 'NODE', plain: ({ node }) => node },
+  'node',
   shortened('GROUP', ({ group }) => group),
   numbers('INFLIGHT', ({ inFlight }) => inFlight),
   numbers('PREFETCH', ({ prefetch }) => prefetch),
@@ -51,7 +51,7 @@ export function listCommand(kind: SourceKind, io: Io): Command {
 export function showCommand(kind: SourceKind, io: Io): Command {
   return partFlag(sourceCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]))
     .option('--json', 'print JSON')
-    .action(async (name: string, flags: SourceFlags & { readonly json?: true }) => {
+    .action(async (name: string, flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const details = await client.call(api[`${kind}s`].show, { name, node: flags.node })
       io.stdout.write(flags.json ? jsonLines([details]) : detailsText(details, io))

@@ -49,7 +49,7 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
 }
 
 /** `godwit users rm NAME`. */
-export async function remove(name: string, flags: FileFlags & { readonly yes?: true }, io: Io): Promise<void> {
+export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
   await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
