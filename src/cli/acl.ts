@@ -52,7 +52,7 @@ function listCommand(io: Io): Command {
     .option('--config <file>', configHelp)
     .option('--acl-file <file>', aclFileHelp)
     .addHelpText('after', listHelp)
-    .action(async (flags: AclFlags & ShowFlags) => (await import('./acl/list.ts')).listRules(flags, io))
+    .action(async (flags: AclFlags & ShowFlags) => (await import('./acl/inspect.ts')).listRules(flags, io))
 }
 
 const setHelp = `
@@ -120,7 +120,7 @@ function testCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .addHelpText('after', help)
     .action(async (user: string, action: 'pub' | 'sub', topic: string, flags: AclTestFlags) => {
-      const { testAccess } = await import('./acl/test.ts')
+      const { testAccess } = await import('./acl/inspect.ts')
       // The result is already printed; this only sets the exit code.
       if (!testAccess({ user, action, topic }, flags, io)) throw new CliError(Exit.refused, '')
     })

@@ -3,8 +3,8 @@ import { kindNames } from '../api/alarm-kinds.ts'
 import type { ConnectFlags } from './check/measure.ts'
 import { type CheckMeasurement, performanceData, printResult, stateOf, type Thresholds } from './check/result.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
-import { byteSize, decimal, integer, usageError } from './flags.ts'
-import { CliError, Exit, type Io } from './io.ts'
+import { byteSize, decimal, integer } from './flags.ts'
+import { CliError, Exit, usageError, type Io } from './io.ts'
 import { bytesText } from './text.ts'
 
 const help = `

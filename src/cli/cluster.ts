@@ -1,13 +1,6 @@
 import { Command } from 'commander'
-import { drainCommand } from './cluster/drain.ts'
-import { evictCommand } from './cluster/evict.ts'
-import { initCommand } from './cluster/init.ts'
-import { joinCommand } from './cluster/join.ts'
-import { leaveCommand } from './cluster/leave.ts'
-import { rotateKeyCommand } from './cluster/rotate-key.ts'
-import { routesCommand } from './cluster/routes.ts'
-import { statusCommand } from './cluster/status.ts'
-import { tokenCommand } from './cluster/token.ts'
+import { drainCommand, evictCommand, leaveCommand, routesCommand, statusCommand } from './cluster/nodes.ts'
+import { initCommand, joinCommand, rotateKeyCommand, tokenCommand } from './cluster/identity.ts'
 import type { Io } from './io.ts'
 
 /** `godwit cluster`: creates a cluster, and manages its nodes. */

@@ -39,7 +39,7 @@ function showCommand(io: Io): Command {
   return showFlags(configFlags(new Command('show').description('show all settings in use, and where each comes from')))
     .argument('[file]', 'configuration file (default: --config or GODWIT_CONFIG)')
     .action(async (file: string | undefined, flags: Flags & ShowFlags) =>
-      (await import('./config/show.ts')).show({ ...flags, config: file ?? flags.config }, io),
+      (await import('./config/inspect.ts')).show({ ...flags, config: file ?? flags.config }, io),
     )
 }
 
@@ -53,7 +53,7 @@ function diffCommand(io: Io): Command {
     .argument('[after]', 'other configuration file (default: the configuration of the running node)')
     .addHelpText('after', diffHelp)
     .action(async (before: string, after: string | undefined, flags: AdminFlags & ShowFlags) =>
-      (await import('./config/diff.ts')).diff(before, after, flags, io),
+      (await import('./config/inspect.ts')).diff(before, after, flags, io),
     )
 }
 
@@ -98,5 +98,5 @@ function reloadCommand(io: Io): Command {
     .option('--dry-run', 'only tell what would change, and what it would do to connected clients')
     .option('--node <name>', 'another node of the cluster')
     .addHelpText('after', reloadHelp)
-    .action(async (flags: AdminFlags & ShowFlags) => (await import('./config/reload.ts')).reload(flags, io))
+    .action(async (flags: AdminFlags & ShowFlags) => (await import('./config/inspect.ts')).reload(flags, io))
 }

@@ -1,5 +1,4 @@
-import { usageError } from './flags.ts'
-import { CliError, Exit, interruptible, type Io } from './io.ts'
+import { CliError, Exit, interruptible, usageError, type Io } from './io.ts'
 
 /**
  * Asks for confirmation, unless `--yes` was given.

@@ -2,8 +2,7 @@ import { resolve } from 'node:path'
 import { Command } from 'commander'
 import { type Column, printRows, showFlags, type ShowFlags } from './output.ts'
 import { adminAddress, type Context, contextNamed, readContexts, writeContexts } from './context/file.ts'
-import { usageError } from './flags.ts'
-import { type Io, note } from './io.ts'
+import { note, usageError, type Io } from './io.ts'
 
 /** `godwit context`: names for nodes, which all commands for running nodes accept. */
 export function contextCommand(io: Io): Command {

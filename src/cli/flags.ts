@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from 'commander'
 import { parseDuration, parseSize } from '../api/units.ts'
 import { parseFilter, parseTopicName, type QoS } from '../mqtt/topic.ts'
-import { CliError, Exit, type Io } from './io.ts'
+import { usageError, type Io } from './io.ts'
 
 // Parsers of flags for commander. Their errors become usage errors that name the flag.
 
@@ -71,11 +71,6 @@ export function flagParser<T>(parse: (text: string) => T): (text: string) => T {
       throw new InvalidArgumentError(`${(fault as Error).message}.`)
     }
   }
-}
-
-/** Flags that are well-formed but do not fit together. */
-export function usageError(message: string): CliError {
-  return new CliError(Exit.usage, message)
 }
 
 /** Runs `parse`, and converts its error to a usage error. @param prefix of the message */

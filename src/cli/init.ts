@@ -2,8 +2,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { withFileFaults } from './errors.ts'
-import { usageError } from './flags.ts'
-import { CliError, Exit, type Io, note } from './io.ts'
+import { CliError, Exit, note, usageError, type Io } from './io.ts'
 import { shellWord } from './terminal.ts'
 import type { PasswordFlags } from './users.ts'
 
@@ -90,7 +89,7 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
 async function firstUser(name: string, flags: PasswordFlags, io: Io): Promise<string> {
   const { checkName } = await import('./users/file.ts')
   const { newPassword } = await import('./users/password.ts')
-  const { secretsOf } = await import('./users/change.ts')
+  const { secretsOf } = await import('./users/actions.ts')
   const { writeEntry } = await import('../access/users-entries.ts')
   checkName(name)
   return writeEntry(name, { ...(await secretsOf(await newPassword(flags, io), false)), groups: ['admins'] }, 2)

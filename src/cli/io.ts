@@ -109,3 +109,8 @@ export function interruption(io: Io): Interruption {
   signalled.catch(() => {})
   return { signalled, stop: () => removers.forEach((off) => off()) }
 }
+
+/** Flags that are well-formed but do not fit together. */
+export function usageError(message: string): CliError {
+  return new CliError(Exit.usage, message)
+}

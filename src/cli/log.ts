@@ -5,8 +5,8 @@ import { type LogComponent, logComponents, type LogLevel, logLevels } from '../a
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, printRows, type ShowFlags, showFlags } from './output.ts'
-import { duration, usageError } from './flags.ts'
-import { type Io, note } from './io.ts'
+import { duration } from './flags.ts'
+import { note, usageError, type Io } from './io.ts'
 import { escapeControls } from './terminal.ts'
 
 /** `godwit log`: shows and changes what a running node logs. */

@@ -62,5 +62,5 @@ function rebuildCommand(io: Io): Command {
 function removeCommand(io: Io): Command {
   return copyCommand('rm', 'delete the copy of a stopped broker from the database')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (flags: CopyFlags) => (await import('./replica/remove.ts')).remove(flags, io))
+    .action(async (flags: CopyFlags) => (await import('./replica/copy.ts')).remove(flags, io))
 }

@@ -4,14 +4,13 @@ import { ClientCommand } from './client/command.ts'
 import { withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
 import type { ClientLink, Receive } from './client/link.ts'
-import { formatHelp, outputFlags, type OutputFlags } from './client/output.ts'
+import { formatHelp, outputFlags, printerFor, type OutputFlags } from './client/output.ts'
 import { payloadFlags, singlePayload, stdinLines, type PayloadFlags } from './client/payload.ts'
-import { printerFor } from './client/printer.ts'
 import { Publisher } from './client/publisher.ts'
 import { clientSettings, publishTopic, quietly } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
-import { decimal, qos, topicName, usageError } from './flags.ts'
-import { note, type Io } from './io.ts'
+import { decimal, qos, topicName } from './flags.ts'
+import { note, usageError, type Io } from './io.ts'
 
 interface RrFlags extends ClientFlags, OutputFlags, PayloadFlags {
   readonly topic?: string

@@ -4,13 +4,11 @@ import { withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
 import { Inbox, type InboxFlags } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
-import { formatHelp, outputFlags, type OutputFlags } from './client/output.ts'
-import { type Printer, printerFor } from './client/printer.ts'
+import { formatHelp, outputFlags, printerFor, watchPrinter, type OutputFlags, type Printer } from './client/output.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
 import { subscribeTo } from './client/subscribe.ts'
-import { watchPrinter } from './client/watch.ts'
-import { decimal, integer, qos, repeatedly, topicFilter, usageError } from './flags.ts'
-import type { Io } from './io.ts'
+import { decimal, integer, qos, repeatedly, topicFilter } from './flags.ts'
+import { usageError, type Io } from './io.ts'
 
 interface SubFlags extends ClientFlags, OutputFlags, InboxFlags {
   readonly topic?: readonly string[]

@@ -5,7 +5,7 @@ import { adminCommand } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { type Column, shortened } from './output.ts'
 import type { Io } from './io.ts'
-import { optionsText } from './sessions/show.ts'
+import { optionsText } from './sessions.ts'
 
 const listHelp = `
 Examples:

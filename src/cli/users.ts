@@ -56,7 +56,7 @@ function addCommand(io: Io): Command {
     .option('--group <name>', 'group of the user; may be repeated', repeated)
     .option('--scram', 'also let the user log in by SCRAM-SHA-256')
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddUserFlags) => (await import('./users/change.ts')).add(name, flags, io))
+    .action(async (name: string, flags: AddUserFlags) => (await import('./users/actions.ts')).add(name, flags, io))
 }
 
 function passwdCommand(io: Io): Command {
@@ -65,19 +65,19 @@ function passwdCommand(io: Io): Command {
     .option('--password-file <file>', 'file that contains the password in one line')
     .option('--scram', 'also let the user log in by SCRAM-SHA-256')
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddUserFlags) => (await import('./users/change.ts')).passwd(name, flags, io))
+    .action(async (name: string, flags: AddUserFlags) => (await import('./users/actions.ts')).passwd(name, flags, io))
 }
 
 function removeCommand(io: Io): Command {
   return command('rm', 'remove a user')
     .argument('<name>', 'user name')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (name: string, flags: FileFlags) => (await import('./users/change.ts')).remove(name, flags, io))
+    .action(async (name: string, flags: FileFlags) => (await import('./users/actions.ts')).remove(name, flags, io))
 }
 
 function listCommand(io: Io): Command {
   return showFlags(command('ls', 'list the users')).action(async (flags: FileFlags & ShowFlags) =>
-    (await import('./users/list.ts')).list(flags, io),
+    (await import('./users/actions.ts')).list(flags, io),
   )
 }
 
@@ -92,6 +92,6 @@ function importCommand(io: Io): Command {
     .option('--dry-run', 'show what would be imported, and change nothing')
     .addHelpText('after', importHelp)
     .action(async (from: string, flags: ImportUsersFlags) =>
-      (await import('./users/import.ts')).importUsers(from, flags, io),
+      (await import('./users/actions.ts')).importUsers(from, flags, io),
     )
 }

@@ -1,12 +1,11 @@
 import { z } from 'zod'
 import { wholeNumber } from '../api/fields.ts'
-import { postgresUrlText } from '../platform/postgres/url.ts'
+import { parsePostgresUrl, PostgresUrlError, postgresUrlText } from '../platform/postgres/url.ts'
 import type { ReplicaSettings } from '../replica/replicator.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, type ReadFile } from './files.ts'
-import { fileName, object } from './schema-parts.ts'
 import type { Problem } from './problem.ts'
-import { splitPassword } from './replica-url.ts'
+import { fileName, object } from './schema-parts.ts'
 
 export interface ReplicaConfig extends ReplicaSettings {
   /** `postgres://user@host:port,host:port/database?sslmode=…`, without the password, so it can be shown. */
@@ -101,4 +100,15 @@ function passwordIn(path: string, readFile: ReadFile): string {
   const lines = text.split(/[\r\n]/).filter((line) => line.trim() !== '')
   if (lines.length !== 1) throw new Error(`${path} must have one line, with the password`)
   return lines[0]!
+}
+
+/** Takes the password out of the URL of a database. A string says what is wrong, without quoting the URL. */
+export function splitPassword(text: string): { readonly url: string; readonly password: string | undefined } | string {
+  try {
+    const { shown, password } = parsePostgresUrl(text)
+    return { url: shown, password }
+  } catch (error) {
+    if (error instanceof PostgresUrlError) return error.message
+    throw error
+  }
 }

@@ -5,7 +5,7 @@ import { parseFile, valueAt } from './file.ts'
 import { hostPortText } from './host-port.ts'
 import { keysOf, type ConfigKey } from './keys.ts'
 import { definedOnly, flagKeys } from './overrides.ts'
-import { splitPassword } from './replica-url.ts'
+import { splitPassword } from './replica.ts'
 import { hidden, isSecretName, mayBeSecret, shownUrl } from './secrets.ts'
 
 type GivenSources = Pick<ConfigSources, 'flags' | 'env'>

@@ -1,6 +1,18 @@
 import { clusterContract, type LeftBehind } from '../../api/cluster.ts'
-import { type ClusterControl, ControlError } from '../control.ts'
+import { healthContract } from '../../api/health.ts'
+import { ControlError, type ClusterControl } from '../control.ts'
+import { AdminProblem } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
+
+/** For load balancers and orchestrators: these paths need no token. */
+export function healthRoutes(control: ClusterControl): readonly Route[] {
+  const ready = () => {
+    const { state } = control.status()
+    if (state === 'serving') return { ready: true, state }
+    throw new AdminProblem(503, 'not-ready', `the node is ${state}`, {}, { ready: false, state })
+  }
+  return bind(healthContract, { ready, readyz: ready, live: () => ({ live: true as const }) })
+}
 
 /** Nodes of the cluster, and what can be done with them. @param hosted addresses of the queues and streams here */
 export function clusterRoutes(control: ClusterControl, hosted: () => string[] = () => []): readonly Route[] {

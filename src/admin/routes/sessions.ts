@@ -1,6 +1,8 @@
+import { sessionQueueContract } from '../../api/queue.ts'
 import { sessionContract } from '../../api/sessions.ts'
-import type { SessionDrain } from '../session-drain.ts'
+import type { QueueAdmin } from '../queue.ts'
 import { bind, type Route } from '../route.ts'
+import type { SessionDrain } from '../session-drain.ts'
 import type { SessionAdmin } from '../sessions.ts'
 
 export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): readonly Route[] {
@@ -15,5 +17,17 @@ export function sessionRoutes(sessions: SessionAdmin, drain: SessionDrain): read
     disconnectAll: ({ body }) => sessions.disconnectAll(body, body, body.dryRun),
     deleteAll: ({ body }) => sessions.removeAll(body, body.will, body.dryRun),
     drain: async ({ body }) => ({ disconnected: await drain.run(body.count, body.clientsPerSecond) }),
+  })
+}
+
+/** Queues of sessions. */
+export function queueRoutes(queue: QueueAdmin): readonly Route[] {
+  return bind(sessionQueueContract, {
+    showByPath: ({ path, query }) => queue.list({ ...path, ...query }, query, query.limit, query.payload),
+    addByPath: ({ path, query, body }) => queue.add({ ...path, ...query }, body.messages, body),
+    purgeByPath: ({ path, query }) => queue.purge({ ...path, ...query }, query, query),
+    show: ({ query, body }) => queue.list(body, body, body.limit, query.payload),
+    add: ({ body }) => queue.add(body, body.messages, body),
+    purge: ({ body }) => queue.purge(body, body, body),
   })
 }

@@ -1,12 +1,12 @@
 import type { Command } from 'commander'
-import type { ApiRoute } from '../../api/index.ts'
+import { api, type ApiRoute } from '../../api/index.ts'
 import type { ListPage } from '../../api/pages.ts'
 import { integer } from '../flags.ts'
-import { CliError, Exit, type Io, note, whenClosed } from '../io.ts'
-import { countText } from '../text.ts'
-import { escapeControls } from '../terminal.ts'
-import { AdminClient, type AdminFlags } from './client.ts'
+import { CliError, Exit, note, usageError, whenClosed, type Io } from '../io.ts'
 import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
+import { escapeControls } from '../terminal.ts'
+import { countText } from '../text.ts'
+import { AdminClient, type AdminFlags } from './client.ts'
 
 /** Flags of commands that show a list. */
 export interface ListFlags extends AdminFlags, ShowFlags {
@@ -67,4 +67,17 @@ export function noAnswer(node: string): CliError {
 
 function drained({ stdout }: Io): Promise<void> {
   return new Promise((resolve) => stdout.once('drain', resolve))
+}
+
+/**
+ * A client for items whose ids belong to one node.
+ * @param list command that shows the ids and their nodes
+ * @throws CliError when the cluster has several nodes and none is named
+ */
+export async function clientForItems(flags: AdminFlags, list: string, io: Io): Promise<AdminClient> {
+  const client = await AdminClient.of(flags, io.env)
+  const { nodes } = await client.call(api.cluster.status, {})
+  if (flags.node === undefined && nodes.length > 1)
+    throw usageError(`give --node, as each node has its own ids: ${list} shows both`)
+  return client
 }

@@ -1,11 +1,17 @@
 import { Command, Option } from 'commander'
-import { decimal, protocolVersion, qos, usageError, integer } from '../flags.ts'
-import { CliError, Exit, note, type Io, silenced } from '../io.ts'
+import { decimal, integer, protocolVersion, qos } from '../flags.ts'
+import { CliError, Exit, note, silenced, usageError, type Io } from '../io.ts'
 import { Progress } from '../progress.ts'
 import type { BenchHost, BenchOutcome } from './bench.ts'
 import type { BenchVersion } from './frames.ts'
-import { type CommonOptions, type ConnectOptions, faultOf, modes, type BenchPublishOptions } from './options.ts'
-import type { SubscribeOptions } from './options.ts'
+import {
+  faultOf,
+  modes,
+  type BenchPublishOptions,
+  type CommonOptions,
+  type ConnectOptions,
+  type SubscribeOptions,
+} from './options.ts'
 import { exitOf, render } from './report.ts'
 import { tcpDial } from './socket.ts'
 

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
 import { type OutputStream, whenClosed } from '../io.ts'
 import type { Receive } from './link.ts'
-import type { Printer } from './printer.ts'
+import type { Printer } from './output.ts'
 
 /** The flags of `sub` that select messages. */
 export interface InboxFlags {

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import type { Io } from '../io.ts'
-import { checkUsage, topicName, usageError } from '../flags.ts'
+import { usageError, type Io } from '../io.ts'
+import { checkUsage, topicName } from '../flags.ts'
 import { parseEndpoint } from './endpoint.ts'
 import type { ClientFlags } from './flags.ts'
 import { clientSettings, type ClientSettings } from './settings.ts'

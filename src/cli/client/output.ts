@@ -1,6 +1,11 @@
 import { Option, type Command } from 'commander'
 import { flagParser } from '../flags.ts'
-import { parseFormat, type Format } from './format.ts'
+import { type Io, note } from '../io.ts'
+import { escapeControls, escapeControlsInLines } from '../terminal.ts'
+import { endpointUrl, type Endpoint } from './endpoint.ts'
+import { parseFormat, payloadNeeds, type Format } from './format.ts'
+import { prettyJson } from './json-text.ts'
+import { jsonLine, type ReceivedMessage } from './message.ts'
 
 /** The values of `outputFlags`, by commander's names. */
 export interface OutputFlags {
@@ -33,3 +38,72 @@ Format: %t topic, %p payload, %x and %X payload in hexadecimal (%.2:x in groups:
   %A %C %D %E %F %P %R %S properties (mqttv5), %% \\n \\t \\0. Widths as in printf: %-20t, %5l.
 
 On a terminal, control characters in messages are printed as escapes such as \\u001b. A pipe gets the original bytes.`
+
+/** What to write for a message. */
+export type Printer = (message: ReceivedMessage) => Buffer | string
+
+/**
+ * On a terminal it escapes control characters; a pipe gets the original bytes. A message that does not fit a field of the
+ * format gets a note, and its other fields are printed.
+ */
+export function printerFor(flags: OutputFlags, io: Io): Printer {
+  const { json, format, pretty, verbose } = flags
+  const terminal = io.stdout.isTTY
+  const newline = flags.newline ? '\n' : ''
+  const show = (value: string | Buffer): string | Buffer => (terminal ? escapeControlsInLines(value.toString()) : value)
+  // JSON has no C0 controls. The others occur only in its strings, where their escapes are valid JSON.
+  if (json)
+    return (message) => {
+      const text = pretty ? prettyJson(jsonLine(message)) : jsonLine(message)
+      return (terminal ? escapeControlsInLines(text) : text) + newline
+    }
+  if (format) {
+    return (message) => {
+      const pieces: (string | Buffer)[] = []
+      for (const { format: formatPart, isFromClient, field = '' } of format.parts) {
+        const formatted = formatPart(message)
+        const value =
+          pretty && formatted !== undefined && /[jJ]/.test(field) ? prettyJson(formatted.toString()) : formatted
+        if (value === undefined)
+          note(io, `the message on ${escapeControls(message.topic)} is not ${payloadNeeds[field]}`)
+        else pieces.push(isFromClient ? show(value) : value)
+      }
+      return joined([...pieces, newline])
+    }
+  }
+  // As mosquitto_sub: an empty payload shows as (null) beside its topic, and as nothing at all without one.
+  if (verbose) {
+    return ({ topic, payload }) => {
+      const name = terminal ? escapeControls(topic) : topic
+      return payload.length === 0 ? `${name} (null)${newline}` : joined([name, ' ', show(payload), newline])
+    }
+  }
+  return ({ payload }) => (payload.length === 0 ? '' : joined([show(payload), newline]))
+}
+
+function joined(pieces: readonly (string | Buffer)[]): Buffer | string {
+  if (pieces.every((piece) => typeof piece === 'string')) return pieces.join('')
+  return Buffer.concat(pieces.map((piece) => (typeof piece === 'string' ? Buffer.from(piece) : piece)))
+}
+
+/**
+ * Shows the last message of each topic on a line of its own, in the order in which the topics appeared.
+ * Topics for which the terminal has no line share its last one.
+ */
+export function watchPrinter(print: Printer, endpoint: Endpoint): Printer {
+  const lines = new Map<string, number>()
+  // Clears the screen.
+  let header = `\x1b[2J\x1b[HBroker: ${escapeControls(endpointUrl(endpoint))}\n`
+  return (message) => {
+    const text = print(message)
+      .toString()
+      .replace(/\n$/, '')
+      .replace(/[\r\n]/g, ' ')
+    const line = lines.get(message.topic) ?? lines.size + 2
+    lines.set(message.topic, line)
+    // Erases the line, and turns wrapping off while it is written.
+    const drawn = `${header}\x1b[${line};1H\x1b[2K\x1b[?7l${text}\x1b[?7h\x1b[${lines.size + 2};1H`
+    header = ''
+    return drawn
+  }
+}

@@ -1,8 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { Option, type Command } from 'commander'
-import { usageError } from '../flags.ts'
 import { lineBatches, wholeInput } from '../input.ts'
-import type { Io } from '../io.ts'
+import { usageError, type Io } from '../io.ts'
 import { readWith } from '../read-file.ts'
 import { maxPacketBytes } from './publisher.ts'
 

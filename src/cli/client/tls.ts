@@ -8,8 +8,7 @@ import { attempt } from '../../platform/attempt.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { isEncrypted } from '../../platform/tls/contexts.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
-import { usageError } from '../flags.ts'
-import { CliError, Exit, type Io } from '../io.ts'
+import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readFile, readWith } from '../read-file.ts'
 
 /** The values of `tlsFlags`, by commander's names. */

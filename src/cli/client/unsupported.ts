@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander'
-import { usageError } from '../flags.ts'
+import { usageError } from '../io.ts'
 
 // Flags of Mosquitto's clients that godwit does not support: what they are for, and what to use instead.
 const psk = 'pre-shared keys are not supported: use --cert FILE --key FILE, or -u NAME --pw-file FILE over TLS'

@@ -5,8 +5,7 @@ import { hostPortText, parseHostPort } from '../../config/host-port.ts'
 import { parseJson } from '../../platform/attempt.ts'
 import { ifPresent } from '../../platform/files/file-system.ts'
 import type { AdminFlags } from '../admin/client.ts'
-import { usageError } from '../flags.ts'
-import { CliError, Exit, type Io } from '../io.ts'
+import { CliError, Exit, usageError, type Io } from '../io.ts'
 
 /** How to reach the admin listener of a node. */
 const context = z.strictObject({

@@ -9,7 +9,7 @@ import { version } from '../../version.ts'
 import type { AdminClient } from '../admin/client.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { bundledFinding, bundledSample, bundledSetting, type Hash } from './bundle-fields.ts'
-import type { Finding } from './finding.ts'
+import type { Finding } from './checks.ts'
 
 interface Contents {
   readonly findings: readonly Finding[]

@@ -6,10 +6,7 @@ import { loadAsStart } from '../config/load.ts'
 import type { DoctorFlags } from '../doctor.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { writeBundle } from './bundle.ts'
-import { ok, type Finding } from './finding.ts'
-import { machineFindings } from './machine.ts'
-import { configurationFindings, problemsFinding } from './configuration.ts'
-import { nodeFindings } from './node.ts'
+import { configurationFindings, machineFindings, nodeFindings, ok, problemsFinding, type Finding } from './checks.ts'
 
 /** `godwit doctor`. @throws CliError with exit code 1 when there is an error */
 export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {

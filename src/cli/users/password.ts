@@ -1,7 +1,6 @@
 import { isUtf8 } from 'node:buffer'
-import { usageError } from '../flags.ts'
 import { wholeInput } from '../input.ts'
-import { CliError, Exit, type Io } from '../io.ts'
+import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
 import type { PasswordFlags } from '../users.ts'
 

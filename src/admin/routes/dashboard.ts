@@ -1,11 +1,13 @@
 import type { z } from 'zod'
+import { liveContract } from '../../api/live.ts'
 import { type credentials, type logIn, logInContract } from '../../api/log-in.ts'
 import { includes, type Scope } from '../../api/scopes.ts'
 import type { Clock } from '../../host.ts'
 import { dateOf } from '../../platform/host.ts'
 import { checkOrigin, cookieText } from '../dashboard/cookie.ts'
+import type { Dashboard } from '../dashboard/dashboard.ts'
 import { webSocketUrls } from '../dashboard/files.ts'
-import type { LiveFeed } from '../dashboard/live-feed.ts'
+import { maxViewers, type LiveFeed } from '../dashboard/live-feed.ts'
 import type { DashboardLogIns } from '../dashboard/log-ins.ts'
 import { AdminProblem } from '../problem.ts'
 import { bind, type Caller, type Exchange, type Route } from '../route.ts'
@@ -66,4 +68,17 @@ function shown(parts: LogInParts, { head }: Exchange, { scope, cookie }: Caller)
     version: parts.version,
     webSockets: webSocketUrls(parts.listeners(), head.header('host')),
   }
+}
+
+/** Figures of each second. */
+export function liveRoutes({ feed, sampler, logIns }: Dashboard): readonly Route[] {
+  return bind(liveContract, {
+    feed: ({ exchange }) => {
+      if (feed.isFull) throw new AdminProblem(503, 'too-many-viewers', `a node serves up to ${maxViewers} viewers`)
+      const { cookie } = exchange!.caller
+      exchange!.events = (stream) => feed.add(stream, () => !cookie || logIns.cookies.isValid(cookie))
+      return 'retry: 2000\n\n'
+    },
+    sample: () => sampler.read(),
+  })
 }

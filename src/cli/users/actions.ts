@@ -1,19 +1,40 @@
+import { type LineFault, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
 import { hashPassword } from '../../access/password-hash.ts'
 import { makeVerifier } from '../../access/scram.ts'
+import { userSummary, type UserSummary } from '../../access/user-summary.ts'
+import { guessedText } from '../../config/files.ts'
+import { firstProblems } from '../../config/problem.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
-import { digests } from '../../platform/passwords/digests.ts'
 import { random } from '../../platform/host.ts'
+import { digests } from '../../platform/passwords/digests.ts'
 import { blockingHasher } from '../../platform/passwords/password-work.ts'
 import { confirm } from '../confirm.ts'
-import { usageError } from '../flags.ts'
-import { CliError, Exit, type Io, note } from '../io.ts'
+import { CliError, Exit, note, usageError, type Io } from '../io.ts'
+import { type Column, printRecord, rowsText, type ShowFlags } from '../output.ts'
+import { readTextPieces, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
-import type { AddUserFlags, FileFlags } from '../users.ts'
-import { changeUsers, checkName, fileOf, userMissing, readUsers } from './file.ts'
+import { plural } from '../text.ts'
+import type { AddUserFlags, FileFlags, ImportUsersFlags } from '../users.ts'
+import { changeUsers, checkName, fileOf, readUsers, throwIfFaults, userMissing } from './file.ts'
 import { newPassword } from './password.ts'
 
+/** `godwit users ls`. */
+export function list(flags: FileFlags & ShowFlags, io: Io): void {
+  const users = [...readUsers(fileOf(flags, io))].map(userSummary)
+  if (flags.json) return printRecord(io, { users })
+  io.stdout.write(rowsText(users, columns, flags, io))
+}
+
+const columns: readonly Column<UserSummary>[] = [
+  { head: 'USER', plain: ({ name }) => name },
+  { head: 'PASSWORD', plain: ({ password }) => password ?? '-' },
+  { head: 'SCRAM', plain: ({ scram }) => scram, shown: ({ scram }) => (scram ? 'yes' : 'no') },
+  { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
+  { head: 'GROUPS', plain: ({ groups }) => groups.join(' ') || '-' },
+]
+
 /** Brokers do not watch the file, so that they never read a half-edited one. */
-export const reloadHint = ' (a running broker reads the file at SIGHUP)'
+const reloadHint = ' (a running broker reads the file at SIGHUP)'
 
 /** `godwit users add NAME`. */
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
@@ -73,4 +94,39 @@ function userExists(name: string, file: string): CliError {
     Exit.refused,
     `${escapeControls(name)} is already in ${file}: change the password with godwit users passwd`,
   )
+}
+
+/** `godwit users import PASSWORD_FILE`. Imports all users or none. */
+export async function importUsers(from: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  const found = foundIn(from, io)
+  const check = (existing: { has(name: string): boolean }): void => {
+    const duplicates = [...found.keys()].filter((name) => existing.has(name))
+    if (duplicates.length === 0 || flags.replace) return
+    const names = duplicates.slice(0, 5).map(escapeControls).join(', ')
+    throw new CliError(
+      Exit.refused,
+      `${plural(duplicates.length, 'user')} of ${from} in ${file} already: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
+    )
+  }
+  check(readUsers(file, true))
+  if (flags.dryRun) return note(io, `would import ${plural(found.size, 'user')} into ${file}`)
+  await changeUsers(file, (users) => {
+    check(users.users)
+    for (const [name, { password }] of found) users.set(name, { password: password.text, scram: null })
+  })
+  note(io, `${plural(found.size, 'user')} imported into ${file}${reloadHint}`)
+}
+
+function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPasswords> {
+  let guesses = 0
+  const text = readWith(from, (path) => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
+  const faults: LineFault[] = []
+  const warnings: LineFault[] = []
+  const users = parseMosquittoPasswords(text, faults, warnings)
+  throwIfFaults(from, faults)
+  if (guesses > 0) note(io, `${from} ${guessedText}`)
+  for (const line of firstProblems(warnings.map((warning) => ({ source: from, ...warning }))))
+    note(io, escapeControls(line))
+  return users
 }

@@ -1,0 +1,75 @@
+import { diagnosticsContract } from '../../api/diagnostics.ts'
+import { eventContract } from '../../api/events.ts'
+import { positionOf } from '../../api/positions.ts'
+import { traceContract } from '../../api/traces.ts'
+import { parseFilter, type QoS } from '../../mqtt/topic.ts'
+import { dateOf } from '../../platform/host.ts'
+import type { EventLog } from '../../services/monitoring/events.ts'
+import type { TraceTarget, Tracing } from '../../services/monitoring/trace.ts'
+import { accountOfNode, accountsOfClients, accountsOfTopics } from '../accounting.ts'
+import { BusiestSampler } from '../busiest.ts'
+import { AdminProblem, parseField } from '../problem.ts'
+import { bind, type Route } from '../route.ts'
+import { slowClients } from '../slow.ts'
+import { overviewOf, type OverviewParts } from '../status.ts'
+import { explainDelivery, explainPublish } from '../why.ts'
+
+/** What happens to messages: explanations, sums and slow clients. @param node the name of this one */
+export function messageRoutes(parts: OverviewParts, node: string): readonly Route[] {
+  const { broker } = parts
+  const { sessions, ledger } = broker
+  const sampler = new BusiestSampler(broker)
+  return bind(diagnosticsContract, {
+    why: ({ query: { client, tenant, qos, ...message } }) => {
+      const { checks, recent } = explainDelivery(broker, client, tenant, { ...message, qos: qos as QoS })
+      const dated = recent.map(({ wallMs, ...rest }) => ({
+        ...rest,
+        ...(wallMs !== undefined && { at: dateOf(wallMs).toISOString() }),
+      }))
+      return { node, checks, recent: dated }
+    },
+    whyPublisher: ({ query: { tenant, qos, ...message } }) => {
+      return { node, ...explainPublish(broker, tenant, { ...message, qos: qos as QoS }) }
+    },
+    accounting: ({ query }) => ({ ...accountOfNode(ledger), topics: accountsOfTopics(ledger, query.topics) }),
+    clientAccounting: ({ query }) => accountsOfClients(sessions, query),
+    slow: ({ query }) => slowClients(sessions, query),
+    status: () => overviewOf(parts),
+    top: ({ query }) => sampler.read(query.limit),
+  })
+}
+
+/** Recent events of all nodes. @param node the name of this one */
+export function eventRoutes(events: EventLog, node: string): readonly Route[] {
+  return bind(eventContract, {
+    list: ({ query: { after, ...query } }) => {
+      const { events: found, ...page } = events.read({ ...query, after: positionOf(after, node) })
+      return {
+        ...page,
+        events: found.map(({ wallMs, ...rest }) => ({ at: dateOf(wallMs).toISOString(), ...rest })),
+      }
+    },
+  })
+}
+
+/** Traces of all nodes. @param node the name of this one */
+export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
+  return bind(traceContract, {
+    start: ({ body: { seconds, payloads, ...requested } }) => {
+      const checked = checkedTarget(requested)
+      if (!tracing.start(checked, seconds, payloads))
+        throw new AdminProblem(409, 'too-many-traces', 'ten traces are active: wait for the end of one')
+      return { next: tracing.read(checked, Infinity).next }
+    },
+    read: ({ query: { after, ...requested } }) => {
+      const { steps, ...rest } = tracing.read(checkedTarget(requested), positionOf(after, node) ?? 0)
+      return { ...rest, steps: steps.map(({ wallMs, ...one }) => ({ at: dateOf(wallMs).toISOString(), ...one })) }
+    },
+  })
+}
+
+/** @throws AdminProblem 400 */
+function checkedTarget(requested: TraceTarget): TraceTarget {
+  if (requested.kind !== 'topic') return requested
+  return { kind: 'topic', value: parseField('value', () => parseFilter(requested.value)).filter }
+}

@@ -1,0 +1,103 @@
+import { readAclFile } from '../../access/acl-file.ts'
+import type { LineFault } from '../../access/mosquitto-passwords.ts'
+import { actionsOf, whoText, type Policy, type Statement } from '../../access/rules.ts'
+import { type Config, loadConfig } from '../../config/config.ts'
+import { faultText } from '../../config/files.ts'
+import { policiesOf } from '../../config/permissions.ts'
+import { ConfigError } from '../../config/problem.ts'
+import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../publish/admission/rule-test.ts'
+import type { AclFlags, AclTestFlags } from '../acl.ts'
+import { checkUsage } from '../flags.ts'
+import { note, usageError, type Io } from '../io.ts'
+import { jsonLines, printRecord, rowsText, type Column, type ShowFlags } from '../output.ts'
+import { readTextFile } from '../read-file.ts'
+import { escapeControls } from '../terminal.ts'
+
+interface Rules {
+  /** The policy of `permissions` comes before that of an acl_file. */
+  readonly policies: readonly Policy[]
+  readonly config?: Config
+}
+
+/** Reads the rules that the flags name. @throws ConfigError, or CliError when they name none */
+function readRules({ config: name, aclFile }: AclFlags, { env }: Io): Rules {
+  if (aclFile === undefined) {
+    if (name === undefined && !env['GODWIT_CONFIG'])
+      throw usageError('name the rules: --config FILE or --acl-file FILE')
+    const config = loadConfig({ flags: { config: name }, env, readFile: readTextFile })
+    return { policies: policiesOf(config), config }
+  }
+  if (name !== undefined) throw usageError('use either --config or --acl-file')
+  const problems: LineFault[] = []
+  let policy: Policy | undefined
+  try {
+    policy = readAclFile(aclFile, readTextFile(aclFile), problems)
+  } catch (fault) {
+    throw new ConfigError([{ source: '--acl-file', message: `cannot read ${aclFile}: ${faultText(fault)}` }])
+  }
+  if (policy) return { policies: [policy] }
+  throw new ConfigError(problems.map((problem) => ({ source: aclFile, column: 1, ...problem })))
+}
+
+/** `godwit acl ls`. */
+export function listRules(flags: AclFlags & ShowFlags, io: Io): void {
+  const { policies, config } = readRules(flags, io)
+  const numbered = config?.permissions?.length ?? 0
+  const rules = policies
+    .flatMap(({ stages }) => stages)
+    .flatMap(({ statements }) => statements)
+    .map((statement, at) => rowOf(statement, at < numbered ? at + 1 : null))
+  io.stdout.write(flags.json ? jsonLines([{ rules }]) : rowsText(rules, columns, flags, io))
+  if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
+}
+
+/** @param number null for a line of an acl_file */
+function rowOf({ allows, who, actions: bits, patterns, place }: Statement, number: number | null) {
+  return {
+    number,
+    effect: allows ? 'allow' : 'deny',
+    who: who.everybody ? { everybody: who.everybody } : who,
+    actions: actionsOf(bits),
+    topics: patterns.map(({ text }) => text),
+    source: place!.source,
+    line: place!.line!,
+  }
+}
+
+const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
+  { head: 'RULE', plain: ({ number }) => number ?? '-' },
+  'effect',
+  { head: 'WHO', plain: ({ who }) => whoText(who) },
+  { head: 'ACTIONS', plain: ({ actions }) => actions.join(',') },
+  { head: 'TOPICS', plain: ({ topics }) => topics.join(', ') },
+  { head: 'SOURCE', plain: ({ source, line }) => `${source}:${line}` },
+]
+
+/** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
+export function testAccess(question: Question, flags: AclTestFlags, io: Io): boolean {
+  const { policies, config } = readRules(flags, io)
+  const { groups = [], tenant } = config?.auth?.users?.users.get(question.user) ?? {}
+  const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
+  const { retain, will } = flags
+  if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
+  const answer = checkUsage('', () =>
+    answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
+  )
+  if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
+  else {
+    io.stdout.write(text(question, answer))
+    for (const line of answer.unusable) note(io, `note: ${escapeControls(line)}`)
+  }
+  return answer.allowed
+}
+
+function text({ user, action, topic }: Question, { allowed, decisions, receiving }: RuleAnswer): string {
+  const who = user === '' ? 'an anonymous client' : user
+  const may = `${allowed ? 'may' : 'may not'} ${action === 'pub' ? 'publish' : 'subscribe'} to ${topic}`
+  const lines = [
+    `${allowed ? 'allowed' : 'denied'}: ${who} ${may}`,
+    ...decisions.map(({ action, why }) => `  ${action}: ${why}`),
+    ...(receiving ? [`  receive: ${receiving.delivered} of the messages: ${receiving.why}`] : []),
+  ]
+  return lines.map((line) => `${escapeControls(line)}\n`).join('')
+}
