@@ -7,7 +7,6 @@ import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import { authSchema } from './auth-schema.ts'
 import { deadLettersSchema } from './dead-letters.ts'
-import { clusterTexts, limitTexts, storeTexts } from './descriptions.ts'
 import { parseHostPort } from './host-port.ts'
 import { address, durability, listenerSchema } from './listener-schema.ts'
 import { fileName, flag, object } from './schema-parts.ts'
@@ -26,83 +25,156 @@ const gibibyte = 2 ** 30
 const tebibyte = 2 ** 40
 const million = 1_000_000
 
-type Bounds = readonly [min: number, max: number]
-
 // Bounds of the limits. Some come from the protocol: 268,435,460 is the size of the largest packet (MQTT 5.0, 2.1.4), a 3.1.1
 // server must accept client ids of 23 bytes (3.1.3.1), and many fields have two or four bytes. The others detect mistakes such as
 // wrong units.
-const limitBounds: Record<keyof Limits, Bounds> = {
-  packetBytes: [128, 268_435_460],
-  packetBytesBeforeConnect: [128, 268_435_460],
-  bytesBeforeConnectTotal: [mebibyte, tebibyte],
-  connectSeconds: [1, 3600],
-  hookSeconds: [1, 600],
-  clientIdBytes: [23, 65_535],
-  userProperties: [0, 65_535],
-  userPropertyBytes: [0, 268_435_455],
-  subscriptionsPerSession: [1, 10 * million],
-  topicAliases: [0, 65_535],
-  receiveMaximum: [1, 65_535],
-  inflightMessages: [1, 65_535],
-  queueMessages: [0, 1000 * million],
-  queueBytes: [0, tebibyte],
-  queueBytesTotal: [0, tebibyte],
-  sessionBytes: [0, tebibyte],
-  sessionExpirySeconds: [0, 4_294_967_295],
-  keepAliveSeconds: [1, 65_535],
-  unsentBytes: [1024, tebibyte],
-  stallSeconds: [1, 86_400],
-  retainedMessages: [0, 1000 * million],
-  retainedBytes: [0, tebibyte],
-  delayedMessages: [0, 1000 * million],
-  delayedBytes: [0, tebibyte],
-  clientQueues: [0, million],
-  clientQueueBytes: [1, tebibyte],
-  unusedSeconds: [0, 4_294_967_295],
-  sourceDiskPercent: [1, 100],
-  deadLetterBytes: [1, tebibyte],
-  deduplicationSeconds: [0, 365 * 24 * 3600],
-  deduplicationIds: [1, 10 * million],
-  transactions: [0, million],
-  transactionsPerUser: [1, million],
-  transactionMessages: [1, 100_000],
-  transactionBytes: [1, 2 ** 28],
-  transactionBytesTotal: [0, tebibyte],
-  transactionSeconds: [1, 24 * 3600],
-  transactionChecks: [0, 1000],
-  sharePercent: [1, 100],
-  sysSeconds: [0, 86_400],
+const limitFields: Record<keyof Limits, z.ZodInt> = {
+  packetBytes: wholeNumber(128, 268_435_460).describe(
+    'Largest packet that a client may send. MQTT 5 clients are told this limit.',
+  ),
+  packetBytesBeforeConnect: wholeNumber(128, 268_435_460).describe(
+    'Largest packet that a client may send before its CONNECT has been accepted.',
+  ),
+  bytesBeforeConnectTotal: wholeNumber(mebibyte, tebibyte).describe(
+    'Most memory that all connections together may take up before CONNECT. Log-ins that wait for their password check may use as much again.',
+  ),
+  connectSeconds: wholeNumber(1, 3600).describe(
+    'Time for the PROXY header, TLS, WebSocket and CONNECT together, without the wait for a password check.',
+  ),
+  hookSeconds: wholeNumber(1, 600).describe(
+    'Time for the answer of a hook of a host program. Without an answer in time, the request is denied.',
+  ),
+  clientIdBytes: wholeNumber(23, 65_535).describe('Longest client id that is accepted.'),
+  userProperties: wholeNumber(0, 65_535).describe('Most user properties in one packet.'),
+  userPropertyBytes: wholeNumber(0, 268_435_455).describe('Largest total size of the user properties in one packet.'),
+  subscriptionsPerSession: wholeNumber(1, 10 * million).describe(
+    'Most subscriptions of one session. Further ones are refused with reason code 0x97.',
+  ),
+  topicAliases: wholeNumber(0, 65_535).describe('Most topic aliases of one connection, in each direction.'),
+  receiveMaximum: wholeNumber(1, 65_535).describe(
+    'Receive maximum that MQTT 5 clients are told. Clients that send more QoS 1 and 2 messages at once are served, too, up to the 65535 packet ids that exist; beyond that they are disconnected with reason code 0x93.',
+  ),
+  inflightMessages: wholeNumber(1, 65_535).describe(
+    'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer.',
+  ),
+  queueMessages: wholeNumber(0, 1000 * million).describe('Most messages in the queue of one session.'),
+  queueBytes: wholeNumber(0, tebibyte).describe(
+    'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message.',
+  ),
+  queueBytesTotal: wholeNumber(0, tebibyte).describe(
+    'Largest size of the queues of all clients together, in memory and on disk. The default is a quarter of `memory.limitBytes` where that is known.',
+  ),
+  sessionBytes: wholeNumber(0, tebibyte).describe(
+    'Most memory for all sessions with their subscriptions and wills, and for the stored offsets in streams. It is estimated. The default is half of `memory.limitBytes` where that is known.',
+  ),
+  sessionExpirySeconds: wholeNumber(0, 4_294_967_295).describe(
+    'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time.',
+  ),
+  keepAliveSeconds: wholeNumber(1, 65_535).describe(
+    'Longest keep alive of MQTT 5 clients. A client that asks for none gets this one.',
+  ),
+  unsentBytes: wholeNumber(1024, tebibyte).describe(
+    'Most data that waits for the socket of one client. Above it, QoS 0 messages are dropped and others stay in the queue.',
+  ),
+  stallSeconds: wholeNumber(1, 86_400).describe(
+    'Time after which a client is disconnected if its socket takes no data.',
+  ),
+  retainedMessages: wholeNumber(0, 1000 * million).describe(
+    'Most retained messages in the broker, without its own `$SYS` topics.',
+  ),
+  retainedBytes: wholeNumber(0, tebibyte).describe(
+    'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` where that is less.',
+  ),
+  delayedMessages: wholeNumber(0, 1000 * million).describe(
+    'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
+  ),
+  delayedBytes: wholeNumber(0, tebibyte).describe(
+    'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes` where that is known.',
+  ),
+  clientQueues: wholeNumber(0, million).describe(
+    'Most queues and streams on a node that clients create by subscribing. 0 forbids that.',
+  ),
+  clientQueueBytes: wholeNumber(1, tebibyte).describe(
+    '`maxBytes` of a queue or stream that a client creates by subscribing.',
+  ),
+  unusedSeconds: wholeNumber(0, 4_294_967_295).describe(
+    'Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never.',
+  ),
+  sourceDiskPercent: wholeNumber(1, 100).describe(
+    'How much all queues and streams together may take of the disk space that other data leaves.',
+  ),
+  deadLetterBytes: wholeNumber(1, tebibyte).describe(
+    'Largest size of all dead letters together. Then the oldest are removed. The default is a quarter of `memory.limitBytes` where that is known.',
+  ),
+  deduplicationSeconds: wholeNumber(0, 365 * 24 * 3600).describe(
+    'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
+  ),
+  deduplicationIds: wholeNumber(1, 10 * million).describe(
+    'Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early.',
+  ),
+  transactions: wholeNumber(0, million).describe('Most open transactions on a node. 0 forbids transactions.'),
+  transactionsPerUser: wholeNumber(1, million).describe(
+    'Most open transactions of one user on a node. Clients without a verified user name count as one user.',
+  ),
+  transactionMessages: wholeNumber(1, 100_000).describe('Most messages in one transaction.'),
+  transactionBytes: wholeNumber(1, 2 ** 28).describe(
+    'Most bytes of topics, properties and payloads in one transaction.',
+  ),
+  transactionBytesTotal: wholeNumber(0, tebibyte).describe(
+    'Largest size of the messages of all open transactions on a node. The default is an eighth of `memory.limitBytes` where that is known.',
+  ),
+  transactionSeconds: wholeNumber(1, 24 * 3600).describe(
+    'Time after which the producer of an open transaction is asked for a decision, and between such checks.',
+  ),
+  transactionChecks: wholeNumber(0, 1000).describe('Unanswered checks after which a transaction is aborted.'),
+  sharePercent: wholeNumber(1, 100).describe(
+    'How much one tenant or user may take of what the others leave of a total limit. 100 lets one of them take all.',
+  ),
+  sysSeconds: wholeNumber(0, 86_400).describe('Interval at which the `$SYS` topics are published. 0 turns them off.'),
 }
 
 // A start replays the log since the last checkpoint. Checkpoints, compaction and a full disk need some free space.
-const storeBounds: Record<keyof StoreConfig, Bounds> = {
-  segmentBytes: [mebibyte, gibibyte],
-  checkpointBytes: [mebibyte, 4 * gibibyte],
-  cacheBytes: [mebibyte, 64 * gibibyte],
-  reserveBytes: [mebibyte, tebibyte],
-  collectBytesPerSecond: [64 * kibibyte, tebibyte],
+const storeFields: Record<keyof StoreConfig, z.ZodInt> = {
+  segmentBytes: wholeNumber(mebibyte, gibibyte).describe(
+    'Size of one log file. Default: a sixteenth of the volume, from 1 MiB to 64 MiB; 8 MiB in a cluster with a replica.',
+  ),
+  checkpointBytes: wholeNumber(mebibyte, 4 * gibibyte).describe(
+    'Log that is written between two updates of the index. A start reads at most this much of the log again. In a cluster with a replica, the default is 8 MiB.',
+  ),
+  cacheBytes: wholeNumber(mebibyte, 64 * gibibyte).describe('Memory for queued messages that were read from disk.'),
+  reserveBytes: wholeNumber(mebibyte, tebibyte).describe(
+    'Free disk space below which the store counts as full. Default: an eighth of the volume, from 1 MiB to 32 MiB.',
+  ),
+  collectBytesPerSecond: wholeNumber(64 * kibibyte, tebibyte).describe(
+    'Rate at which the store copies messages that are still needed out of old log files, to free their space.',
+  ),
 }
 
 // A barrier of 0 does not wait. Tombstones must be kept longer than any node is unavailable.
-const clusterBounds: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, Bounds> = {
-  handoffMessages: [0, 1000 * million],
-  handoffBytes: [0, tebibyte],
-  handoffAfterMs: [100, 3_600_000],
-  barrierMs: [0, 60_000],
-  tombstoneSeconds: [60, 4_294_967_295],
+const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.ZodInt> = {
+  handoffMessages: wholeNumber(0, 1000 * million).describe(
+    'Most messages that wait for one node that cannot be reached. Further ones are refused.',
+  ),
+  handoffBytes: wholeNumber(0, tebibyte).describe(
+    'Largest size of the messages that wait for one node that cannot be reached.',
+  ),
+  handoffAfterMs: wholeNumber(100, 3_600_000).describe(
+    'Time without a link to a node after which messages for it are written to the local disk.',
+  ),
+  barrierMs: wholeNumber(0, 60_000).describe(
+    'Longest time that SUBACK waits until the other nodes know the subscription.',
+  ),
+  tombstoneSeconds: wholeNumber(60, 4_294_967_295).describe(
+    'Time for which the removal of a retained message is remembered, so that a node that was away does not bring it back.',
+  ),
 }
 
-export const limitNames = Object.keys(limitBounds) as (keyof Limits)[]
-export const clusterNumberNames = Object.keys(clusterBounds) as (keyof typeof clusterBounds)[]
-export const storeNames = Object.keys(storeBounds) as (keyof StoreConfig)[]
+export const limitNames = Object.keys(limitFields) as (keyof Limits)[]
+export const clusterNumberNames = Object.keys(clusterFields) as (keyof typeof clusterFields)[]
+export const storeNames = Object.keys(storeFields) as (keyof StoreConfig)[]
 
 const overflows: readonly Overflow[] = ['drop-oldest', 'drop-newest', 'reject']
 const absentOwners: readonly ClusterSettings['absentOwner'][] = ['wait', 'fresh']
-
-const numbers = <Name extends string>(bounds: Record<Name, Bounds>, texts: Record<Name, string>) =>
-  Object.fromEntries(
-    Object.entries<Bounds>(bounds).map(([name, range]) => [name, wholeNumber(...range).describe(texts[name as Name])]),
-  ) as Record<Name, z.ZodInt>
 
 const hostPort = (min: number) =>
   parsedText('must be an address like 127.0.0.1:7001', (text) => {
@@ -146,8 +218,8 @@ export const fields = {
     .describe(
       'Threads for sockets, TLS and WebSocket. `auto`: one for each processor, at most 8, none on one processor; they start at 64 connections. Changes need a restart.',
     ),
-  limits: numbers(limitBounds, limitTexts),
-  store: numbers(storeBounds, storeTexts),
+  limits: limitFields,
+  store: storeFields,
   cluster: {
     directory: directory.describe(
       'Directory that `godwit cluster init` has made. A machine without it needs `joinToken` for its first start.',
@@ -174,7 +246,7 @@ export const fields = {
       .describe(
         'What a client gets whose session is on a node that cannot be reached: `wait` refuses it with reason code 0x88 until that node is back, `fresh` starts a new session and merges the old one into it later.',
       ),
-    ...numbers(clusterBounds, clusterTexts),
+    ...clusterFields,
   },
   admin: {
     listen: z

@@ -38,11 +38,9 @@ export function Events({
           .reverse()
           .slice(0, limit)
         return (
-          <Table
-            columns={columns}
-            rows={rows}
-            empty="No events. Connections, refusals, takeovers and dropped messages appear here."
-          />
+          <Table columns={columns} rows={rows}>
+            No events. Connections, refusals, takeovers and dropped messages appear here.
+          </Table>
         )
       }}
     </Loaded>

@@ -20,22 +20,17 @@ export interface Order {
 
 interface TableProps<Row> {
   readonly columns: readonly Column<Row>[]
-  /** Explains how to get rows. */
-  readonly empty: ComponentChildren
+  /** Shown instead of a table without rows. Explains how to get some. */
+  readonly children: ComponentChildren
   /** Required for rows with buttons: the focus must stay with its row when the list changes. */
   readonly rowKey?: (row: Row) => string
   readonly order?: Order
   readonly onOrder?: (order: Order) => void
 }
 
-export function Table<Row>({
-  rows,
-  columns,
-  empty,
-  rowKey,
-  ...sorting
-}: TableProps<Row> & { rows: readonly Row[] }): VNode {
-  if (rows.length === 0) return <Empty>{empty}</Empty>
+export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): VNode {
+  const { rows, columns, children, rowKey, ...sorting } = props
+  if (rows.length === 0) return <Empty>{children}</Empty>
   return (
     <div class="scroll" tabIndex={0}>
       <table>

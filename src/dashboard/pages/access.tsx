@@ -47,30 +47,17 @@ export function Access(): VNode {
         </Form>
       </Card>
       <Card title="Rules">
-        <PagedTable
-          route={api.access.rules}
-          columns={ruleColumns}
-          empty={
-            <>
-              No rules. Add <code>permissions</code> to the configuration to limit what clients may do.
-            </>
-          }
-        />
+        <PagedTable route={api.access.rules} columns={ruleColumns}>
+          No rules. Add <code>permissions</code> to the configuration to limit what clients may do.
+        </PagedTable>
       </Card>
       <Card title="Users">
         <Form submit="Search" run={setSearch}>
           <Field label="Name" name="search" />
         </Form>
-        <PagedTable
-          route={api.access.users}
-          query={search}
-          columns={userColumns}
-          empty={
-            <>
-              No users found. Add one with <code>godwit users add NAME</code>, and reload the configuration.
-            </>
-          }
-        />
+        <PagedTable route={api.access.users} query={search} columns={userColumns}>
+          No users found. Add one with <code>godwit users add NAME</code>, and reload the configuration.
+        </PagedTable>
       </Card>
     </>
   )
@@ -98,7 +85,9 @@ async function testRules({ action, topic = '', user, client, retain }: Values): 
       {unusable.map((text) => (
         <p class="notice warn">{visible(text)}</p>
       ))}
-      <Table columns={decisionColumns} rows={decisions} empty="No rule was checked." />
+      <Table columns={decisionColumns} rows={decisions}>
+        No rule was checked.
+      </Table>
     </>
   )
 }

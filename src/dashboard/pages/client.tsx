@@ -59,23 +59,20 @@ export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
             <Why {...session} />
             <div class="columns">
               <Card title="Subscriptions">
-                <Table
-                  columns={filterColumns}
-                  rows={session.filters}
-                  empty="The client gets no messages until it subscribes."
-                />
+                <Table columns={filterColumns} rows={session.filters}>
+                  The client gets no messages until it subscribes.
+                </Table>
               </Card>
               <Card title="Last disconnects">
-                <Table columns={disconnectColumns} rows={session.disconnects} empty="None on this node." />
+                <Table columns={disconnectColumns} rows={session.disconnects}>
+                  None on this node.
+                </Table>
               </Card>
             </div>
             <Card title="In-flight and queued messages">
-              <PagedTable
-                route={api.sessionQueue.show}
-                query={{ ...name, payload }}
-                columns={messageColumns}
-                empty="No messages wait for this client."
-              />
+              <PagedTable route={api.sessionQueue.show} query={{ ...name, payload }} columns={messageColumns}>
+                No messages wait for this client.
+              </PagedTable>
             </Card>
           </>
         )}
@@ -123,12 +120,12 @@ function Why({ client, tenant }: SessionSummary): VNode {
     return (
       <>
         <p class={`notice ${{ yes: 'good', queued: 'warn', no: 'bad' }[answer]}`}>{visible(text)}</p>
-        <Table columns={checkColumns} rows={checks} empty="No checks apply." />
-        <Table
-          columns={recentColumns}
-          rows={recent}
-          empty="No message on this topic waits for the client, or was lost recently."
-        />
+        <Table columns={checkColumns} rows={checks}>
+          No checks apply.
+        </Table>
+        <Table columns={recentColumns} rows={recent}>
+          No message on this topic waits for the client, or was lost recently.
+        </Table>
       </>
     )
   }

@@ -49,8 +49,9 @@ export function Clients(): VNode {
         rowKey={({ node, tenant, user, client }) => JSON.stringify([node, tenant, user, client])}
         order={order}
         onOrder={setOrder}
-        empty={empty}
-      />
+      >
+        {empty}
+      </PagedTable>
     </Card>
   )
 }

@@ -54,18 +54,17 @@ export function Cluster(): VNode {
         {({ nodes }) => (
           <>
             <Card title="Nodes">
-              <Table columns={nodeColumns} rows={nodes} rowKey={(row) => row.node} empty="No node answers." />
+              <Table columns={nodeColumns} rows={nodes} rowKey={(row) => row.node}>
+                No node answers.
+              </Table>
             </Card>
             <Card title="Links">
               <Table
                 columns={linkColumns}
                 rows={nodes.flatMap(({ node, links }) => links.map((link) => ({ ...link, from: node })))}
-                empty={
-                  <>
-                    There are no other nodes. To create a cluster, see <code>godwit cluster init --help</code>.
-                  </>
-                }
-              />
+              >
+                There are no other nodes. To create a cluster, see <code>godwit cluster init --help</code>.
+              </Table>
             </Card>
           </>
         )}
@@ -76,12 +75,9 @@ export function Cluster(): VNode {
             <Table
               columns={replicaColumns}
               rows={nodes.flatMap(({ node, replica }) => (replica ? [{ node, ...replica }] : []))}
-              empty={
-                <>
-                  No node has a replica. Configure <code>replica</code> to keep a copy in PostgreSQL.
-                </>
-              }
-            />
+            >
+              No node has a replica. Configure <code>replica</code> to keep a copy in PostgreSQL.
+            </Table>
           )}
         </Loaded>
       </Card>

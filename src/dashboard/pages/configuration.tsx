@@ -48,7 +48,9 @@ export function Configuration(): VNode {
         </div>
         <Loaded from={useAnswer(api.config.show, {})}>
           {({ settings }) => (
-            <Table columns={settingColumns} rows={settings.filter(matches)} empty="No key matches the search." />
+            <Table columns={settingColumns} rows={settings.filter(matches)}>
+              No key matches the search.
+            </Table>
           )}
         </Loaded>
       </Card>
@@ -70,7 +72,9 @@ async function preview(): Promise<VNode> {
           A reload disconnects {many(disconnected, 'client')} and ends {many(subscriptions, 'subscription')}.
         </p>
       )}
-      <Table columns={changeColumns} rows={rows} empty="No setting would change." />
+      <Table columns={changeColumns} rows={rows}>
+        No setting would change.
+      </Table>
     </>
   )
 }

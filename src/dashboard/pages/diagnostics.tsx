@@ -40,11 +40,9 @@ export function Diagnostics({ query }: PageProps): VNode {
     <>
       <Trace client={query.client} />
       <Card title="Slow subscribers">
-        <PagedTable
-          route={api.diagnostics.slow}
-          columns={slowColumns}
-          empty="All connected clients keep up with their messages."
-        />
+        <PagedTable route={api.diagnostics.slow} columns={slowColumns}>
+          All connected clients keep up with their messages.
+        </PagedTable>
       </Card>
       <Card title="Events">
         <Form submit="Filter" run={setSearch}>
@@ -107,7 +105,9 @@ function Steps({ target, after }: { target: Target; after: string }): VNode {
               Stop
             </button>
           </div>
-          <Table columns={stepColumns} rows={steps} empty="No matching packets yet." />
+          <Table columns={stepColumns} rows={steps}>
+            No matching packets yet.
+          </Table>
         </div>
       )}
     </Loaded>

@@ -129,7 +129,9 @@ function Outcomes({ title, total, rows }: { title: string; total: number; rows: 
   ]
   return (
     <Card title={title} actions={<span class="legend">{number(total)} since the start</span>}>
-      <Table columns={columns} rows={total === 0 ? [] : rows} empty="None yet." />
+      <Table columns={columns} rows={total === 0 ? [] : rows}>
+        None yet.
+      </Table>
     </Card>
   )
 }

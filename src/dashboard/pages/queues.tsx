@@ -52,38 +52,19 @@ export function Queues(): VNode {
   return (
     <>
       <Card title="Queues">
-        <PagedTable
-          route={api.queues.list}
-          columns={sourceColumns('queue')}
-          empty={
-            <>
-              A queue gives each message to one consumer. Create one with <code>godwit queues add NAME</code>.
-            </>
-          }
-        />
+        <PagedTable route={api.queues.list} columns={sourceColumns('queue')}>
+          A queue gives each message to one consumer. Create one with <code>godwit queues add NAME</code>.
+        </PagedTable>
       </Card>
       <Card title="Streams">
-        <PagedTable
-          route={api.streams.list}
-          columns={sourceColumns('stream')}
-          empty={
-            <>
-              A stream keeps messages for replay. Create one with <code>godwit streams add NAME</code>.
-            </>
-          }
-        />
+        <PagedTable route={api.streams.list} columns={sourceColumns('stream')}>
+          A stream keeps messages for replay. Create one with <code>godwit streams add NAME</code>.
+        </PagedTable>
       </Card>
       <Card title="Dead letters">
-        <PagedTable
-          route={api.deadLetters.list}
-          columns={letterColumns}
-          rowKey={({ id, node }) => `${id} ${node}`}
-          empty={
-            <>
-              No dead letters. Undelivered messages are kept here if <code>deadLetters</code> is configured.
-            </>
-          }
-        />
+        <PagedTable route={api.deadLetters.list} columns={letterColumns} rowKey={({ id, node }) => `${id} ${node}`}>
+          No dead letters. Undelivered messages are kept here if <code>deadLetters</code> is configured.
+        </PagedTable>
       </Card>
     </>
   )

@@ -43,27 +43,14 @@ export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: S
           </Card>
           {kind === 'stream' && <Groups name={name} address={address} />}
           <Card title="Consumers">
-            <Table
-              columns={consumerColumns}
-              rows={source.clients}
-              empty={
-                <>
-                  No consumers. Subscribe to <Code text={address} />.
-                </>
-              }
-            />
+            <Table columns={consumerColumns} rows={source.clients}>
+              No consumers. Subscribe to <Code text={address} />.
+            </Table>
           </Card>
           <Card title="Messages">
-            <PagedTable
-              route={routes.peek}
-              query={{ name, payload }}
-              columns={messageColumns}
-              empty={
-                <>
-                  No messages. Publish to <Code text={source.filter ?? address} />.
-                </>
-              }
-            />
+            <PagedTable route={routes.peek} query={{ name, payload }} columns={messageColumns}>
+              No messages. Publish to <Code text={source.filter ?? address} />.
+            </PagedTable>
           </Card>
         </>
       )}
@@ -129,17 +116,9 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
   ]
   return (
     <Card title="Consumer groups">
-      <PagedTable
-        route={api.streams.groups}
-        query={{ name }}
-        columns={columns}
-        rowKey={(row) => row.group}
-        empty={
-          <>
-            No groups. Subscribe to <Code text={`$share/GROUP/${address}`} />.
-          </>
-        }
-      />
+      <PagedTable route={api.streams.groups} query={{ name }} columns={columns} rowKey={(row) => row.group}>
+        No groups. Subscribe to <Code text={`$share/GROUP/${address}`} />.
+      </PagedTable>
     </Card>
   )
 }

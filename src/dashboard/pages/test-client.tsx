@@ -56,7 +56,9 @@ export function TestClient(): VNode {
         </div>
       )}
       <Card title="Received messages">
-        <Table columns={messageColumns} rows={messages} empty="Connect and subscribe to see messages here." />
+        <Table columns={messageColumns} rows={messages}>
+          Connect and subscribe to see messages here.
+        </Table>
       </Card>
     </>
   )
@@ -80,7 +82,9 @@ function Subscribe({ client }: { client: MqttClient }): VNode {
         <Field label="Topic filter" name="filter" placeholder="test/#" required />
         <Select label="QoS" name="qos" options={qosOptions} />
       </Form>
-      <Table columns={columns} rows={filters} rowKey={String} empty="No subscriptions yet." />
+      <Table columns={columns} rows={filters} rowKey={String}>
+        No subscriptions yet.
+      </Table>
     </Card>
   )
 }

@@ -27,12 +27,9 @@ export function Topic({ query: { name = '' } }: PageProps): VNode {
         <RetainedMessage topic={topic} tenant={tenant} />
       </Card>
       <Card title="Subscribers">
-        <PagedTable
-          route={api.subscriptions.match}
-          query={{ topic, tenant }}
-          columns={columns}
-          empty="No subscription matches this topic."
-        />
+        <PagedTable route={api.subscriptions.match} query={{ topic, tenant }} columns={columns}>
+          No subscription matches this topic.
+        </PagedTable>
       </Card>
     </>
   )

@@ -68,17 +68,9 @@ export function Topics(): VNode {
             {incomplete && (
               <p class="notice warn">There are too many topics: some are counted only in their parents.</p>
             )}
-            <Table
-              columns={columns}
-              rows={rows}
-              rowKey={({ parent, item }) => JSON.stringify([parent, item?.level])}
-              empty={
-                <>
-                  No topics yet. Publish a message, for example with the <a href={linkTo('test-client')}>test client</a>
-                  .
-                </>
-              }
-            />
+            <Table columns={columns} rows={rows} rowKey={({ parent, item }) => JSON.stringify([parent, item?.level])}>
+              No topics yet. Publish a message, for example with the <a href={linkTo('test-client')}>test client</a>.
+            </Table>
           </>
         )}
       </Loaded>
