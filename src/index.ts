@@ -1,7 +1,7 @@
 import type { Hooks } from './access/hooks.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import { silentLog } from './api/log-level.ts'
-import { definedOnly } from './config/overrides.ts'
+import { definedOnly } from './platform/defined-only.ts'
 import type { Limits } from './services/limits.ts'
 import type { Observer } from './services/observer.ts'
 import { loadConfig } from './config/config.ts'

@@ -95,18 +95,14 @@ export class Audit {
   readonly #time: () => string
   readonly #kinds = new Map<string, { readonly event: RefusalEvent; more: number }>()
   #unlisted = 0
-  #lost = 0
+  /** Lines that the sink has dropped. */
+  lost = 0
   #unreportedLosses = 0
 
   /** @param time returns the current time in ISO 8601 */
   constructor(sink: AuditSink, time: () => string) {
     this.#sink = sink
     this.#time = time
-  }
-
-  /** Lines that the sink has dropped. */
-  get lost(): number {
-    return this.#lost
   }
 
   /**
@@ -149,7 +145,7 @@ export class Audit {
       this.#unreportedLosses = 0
       return
     }
-    this.#lost++
+    this.lost++
     this.#unreportedLosses++
   }
 }

@@ -21,7 +21,8 @@ export class Backoff {
   readonly #maxEntries: number
   /** In the order of their last failure. */
   readonly #failures = new Map<string, Failures>()
-  #dropped = 0
+  /** Pairs that were forgotten early because there were too many. */
+  dropped = 0
 
   /** @param maxEntries maximum number of pairs of address and user */
   constructor(maxEntries = 100_000) {
@@ -30,11 +31,6 @@ export class Backoff {
 
   get size(): number {
     return this.#failures.size
-  }
-
-  /** Pairs that were forgotten early because there were too many. */
-  get dropped(): number {
-    return this.#dropped
   }
 
   /** Failed attempts since the last successful one. */
@@ -85,7 +81,7 @@ export class Backoff {
       const isExpired = oldest[1].nextMs + forgetMs <= nowMs
       if (!isExpired && this.#failures.size <= this.#maxEntries) return
       this.#failures.delete(oldest[0])
-      if (!isExpired) this.#dropped++
+      if (!isExpired) this.dropped++
     }
   }
 }

@@ -1,5 +1,6 @@
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { attempt } from '../platform/attempt.ts'
+import { definedOnly } from '../platform/defined-only.ts'
 import { type Identity, isName, type CredentialSource } from './identity.ts'
 import { type Action, actions, checkTopic, type Rule } from './rules.ts'
 
@@ -28,14 +29,7 @@ export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, p
     return 'the expiry is not a time in seconds'
   const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
   if (typeof rules === 'string') return rules
-  return {
-    user,
-    source,
-    ...(tenant !== undefined && { tenant }),
-    ...(groups !== undefined && { groups }),
-    ...(expiresAt !== undefined && { expiresAt }),
-    ...(rules && { permissions: rules }),
-  }
+  return { user, source, ...definedOnly({ tenant, groups, expiresAt, permissions: rules }) }
 }
 
 /** Parses `[{ effect: 'allow', actions: ['publish'], topics: ['a/%c/#'] }]`. The rules apply to this user only. */

@@ -39,7 +39,8 @@ export class HttpHook implements Authenticator {
   readonly #open = new Map<string, Promise<AuthenticationResult>>()
   readonly #queue: (() => void)[] = []
   #running = 0
-  #refused = 0
+  /** Log-ins that were refused because too many requests were waiting. */
+  refused = 0
 
   constructor(
     service: HttpService,
@@ -52,11 +53,6 @@ export class HttpHook implements Authenticator {
     this.#clock = clock
     this.#settings = settings
     this.#key = random.bytes(32)
-  }
-
-  /** Log-ins that were refused because too many requests were waiting. */
-  get refused(): number {
-    return this.#refused
   }
 
   get remembered(): number {
@@ -73,7 +69,7 @@ export class HttpHook implements Authenticator {
     if (open) return open
     const { concurrency, waiting } = this.#settings
     if (this.#running >= concurrency && this.#queue.length >= waiting) {
-      this.#refused++
+      this.refused++
       return { denied: 'http: too many requests are waiting', busy: true }
     }
     const answer = this.#request(credentials, json, key).finally(() => this.#open.delete(key))

@@ -32,7 +32,7 @@ export class TopicLines implements Stage {
   readonly withPlaceholders: readonly Statement[] = []
   readonly #tables: LineTables
   readonly #root: number
-  #count = 0
+  size = 0
 
   /** @param source the name of the file */
   constructor(source: string) {
@@ -41,11 +41,7 @@ export class TopicLines implements Stage {
   }
 
   get statements(): readonly Statement[] {
-    return Array.from({ length: this.#count }, (_, at) => this.statementAt(at))
-  }
-
-  get size(): number {
-    return this.#count
+    return Array.from({ length: this.size }, (_, at) => this.statementAt(at))
   }
 
   statementAt(index: number): Statement {
@@ -70,7 +66,7 @@ export class TopicLines implements Stage {
     lines.set(line, Line.topicLength, topic.length)
     lines.set(line, Line.number, number)
     nodes.set(node, list, line)
-    this.#count++
+    this.size++
   }
 
   covering(requested: RequestedTopic, subject: Subject): Statement[] {

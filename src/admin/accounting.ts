@@ -40,17 +40,9 @@ export function accountsOfClients(
 ): Page<ClientAccount> {
   const value = (session: Session): number =>
     sort === 'dropped' ? (session.losses === undefined ? 0 : totalOf(session.losses)) : session[sort]
-  const source = client === undefined ? sessions.values() : withClientId(sessions, client)
-  return selectPage(
-    source,
-    page,
-    { value, id: ({ clientId }) => shortKey(clientId), descending: true },
-    accountOfClient,
-  )
-}
-
-function* withClientId(sessions: Sessions, clientId: string): Generator<Session> {
-  for (const session of sessions.values()) if (clientIdOf(session.clientId) === clientId) yield session
+  const where = ({ clientId }: Session): boolean => client === undefined || clientIdOf(clientId) === client
+  const id = ({ clientId }: Session): string => shortKey(clientId)
+  return selectPage(sessions.values(), page, { value, id, where, descending: true }, accountOfClient)
 }
 
 function accountOfClient(session: Session): ClientAccount {

@@ -72,9 +72,9 @@ export class AcrossNodes {
 
   #combine(route: Route, input: Input, answers: readonly NodeResult[]): object {
     const { self } = this.#nodes
-    const unreachable = answers.filter(({ fault }) => fault !== undefined).map(({ node }) => node)
+    const unreachable = answers.filter((answer) => !('value' in answer)).map(({ node }) => node)
     const missing = unreachable.length > 0 && { unreachable }
-    const answered = answers.filter(({ fault }) => fault === undefined)
+    const answered = answers.filter((answer) => 'value' in answer)
     const values = answered.map(({ value }) => value as never)
     if (route.combine) return { ...route.combine(values, input), ...missing }
     if (route.nodes === 'all')
@@ -138,7 +138,6 @@ async function firstOf(nodes: readonly string[], answerOf: (node: string) => Pro
 interface NodeResult {
   readonly node: string
   readonly value?: unknown
-  readonly fault?: AdminProblem
 }
 
 /** A node that does not answer is left out; any other problem is an error of the request. */
@@ -146,9 +145,8 @@ async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeRes
   try {
     return { node, value: await answer }
   } catch (fault) {
-    const problem = knownProblem(fault)
-    if (problem?.code !== 'no-answer') throw fault
-    return { node, fault: problem }
+    if (knownProblem(fault)?.code !== 'no-answer') throw fault
+    return { node }
   }
 }
 

@@ -1,12 +1,4 @@
-import type {
-  ClusterStatus,
-  Difference,
-  DrainReport,
-  Evicted,
-  LeftBehind,
-  QueueVolume,
-  Verified,
-} from '../api/cluster.ts'
+import type { ClusterStatus, Difference, DrainReport, Evicted, LeftBehind, Verified } from '../api/cluster.ts'
 import type { ClusterNode, NodeStatus } from '../cluster/cluster.ts'
 import type { TableComparison } from '../cluster/gossip/verification.ts'
 import type { Session } from '../sessions/session.ts'
@@ -67,7 +59,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       evicted: cluster.forwarding.evicted,
       unserved: cluster.forwarding.unserved,
       lost: withoutZeros(cluster.forwarding.ledger.lost),
-      merged: mergedOf(cluster),
+      merged: { sessions: cluster.handover.counts.merged, messages: cluster.handover.counts.mergedMessages },
       nodes: cluster.status(),
     }),
     leftBehind: () => leftBehind(sessions.values(), cluster.status()),
@@ -87,11 +79,6 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
         cluster.gossip.verify((verdicts) => resolve(verified(cluster.node, cluster.status(), verdicts))),
       ),
   }
-}
-
-function mergedOf({ handover }: ClusterNode): QueueVolume {
-  const { merged, mergedMessages } = handover.counts
-  return { sessions: merged, messages: mergedMessages }
 }
 
 /** Set hash of an empty table. */

@@ -27,7 +27,7 @@ export function isUnreachable({ state, version }: ClusterStatus['nodes'][number]
   return state === 'suspect' || state === 'dead' || (state === 'alive' && version === 0)
 }
 
-export type RefusalCode = 'no-cluster' | 'no-such-node' | 'not-possible' | 'would-lose'
+type RefusalCode = 'no-cluster' | 'no-such-node' | 'not-possible' | 'would-lose'
 
 /** An operation was refused; the message says why. */
 export class ControlError extends Error {

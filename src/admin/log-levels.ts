@@ -1,7 +1,7 @@
 import type { LevelReport } from '../api/configuration.ts'
 import { type LogComponent, logComponents, type LogLevel } from '../api/log-level.ts'
 import type { Clock, Log } from '../host.ts'
-import { dateOf } from '../platform/host.ts'
+import { timeText } from '../platform/host.ts'
 
 /** A log with a level that can change; `pino` fits. */
 export interface LeveledLog extends Log {
@@ -69,7 +69,7 @@ export class LogLevels {
       return {
         component,
         level: this.#levelOf(component),
-        ...(untilMs !== undefined && { until: dateOf(untilMs).toISOString() }),
+        ...(untilMs !== undefined && { until: timeText(untilMs) }),
       }
     })
   }

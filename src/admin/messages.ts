@@ -8,7 +8,7 @@ import { decodeMessageProperties, encodeMessageProperties } from '../mqtt/messag
 import { MqttError } from '../mqtt/reason.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
-import { dateOf } from '../platform/host.ts'
+import { timeText } from '../platform/host.ts'
 import { AdminProblem, malformed, parseField } from './problem.ts'
 
 /** The payload and the properties, which only tokens with the scope `operate` may see. */
@@ -87,7 +87,7 @@ export class RequestMessageReader {
   expiry(expiresAtMs: number | undefined): { expiresAt?: string } {
     if (expiresAtMs === undefined || expiresAtMs === Infinity) return {}
     const { clock } = this.#broker.parts
-    return { expiresAt: dateOf(Math.round(expiresAtMs - clock.now() + clock.wall())).toISOString() }
+    return { expiresAt: timeText(Math.round(expiresAtMs - clock.now() + clock.wall())) }
   }
 }
 

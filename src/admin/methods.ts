@@ -53,10 +53,7 @@ export interface RetainedListOptions extends PageOptions, Partial<RetainedSearch
 export interface RetainedSetOptions
   extends TenantOptions, Partial<Pick<MessageContent, 'qos' | 'properties' | 'expiresAt'>> {}
 
-export interface QueueOptions extends Partial<QueueSearch> {
-  /** Most messages on the page, 1 to 1000. Default: 100. */
-  readonly limit?: number
-}
+export interface QueueOptions extends Partial<QueueSearch>, Pick<PageOptions, 'limit'> {}
 
 /** A queued or in-flight message. */
 export interface QueuedMessage extends Omit<QueueItem, 'payload' | 'encoding'> {

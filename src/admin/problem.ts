@@ -1,7 +1,7 @@
 import type { z } from 'zod'
 import type { problemSchema } from '../api/problem.ts'
 import { MqttError } from '../mqtt/reason.ts'
-import { ControlError, type RefusalCode } from './control.ts'
+import { ControlError } from './control.ts'
 
 /**
  * A refused request. The answer is a problem document (RFC 9457); `error` and `reason` repeat `code` and `detail` for
@@ -65,15 +65,8 @@ export function checkedBy<Schema extends z.ZodType>(schema: Schema, value: unkno
 /** @returns undefined for an error that no request should cause */
 export function knownProblem(fault: unknown): AdminProblem | undefined {
   if (fault instanceof AdminProblem) return fault
-  if (fault instanceof ControlError) return new AdminProblem(statusOf[fault.code], fault.code, fault.message)
-  return undefined
-}
-
-const statusOf: Record<RefusalCode, number> = {
-  'no-cluster': 409,
-  'no-such-node': 404,
-  'not-possible': 409,
-  'would-lose': 409,
+  if (!(fault instanceof ControlError)) return undefined
+  return new AdminProblem(fault.code === 'no-such-node' ? 404 : 409, fault.code, fault.message)
 }
 
 const titles: Readonly<Record<number, string>> = {

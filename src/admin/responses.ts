@@ -24,15 +24,12 @@ export function errorAnswer(
 const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' }
 
 export function routeAnswer({ type, unversioned }: Route, answer: unknown): AdminResponse {
-  if (type !== undefined) return textAnswer(type, answer as string)
+  if (type !== undefined)
+    return { status: 200, headers: { 'content-type': type, ...commonHeaders }, body: answer as string }
   return jsonAnswer(200, unversioned ? (answer as object) : { schemaVersion, ...(answer as object) })
 }
 
 function jsonAnswer(status: number, fields: object, more: AdminResponse['headers'] = {}): AdminResponse {
   const headers = { 'content-type': 'application/json; charset=utf-8', ...commonHeaders, ...more }
   return { status, headers, body: `${JSON.stringify(fields)}\n` }
-}
-
-function textAnswer(type: string, body: string): AdminResponse {
-  return { status: 200, headers: { 'content-type': type, ...commonHeaders }, body }
 }

@@ -81,7 +81,7 @@ export class RetainedAdmin {
   async remove(topic: string, tenant: string | undefined): Promise<RetainedItem> {
     const stored = this.#find(topic, tenant)
     const item = this.#show(stored, false)
-    await untilDurable(this.#broker.parts.store, this.#clear(stored))
+    await untilDurable(this.#broker.parts.store, this.#publishing.clearRetained(stored.name))
     return item
   }
 
@@ -99,15 +99,11 @@ export class RetainedAdmin {
     let last = ''
     await this.#each(search, cursor, (stored) => {
       last = stored.name
-      lsn = Math.max(lsn, this.#clear(stored))
+      lsn = Math.max(lsn, this.#publishing.clearRetained(stored.name))
       return ++deleted < limit
     })
     await untilDurable(this.#broker.parts.store, lsn)
     return { deleted, ...(deleted === limit && { next: cursorOf(last) }) }
-  }
-
-  #clear({ name }: PackedRetained): Lsn {
-    return this.#publishing.clearRetained(name)
   }
 
   #find(topic: string, tenant: string | undefined): PackedRetained {

@@ -15,7 +15,7 @@ import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { Reason } from '../mqtt/reason.ts'
 import { parseFilter } from '../mqtt/topic.ts'
-import { dateOf } from '../platform/host.ts'
+import { timeText } from '../platform/host.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf, sessionKey } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
@@ -153,7 +153,7 @@ export class SessionAdmin {
   }
 
   #time(seconds: number): string {
-    return dateOf(this.#wallSeconds(seconds) * 1000).toISOString()
+    return timeText(this.#wallSeconds(seconds) * 1000)
   }
 
   #summary(session: Session): SessionSummary {

@@ -15,8 +15,9 @@ export function slowClients(
     queued: (session: Session) => session.outbox?.waiting ?? 0,
     unsentBytes: (session: Session) => session.connection?.output.waitingBytes ?? 0,
   }[sort]
+  const where = (session: Session): boolean => isBehind(session, sessions.seconds)
   const id = ({ clientId }: Session): string => shortKey(clientId)
-  return selectPage(behind(sessions), page, { value, id, descending: true }, (session) => {
+  return selectPage(sessions.values(), page, { value, id, where, descending: true }, (session) => {
     const { clientId, connection, outbox } = session
     return {
       ...clientFields(clientId),
@@ -33,18 +34,11 @@ export function slowClients(
 /** Shorter waits are normal for clients far away. */
 const slowAfterSeconds = 2
 
-function* behind(sessions: Sessions): Generator<Session> {
-  for (const session of sessions.values()) {
-    const { connection, outbox } = session
-    if (connection === undefined) continue
-    const waits = outbox !== undefined && (outbox.waiting > 0 || outbox.unacked >= outbox.window)
-    if (
-      waits ||
-      connection.output.unsentBytes > 0 ||
-      unacknowledgedSeconds(session, sessions.seconds) >= slowAfterSeconds
-    )
-      yield session
-  }
+function isBehind(session: Session, seconds: number): boolean {
+  const { connection, outbox } = session
+  if (connection === undefined) return false
+  const waits = outbox !== undefined && (outbox.waiting > 0 || outbox.unacked >= outbox.window)
+  return waits || connection.output.unsentBytes > 0 || unacknowledgedSeconds(session, seconds) >= slowAfterSeconds
 }
 
 export function unacknowledgedSeconds({ outbox, lastAckSeconds }: Session, seconds: number): number {

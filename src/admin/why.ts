@@ -1,6 +1,7 @@
 import { explain } from '../access/explain.ts'
 import { ClientPermissions } from '../access/permissions.ts'
-import type { Check } from '../api/diagnostics.ts'
+import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
+import { timeText } from '../platform/host.ts'
 import { addressed } from '../publish/admission/admission.ts'
 import type { Address } from '../publish/admission/address.ts'
 import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
@@ -19,6 +20,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
 import { anonymous, ownerText } from '../store/quotas.ts'
+import { counted } from './alarms/alarm.ts'
 import { missing, parseField } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
 import { consumerCheck } from './sources/why.ts'
@@ -33,14 +35,6 @@ export interface PossibleMessage {
   readonly size: number
   /** Client id of the publisher; undefined: somebody who may publish it. */
   readonly from?: string | undefined
-}
-
-/** What is known of an earlier message on the topic for the client. */
-export interface RecentMessage {
-  readonly state: 'in-flight' | 'queued' | 'dropped' | 'refused'
-  readonly text: string
-  /** Unix time in milliseconds; undefined for messages in the queue. */
-  readonly wallMs?: number
 }
 
 /**
@@ -245,7 +239,7 @@ function unsubscribedChecks(broker: Broker, session: Session, message: Message):
 }
 
 function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: Session): Check {
-  const count = `${subscriptions.size} ${subscriptions.size === 1 ? 'subscription' : 'subscriptions'}`
+  const count = counted(subscriptions.size, 'subscription')
   if (connection) return { check: 'session', result: 'ok', found: `online from ${connection.remote}, ${count}` }
   const seconds = Math.round((endDueMs - broker.parts.now()) / 1000)
   const end = Number.isFinite(seconds) ? `its session and queue end in ${seconds} s` : 'its session does not end'
@@ -253,14 +247,9 @@ function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: S
 }
 
 function subscriptionText(subscribed: string, packed: number): string {
-  const { filter, qos, noLocal, retainAsPublished, subscriptionId } = subscriptionOptions(subscribed, packed)
-  const options = [
-    `QoS ${qos}`,
-    ...(noLocal ? ['No Local'] : []),
-    ...(retainAsPublished ? ['Retain As Published'] : []),
-    ...(subscriptionId === undefined ? [] : [`id ${subscriptionId}`]),
-  ]
-  return `${filter} (${options.join(', ')})`
+  const { filter, qos, noLocal, retainAsPublished, subscriptionId: id } = subscriptionOptions(subscribed, packed)
+  const options = [`QoS ${qos}`, noLocal && 'No Local', retainAsPublished && 'Retain As Published', id && `id ${id}`]
+  return `${filter} (${options.filter(Boolean).join(', ')})`
 }
 
 /** Each node prefers its own members of a shared group for messages that are published there. */
@@ -361,18 +350,18 @@ function* queueChecks(
 const maxSearched = 1000
 const maxRecent = 20
 
-function recentMessages(broker: Broker, session: Session, topic: string): RecentMessage[] {
+function recentMessages(broker: Broker, session: Session, topic: string): RecentMessageRecord[] {
   const { events, store } = broker.parts
-  const recent: RecentMessage[] = []
+  const recent: RecentMessageRecord[] = []
   const found = events.read({ client: clientIdOf(session.clientId), limit: 1000 }).events
   for (const { type, packet, topic: eventTopic, reason = '', wallMs, count } of found) {
     if (eventTopic !== topic || (type !== 'dropped' && packet !== 'PUBLISH')) continue
     const times = count === 1 ? '' : ` (${count} times)`
-    recent.push({ state: type === 'dropped' ? 'dropped' : 'refused', text: `${reason}${times}`, wallMs })
+    recent.push({ state: type === 'dropped' ? 'dropped' : 'refused', text: `${reason}${times}`, at: timeText(wallMs) })
   }
   const { outbox, number } = session
   if (outbox === undefined) return recent.slice(-maxRecent)
-  const queued: RecentMessage[] = []
+  const queued: RecentMessageRecord[] = []
   for (let seq = outbox.head, place = 0; seq < Math.min(outbox.next, outbox.head + maxSearched); seq++) {
     const state = outbox.entryOf(seq) & Entry.stateBits
     if (state === Entry.gone) continue

@@ -97,7 +97,6 @@ export const clusterContract = contractOf(paths.cluster, () => ({
 }))
 
 export type ClusterStatus = DeepReadonly<Infer<typeof status>>
-export type QueueVolume = Infer<typeof volume>
 export type LeftBehind = DeepReadonly<Infer<typeof leftBehind>>
 export type DrainReport = DeepReadonly<Infer<typeof drained>>
 export type Evicted = Infer<typeof evicted>

@@ -1,6 +1,6 @@
 import { Argument, Command } from 'commander'
 import { showFlags, type ShowFlags } from './output.ts'
-import { integer, repeated, type CommonFlags } from './flags.ts'
+import { commandGroup, integer, repeated, type CommonFlags } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 
 export interface AclFlags extends CommonFlags {
@@ -26,9 +26,7 @@ export interface AclTestFlags extends AclFlags {
 
 /** `godwit acl`: lists, changes and checks permissions. */
 export function aclCommand(io: Io): Command {
-  return new Command('acl')
-    .description('list, change and check what clients may do')
-    .helpCommand(false)
+  return commandGroup('acl', 'list, change and check what clients may do')
     .addCommand(listCommand(io))
     .addCommand(setCommand(io))
     .addCommand(removeCommand(io))

@@ -3,7 +3,7 @@ import { kindNames } from '../api/alarm-kinds.ts'
 import type { ConnectFlags } from './check/measure.ts'
 import { type CheckMeasurement, performanceData, printResult, stateOf, type Thresholds } from './check/result.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
-import { byteSize, decimal, integer } from './flags.ts'
+import { byteSize, commandGroup, decimal, integer } from './flags.ts'
 import { CliError, Exit, usageError, type Io } from './io.ts'
 import { bytesText } from './text.ts'
 
@@ -13,9 +13,7 @@ Each check prints one line with performance data, and ends as Nagios, Icinga and
 
 /** `godwit check`: checks for monitoring systems. */
 export function checkCommand(io: Io): Command {
-  return new Command('check')
-    .description('check one aspect of a node, for monitoring systems such as Nagios')
-    .helpCommand(false)
+  return commandGroup('check', 'check one aspect of a node, for monitoring systems such as Nagios')
     .addHelpText('after', help)
     .addCommand(alarmsCommand(io))
     .addCommand(connCommand(io))

@@ -1,13 +1,12 @@
 import { Command } from 'commander'
 import { drainCommand, evictCommand, leaveCommand, routesCommand, statusCommand } from './cluster/nodes.ts'
 import { initCommand, joinCommand, rotateKeyCommand, tokenCommand } from './cluster/identity.ts'
+import { commandGroup } from './flags.ts'
 import type { Io } from './io.ts'
 
 /** `godwit cluster`: creates a cluster, and manages its nodes. */
 export function clusterCommand(io: Io): Command {
-  return new Command('cluster')
-    .description('create a cluster, and manage its nodes')
-    .helpCommand(false)
+  return commandGroup('cluster', 'create a cluster, and manage its nodes')
     .addCommand(initCommand(io))
     .addCommand(tokenCommand(io))
     .addCommand(joinCommand(io))

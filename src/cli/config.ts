@@ -1,6 +1,7 @@
 import { Command } from 'commander'
 import type { Flags } from '../config/overrides.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
+import { commandGroup } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import { configFlags } from './config-flags.ts'
 import type { ConvertFlags } from './config/convert.ts'
@@ -8,9 +9,7 @@ import type { Io } from './io.ts'
 
 /** `godwit config`: checks, shows, compares and converts configurations, and makes a node read its own again. */
 export function configCommand(io: Io): Command {
-  return new Command('config')
-    .description('check, show, compare and convert configurations')
-    .helpCommand(false)
+  return commandGroup('config', 'check, show, compare and convert configurations')
     .addCommand(checkCommand(io))
     .addCommand(showCommand(io))
     .addCommand(diffCommand(io))

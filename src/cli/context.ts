@@ -1,14 +1,14 @@
 import { resolve } from 'node:path'
 import { Command } from 'commander'
+import { definedOnly } from '../platform/defined-only.ts'
+import { commandGroup } from './flags.ts'
 import { type Column, printRows, showFlags, type ShowFlags } from './output.ts'
 import { adminAddress, type Context, contextNamed, readContexts, writeContexts } from './context/file.ts'
 import { note, usageError, type Io } from './io.ts'
 
 /** `godwit context`: names for nodes, which all commands for running nodes accept. */
 export function contextCommand(io: Io): Command {
-  return new Command('context')
-    .description('name the nodes that you administer, and select one')
-    .helpCommand(false)
+  return commandGroup('context', 'name the nodes that you administer, and select one')
     .addCommand(addCommand(io))
     .addCommand(listCommand(io))
     .addCommand(useCommand(io))
@@ -36,11 +36,8 @@ function addCommand(io: Io): Command {
         throw usageError('name the node with --data, or with --admin and --token-file')
       const address = admin === undefined ? undefined : adminAddress(admin)
       const file = readContexts(io.env)
-      const context = {
-        ...(data !== undefined && { data: resolve(data) }),
-        ...(address !== undefined && { admin: address }),
-        ...(tokenFile !== undefined && { tokenFile: resolve(tokenFile) }),
-      }
+      const path = (given: string | undefined): string | undefined => (given === undefined ? undefined : resolve(given))
+      const context = definedOnly({ data: path(data), admin: address, tokenFile: path(tokenFile) })
       const contexts = { ...file.contexts, [name]: context }
       writeContexts({ ...file, contexts }, io.env)
       if (file.current !== name)

@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import type { CommonFlags } from './flags.ts'
+import { commandGroup, type CommonFlags } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
 
@@ -10,9 +10,7 @@ export interface DefsFlags extends CommonFlags, ShowFlags {
 
 /** `godwit defs`: copies definitions between the configurations of brokers. */
 export function defsCommand(io: Io): Command {
-  return new Command('defs')
-    .description('export, import and compare definitions: users, permissions, tenants, queues and streams')
-    .helpCommand(false)
+  return commandGroup('defs', 'export, import and compare definitions: users, permissions, tenants, queues and streams')
     .addCommand(exportCommand(io))
     .addCommand(importCommand(io))
     .addCommand(diffCommand(io))

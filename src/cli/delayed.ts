@@ -5,7 +5,7 @@ import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { clientForItems, listFlags, showList, type ListFlags } from './admin/list.ts'
 import type { Column } from './output.ts'
 import { confirm } from './confirm.ts'
-import { integer } from './flags.ts'
+import { commandGroup, integer } from './flags.ts'
 import { type Io, note } from './io.ts'
 
 const columns: readonly Column<DelayedItem>[] = [
@@ -29,9 +29,7 @@ Examples:
 
 /** `godwit delayed`: shows and cancels messages that were published to `$delayed/SECONDS/TOPIC`. */
 export function delayedCommand(io: Io): Command {
-  return new Command('delayed')
-    .description('list and cancel messages that are published later')
-    .helpCommand(false)
+  return commandGroup('delayed', 'list and cancel messages that are published later')
     .addCommand(
       listFlags(adminCommand('ls', 'list delayed messages, the next one first'))
         .addHelpText('after', listHelp)

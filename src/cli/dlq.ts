@@ -7,7 +7,7 @@ import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.
 import { clientForItems, listFlags, showList, type ListFlags } from './admin/list.ts'
 import { formatOf, type Column } from './output.ts'
 import { confirm } from './confirm.ts'
-import { integer, repeatedly } from './flags.ts'
+import { commandGroup, integer, repeatedly } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
@@ -43,9 +43,7 @@ Examples:
 
 /** `godwit dlq`: messages that did not reach a client. */
 export function dlqCommand(io: Io): Command {
-  return new Command('dlq')
-    .description('list, replay and remove messages that did not reach a client (dead letters)')
-    .helpCommand(false)
+  return commandGroup('dlq', 'list, replay and remove messages that did not reach a client (dead letters)')
     .addCommand(
       listFlags(adminCommand('ls', 'list dead letters, the latest first'))
         .addHelpText('after', listHelp)

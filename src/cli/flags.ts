@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from 'commander'
+import { Command, InvalidArgumentError } from 'commander'
 import { parseDuration, parseSize } from '../api/units.ts'
 import { parseFilter, parseTopicName, type QoS } from '../mqtt/topic.ts'
 import { usageError, type Io } from './io.ts'
@@ -103,4 +103,9 @@ export interface CommonFlags {
   readonly json?: true
   readonly yes?: true
   readonly dryRun?: true
+}
+
+/** A command that only has subcommands. */
+export function commandGroup(name: string, description: string): Command {
+  return new Command(name).description(description).helpCommand(false)
 }

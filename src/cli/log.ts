@@ -5,16 +5,13 @@ import { type LogComponent, logComponents, type LogLevel, logLevels } from '../a
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, printRows, type ShowFlags, showFlags } from './output.ts'
-import { duration } from './flags.ts'
+import { commandGroup, duration } from './flags.ts'
 import { note, usageError, type Io } from './io.ts'
 import { escapeControls } from './terminal.ts'
 
 /** `godwit log`: shows and changes what a running node logs. */
 export function logCommand(io: Io): Command {
-  return new Command('log')
-    .description('show and change what a running node logs')
-    .helpCommand(false)
-    .addCommand(levelCommand(io))
+  return commandGroup('log', 'show and change what a running node logs').addCommand(levelCommand(io))
 }
 
 interface LevelFlags extends AdminFlags, ShowFlags {

@@ -5,7 +5,7 @@ import type { Purged, QueueItem, QueuePage, QueueSearch } from '../api/queue.ts'
 import type { SessionName } from '../api/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { confirm } from './confirm.ts'
-import { duration, integer, topicFilter, topicName } from './flags.ts'
+import { commandGroup, duration, integer, topicFilter, topicName } from './flags.ts'
 import { note, silenced, usageError, type Io } from './io.ts'
 import { exportMessages } from './messages/export.ts'
 import { importFlags, type ImportFlags, importLines, importMessages, type ImportTarget } from './messages/import.ts'
@@ -16,9 +16,7 @@ import { ageText, bytesText, plural } from './text.ts'
 
 /** `godwit queue`: shows and changes the messages that wait for a client. */
 export function queueCommand(io: Io): Command {
-  return new Command('queue')
-    .description('show, export, import, replay and delete the messages that wait for a client')
-    .helpCommand(false)
+  return commandGroup('queue', 'show, export, import, replay and delete the messages that wait for a client')
     .addHelpText(
       'after',
       '\nThis is the queue in the session of one client. For named queues ($queue/NAME), see godwit queues.',

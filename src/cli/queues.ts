@@ -1,6 +1,7 @@
 import { Command } from 'commander'
 import { api } from '../api/index.ts'
 import type { AdminFlags } from './admin/client.ts'
+import { commandGroup } from './flags.ts'
 import type { Io } from './io.ts'
 import { addCommand } from './sources/add.ts'
 import { removalFlags, sourceCommand } from './sources/command.ts'
@@ -13,9 +14,7 @@ For the messages that wait in the session of one client, see godwit queue.`
 
 /** `godwit queues`. */
 export function queuesCommand(io: Io): Command {
-  return new Command('queues')
-    .description('create, show and delete named queues, whose messages consumers share')
-    .helpCommand(false)
+  return commandGroup('queues', 'create, show and delete named queues, whose messages consumers share')
     .addHelpText('after', help)
     .addCommand(listCommand('queue', io))
     .addCommand(showCommand('queue', io))

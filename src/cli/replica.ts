@@ -1,6 +1,7 @@
 import { Command } from 'commander'
 import { api } from '../api/index.ts'
-import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
+import { commandGroup } from './flags.ts'
 import { type Io, note } from './io.ts'
 import type { CopyFlags } from './replica/copy.ts'
 import { statusCommand } from './replica/status.ts'
@@ -8,9 +9,7 @@ import { escapeControls } from './terminal.ts'
 
 /** `godwit replica`: the copies of stores in PostgreSQL. */
 export function replicaCommand(io: Io): Command {
-  return new Command('replica')
-    .description('inspect and manage the copy of the store in PostgreSQL')
-    .helpCommand(false)
+  return commandGroup('replica', 'inspect and manage the copy of the store in PostgreSQL')
     .addCommand(statusCommand(io))
     .addCommand(verifyCommand(io))
     .addCommand(rebuildCommand(io))
@@ -50,8 +49,7 @@ function rebuildCommand(io: Io): Command {
     .option('--node <name>', 'another node of the cluster')
     .addHelpText('after', rebuildHelp)
     .action(async (flags: AdminFlags) => {
-      const client = await AdminClient.of(flags, io.env)
-      const { copy } = await client.call(api.replica.rebuild, { node: flags.node })
+      const { copy } = await callAdmin(flags, io, api.replica.rebuild, { node: flags.node })
       note(
         io,
         `rebuilding the copy of ${escapeControls(copy)}; it is complete when godwit replica status shows replicating`,

@@ -3,10 +3,10 @@ import { Command } from 'commander'
 import { api } from '../api/index.ts'
 import type { RetainedItem, RetainedSearch } from '../api/retained.ts'
 import type { QoS } from '../mqtt/topic.ts'
-import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { AdminClient, adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { confirm } from './confirm.ts'
-import { duration, integer, qos, topicFilter, topicName } from './flags.ts'
+import { commandGroup, duration, integer, qos, topicFilter, topicName } from './flags.ts'
 import { wholeInput } from './input.ts'
 import { CliError, Exit, note, usageError, type Io } from './io.ts'
 import { exportMessages } from './messages/export.ts'
@@ -18,9 +18,7 @@ import { ageText, bytesText, countText, plural } from './text.ts'
 
 /** `godwit retained`: shows and changes retained messages. */
 export function retainedCommand(io: Io): Command {
-  return new Command('retained')
-    .description('list, set, delete, export and import retained messages')
-    .helpCommand(false)
+  return commandGroup('retained', 'list, set, delete, export and import retained messages')
     .addCommand(listCommand(io))
     .addCommand(getCommand(io))
     .addCommand(setCommand(io))
@@ -99,8 +97,7 @@ function getCommand(io: Io): Command {
     .option('--json', 'print the whole message as JSON')
     .addHelpText('after', getHelp)
     .action(async (topic: string, flags: AdminFlags) => {
-      const client = await AdminClient.of(flags, io.env)
-      const message = await client.call(api.retained.get, { topic, tenant: flags.tenant, payload: true })
+      const message = await callAdmin(flags, io, api.retained.get, { topic, tenant: flags.tenant, payload: true })
       if (flags.json) return printJson(io, message)
       const payload = Buffer.from(message.payload!, message.encoding)
       // A pipe gets exactly the payload, which may be binary.
@@ -147,10 +144,7 @@ function setCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const encoding = isUtf8(payload) ? 'utf8' : 'base64'
       const { tenant, expiresIn, contentType } = flags
-      const properties = {
-        ...(contentType !== undefined && { contentType }),
-        ...(expiresIn !== undefined && { messageExpiryInterval: expiresIn }),
-      }
+      const properties = { contentType, messageExpiryInterval: expiresIn }
       await client.call(api.retained.set, {
         topic,
         tenant,

@@ -12,10 +12,10 @@ import {
   type SubscriptionOptions,
 } from '../api/sessions.ts'
 import { disconnectReasons, reasonName } from '../mqtt/reason.ts'
-import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { AdminClient, adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
 import { confirm } from './confirm.ts'
-import { decimal, duration, flagParser, integer } from './flags.ts'
+import { commandGroup, decimal, duration, flagParser, integer } from './flags.ts'
 import { CliError, Exit, interruptible, note, usageError, type Io } from './io.ts'
 import { numbers, printJson, printRecord, rowsText, shortened, type Column } from './output.ts'
 import { Progress } from './progress.ts'
@@ -24,9 +24,7 @@ import { bytesText, countText, plural, sum } from './text.ts'
 
 /** `godwit sessions`: shows and changes the sessions of clients. */
 export function sessionsCommand(io: Io): Command {
-  return new Command('sessions')
-    .description('list, disconnect and delete the sessions of clients, on all nodes of a cluster')
-    .helpCommand(false)
+  return commandGroup('sessions', 'list, disconnect and delete the sessions of clients, on all nodes of a cluster')
     .addCommand(listCommand(io))
     .addCommand(showCommand(io))
     .addCommand(kickCommand(io))
@@ -117,9 +115,8 @@ function showCommand(io: Io): Command {
     .addHelpText('after', showHelp)
     .action(async (id: string, flags: AdminFlags & { readonly user?: string }) => {
       const { tenant, user, json } = flags
-      const client = await AdminClient.of(flags, io.env)
       // In the body a client id can have any length.
-      const session = await client.call(api.sessions.show, { id, tenant, user })
+      const session = await callAdmin(flags, io, api.sessions.show, { id, tenant, user })
       if (json) return printJson(io, session)
       const columns = [
         { head: 'FIELD', plain: ([field]: FieldRow) => field },

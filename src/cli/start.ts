@@ -37,16 +37,13 @@ async function start(flags: Flags, io: Io): Promise<void> {
   io.stdout.write(startScreen(startedOf(node, config, io)))
 
   await Promise.race([stopped.first, node.failed, node.left])
-  const closeFault = await node.drain().then(
-    () => undefined,
-    (fault: unknown) => fault,
-  )
+  const closeFault = await node.drain().catch((fault: Error) => fault)
   log.info({}, 'stopped')
   // Removed last, because SIGHUP without a handler would end the process during the shutdown.
   offReload()
   stopped.off()
   await throwIfFailed(node)
-  if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${textOf(closeFault)}`)
+  if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${closeFault.message}`)
 }
 
 async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; config: Config; log: Log }> {
@@ -109,10 +106,6 @@ async function throwIfFailed(node: RunningNode): Promise<void> {
 }
 
 const afterReplacement = 'Start it again, unless another broker with the same node name and replica.schema is running'
-
-function textOf(fault: unknown): string {
-  return fault instanceof Error ? fault.message : String(fault)
-}
 
 /** Two SIGINTs within this time are one Ctrl-C: the terminal and npm both send it. */
 const repeatedSigintMs = 500

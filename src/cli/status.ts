@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { alarmsOf } from '../api/alarm-kinds.ts'
 import { api } from '../api/index.ts'
 import type { BrokerStatus } from '../api/status.ts'
-import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
 import { bytesText, countText, durationText } from './text.ts'
@@ -25,8 +25,7 @@ Examples:
   godwit status --json`,
     )
     .action(async (flags: AdminFlags & ShowFlags) => {
-      const client = await AdminClient.of(flags, io.env)
-      const answer = await client.call(api.diagnostics.status, {})
+      const answer = await callAdmin(flags, io, api.diagnostics.status, {})
       if (flags.json) return printJson(io, answer)
       if (io.stdout.isTTY) io.stdout.write(screenOf(answer, flags, io))
       else

@@ -2,8 +2,9 @@ import { Command, InvalidArgumentError } from 'commander'
 import { api, type ApiRoute } from '../api/index.ts'
 import type { GroupSummary } from '../api/sources.ts'
 import { parseDuration } from '../api/units.ts'
-import { AdminClient, type AdminFlags } from './admin/client.ts'
+import { AdminClient, callAdmin, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
+import { commandGroup } from './flags.ts'
 import { type Column, numbers } from './output.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { addCommand } from './sources/add.ts'
@@ -27,9 +28,7 @@ const position = (text: string): string => parsePosition(text)
 
 /** `godwit streams`. */
 export function streamsCommand(io: Io): Command {
-  return new Command('streams')
-    .description('create, show, replay and delete streams, and move their consumer groups')
-    .helpCommand(false)
+  return commandGroup('streams', 'create, show, replay and delete streams, and move their consumer groups')
     .addCommand(listCommand('stream', io))
     .addCommand(showCommand('stream', io))
     .addCommand(addCommand('stream', io))
@@ -105,8 +104,7 @@ async function moveGroup<Input extends object>(
   flags: AdminFlags,
   io: Io,
 ): Promise<void> {
-  const client = await AdminClient.of(flags, io.env)
-  const { group, offset, lag } = await client.call(route, { ...input, node: flags.node })
+  const { group, offset, lag } = await callAdmin(flags, io, route, { ...input, node: flags.node })
   note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${plural(lag, 'message')}`)
 }
 

@@ -3,6 +3,7 @@ import { api } from '../api/index.ts'
 import type { Recipient, SubscriptionSummary } from '../api/subscriptions.ts'
 import { adminCommand } from './admin/client.ts'
 import { type ListFlags, listFlags, showList } from './admin/list.ts'
+import { commandGroup } from './flags.ts'
 import { type Column, shortened } from './output.ts'
 import type { Io } from './io.ts'
 import { optionsText } from './sessions.ts'
@@ -29,9 +30,7 @@ interface SubsFlags extends ListFlags {
 
 /** `godwit subs`: shows subscriptions. */
 export function subsCommand(io: Io): Command {
-  return new Command('subs')
-    .description('list subscriptions, and find those that match a topic, on all nodes of a cluster')
-    .helpCommand(false)
+  return commandGroup('subs', 'list subscriptions, and find those that match a topic, on all nodes of a cluster')
     .addCommand(listCommand(io))
     .addCommand(matchCommand(io))
 }

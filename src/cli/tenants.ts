@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { type AnswerOf, api } from '../api/index.ts'
-import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
+import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
 import { bytesText, plural } from './text.ts'
@@ -12,8 +12,7 @@ export function tenantsCommand(io: Io): Command {
     'show the clients, sessions, retained messages and traffic of each tenant on a node',
   )
   return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
-    const client = await AdminClient.of(flags, io.env)
-    const answer = await client.call(api.stats.tenants, {})
+    const answer = await callAdmin(flags, io, api.stats.tenants, {})
     const { forgotten } = answer
     if (forgotten > 0)
       note(io, `not shown: ${plural(forgotten, 'tenant')} without clients, sessions and retained messages`)

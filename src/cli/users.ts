@@ -1,13 +1,11 @@
 import { Command } from 'commander'
-import { repeated, type CommonFlags } from './flags.ts'
+import { commandGroup, repeated, type CommonFlags } from './flags.ts'
 import type { Io } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
 
 /** `godwit users`: manages the users file of a broker. */
 export function usersCommand(io: Io): Command {
-  return new Command('users')
-    .description('manage the users file of a broker')
-    .helpCommand(false)
+  return commandGroup('users', 'manage the users file of a broker')
     .addCommand(addCommand(io))
     .addCommand(passwdCommand(io))
     .addCommand(removeCommand(io))

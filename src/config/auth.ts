@@ -8,11 +8,11 @@ import type { PasswordUser } from '../access/passwords.ts'
 import type { Policy } from '../access/rules.ts'
 import type { Steps } from '../access/steps.ts'
 import { type FileUser, readUsersFile } from '../access/users-file.ts'
+import { definedOnly } from '../platform/defined-only.ts'
 import { publicJwk } from '../platform/identity/public-keys.ts'
 import { authOrder, type AuthStep, type FileAuth, type SameClientId, urlFault } from './auth-schema.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
-import { definedOnly } from './overrides.ts'
 import type { Problem } from './problem.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
+import { AddressRange } from '../access/address-range.ts'
 import type { Durability } from '../store/port.ts'
 import { parsedText } from '../api/fields.ts'
-import { parseV4, parseV6 } from '../access/address.ts'
 import { parseAddress } from './listener.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { isOrigin, originShape } from './origins.ts'
@@ -94,8 +94,6 @@ export const listenerSchema = object(
 export type FileListener = z.output<typeof listenerSchema>
 
 function isNetwork(text: string): boolean {
-  const [address = '', bits, ...rest] = text.split('/')
-  if (rest.length > 0 || address.includes('%')) return false
-  const maxBits = parseV4(address) ? 32 : parseV6(address) ? 128 : -1
-  return maxBits > 0 && (bits === undefined || (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= maxBits))
+  // Without a zone, and without leading zeros in the length.
+  return !/%|\/0\d/.test(text) && AddressRange.parse(text) !== undefined
 }

@@ -1,3 +1,4 @@
+import { definedOnly } from '../platform/defined-only.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
@@ -13,7 +14,7 @@ import {
 import { isEncrypted, type KeyPair } from '../platform/tls/contexts.ts'
 import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
-import { definedOnly, type Overrides } from './overrides.ts'
+import type { Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 
 /** A requested listener, and its place in the configuration for messages. */

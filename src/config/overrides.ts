@@ -1,6 +1,7 @@
 import type { z } from 'zod'
 import type { LogLevel } from '../api/log-level.ts'
 import { flagName } from '../api/units.ts'
+import { definedOnly } from '../platform/defined-only.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'
@@ -173,11 +174,6 @@ function cluster(given: (key: ClusterKey) => [source: string, value: unknown], p
     return [key, value.flatMap((text: unknown) => check(source, element, text, problems) ?? [])] as const
   })
   return definedOnly(Object.fromEntries(entries))
-}
-
-/** Removes undefined values. */
-export function definedOnly<T extends object>(values: T): { [Key in keyof T]?: Exclude<T[Key], undefined> } {
-  return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as never
 }
 
 function addresses(source: string, texts: readonly string[], problems: Problem[]): Overrides['listeners'] {

@@ -1,10 +1,11 @@
 import { joined } from '../access/rule-tree.ts'
 import type { ConfigChange, Setting } from '../api/configuration.ts'
+import { definedOnly } from '../platform/defined-only.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { parseFile, valueAt } from './file.ts'
 import { hostPortText } from './host-port.ts'
 import { keysOf, type ConfigKey } from './keys.ts'
-import { definedOnly, flagKeys } from './overrides.ts'
+import { flagKeys } from './overrides.ts'
 import { splitPassword } from './replica.ts'
 import { hidden, isSecretName, mayBeSecret, shownUrl } from './secrets.ts'
 

@@ -11,7 +11,7 @@ import type { Bytes, Host, Log, PasswordHasher } from '../host.ts'
 import { AuditFile } from '../platform/files/audit-file.ts'
 import { openDecoyKey } from '../platform/passwords/decoy-key.ts'
 import { digests } from '../platform/passwords/digests.ts'
-import { dateOf } from '../platform/host.ts'
+import { timeText } from '../platform/host.ts'
 import { type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { reviewOf } from './review.ts'
 
@@ -54,7 +54,7 @@ export class NodeAccess {
       },
     }
     this.#file = config.audit && openAuditFile(config.audit, data, host.log)
-    this.access.audit = this.#file && new Audit(this.#file, () => dateOf(host.clock.wall()).toISOString())
+    this.access.audit = this.#file && new Audit(this.#file, () => timeText(host.clock.wall()))
     this.#stopFlushing = host.clock.every(flushMs, () => this.access.audit?.flush())
     this.#use(config)
   }

@@ -25,6 +25,11 @@ export function dateOf(wallMs: number): Date {
   return new Date(wallMs)
 }
 
+/** A Unix time in ISO 8601. */
+export function timeText(wallMs: number): string {
+  return dateOf(wallMs).toISOString()
+}
+
 export function nodeHost(log: Log): Host {
   return { clock, random, log }
 }

@@ -1,6 +1,7 @@
 import type { AlarmKind } from '../../api/alarm-kinds.ts'
 import type { AlarmNames } from '../../api/status.ts'
-import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import { clientFields } from '../accounting.ts'
 
 /** What a check has found. While kind, reason and names stay the same, it is the same alarm. */
 export interface AlarmCause {
@@ -17,8 +18,7 @@ const maxName = 200
 
 /** @param key a session key */
 export function clientNames(key: string): AlarmNames {
-  const tenant = tenantOf(key)
-  return { client: shortened(clientIdOf(key)), ...(tenant !== undefined && { tenant }) }
+  return { ...clientFields(key), client: shortened(clientIdOf(key)) }
 }
 
 export function shortened(name: string): string {

@@ -4,7 +4,7 @@ import type { Broker } from '../../broker/broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Log } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { StoreFigures } from '../../store/disk-options.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
@@ -67,7 +67,7 @@ export class Alarms {
   read(): Alarm[] {
     const { broker, log } = this.#node
     const before = this.#active
-    const now = dateOf(broker.parts.clock.wall()).toISOString()
+    const now = timeText(broker.parts.clock.wall())
     this.#active = new Map()
     for (const problem of this.#problems()) {
       const id = JSON.stringify([problem.alarm, problem.reason, problem.names])

@@ -1,6 +1,6 @@
 import type { LiveNode, LiveSample } from '../../api/live.ts'
 import type { Clock } from '../../host.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import type { EventStream } from '../../platform/http/event-stream.ts'
 
 interface FeedParts {
@@ -83,7 +83,7 @@ export class LiveFeed {
 
   #send(round: Round): void {
     this.#round = undefined
-    const at = dateOf(this.#parts.clock.wall()).toISOString()
+    const at = timeText(this.#parts.clock.wall())
     const nodes = [...round].flatMap(([node, sample]) => (sample ? [withMessagesOut(node, sample, round)] : []))
     const unreachable = [...round.keys()].filter((node) => round.get(node) === undefined)
     const text = (this.#latest = JSON.stringify({ at, nodes, ...(unreachable.length > 0 && { unreachable }) }))

@@ -3,7 +3,7 @@ import { liveContract } from '../../api/live.ts'
 import { type credentials, type logIn, logInContract } from '../../api/log-in.ts'
 import { includes, type Scope } from '../../api/scopes.ts'
 import type { Clock } from '../../host.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import { checkOrigin, cookieText } from '../dashboard/cookie.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { webSocketUrls } from '../dashboard/files.ts'
@@ -32,7 +32,7 @@ export function logInRoutes(parts: LogInParts): readonly Route[] {
       // Otherwise a log-in could be renewed for ever.
       if (cookie) throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie')
       const { secret, expiresMs } = parts.logIns.codes.create(scope)
-      return { code: secret, expiresAt: dateOf(expiresMs).toISOString() }
+      return { code: secret, expiresAt: timeText(expiresMs) }
     },
   })
 }
@@ -63,7 +63,7 @@ function shown(parts: LogInParts, { head }: Exchange, { scope, cookie }: Caller)
   return {
     // No token or cookie has the scope `public`.
     scope: scope as Exclude<Scope, 'public'>,
-    ...(cookie && { expiresAt: dateOf(cookie.expiresMs).toISOString() }),
+    ...(cookie && { expiresAt: timeText(cookie.expiresMs) }),
     node: parts.name,
     version: parts.version,
     webSockets: webSocketUrls(parts.listeners(), head.header('host')),

@@ -3,7 +3,7 @@ import { eventContract } from '../../api/events.ts'
 import { positionOf } from '../../api/positions.ts'
 import { traceContract } from '../../api/traces.ts'
 import { parseFilter, type QoS } from '../../mqtt/topic.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import type { EventLog } from '../../services/monitoring/events.ts'
 import type { TraceTarget, Tracing } from '../../services/monitoring/trace.ts'
 import { accountOfNode, accountsOfClients, accountsOfTopics } from '../accounting.ts'
@@ -12,7 +12,7 @@ import { AdminProblem, parseField } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 import { slowClients } from '../slow.ts'
 import { overviewOf, type OverviewParts } from '../status.ts'
-import { explainDelivery, explainPublish } from '../why.ts'
+import { explainDelivery, explainPublish, type PossibleMessage } from '../why.ts'
 
 /** What happens to messages: explanations, sums and slow clients. @param node the name of this one */
 export function messageRoutes(parts: OverviewParts, node: string): readonly Route[] {
@@ -20,17 +20,11 @@ export function messageRoutes(parts: OverviewParts, node: string): readonly Rout
   const { sessions, ledger } = broker
   const sampler = new BusiestSampler(broker)
   return bind(diagnosticsContract, {
-    why: ({ query: { client, tenant, qos, ...message } }) => {
-      const { checks, recent } = explainDelivery(broker, client, tenant, { ...message, qos: qos as QoS })
-      const dated = recent.map(({ wallMs, ...rest }) => ({
-        ...rest,
-        ...(wallMs !== undefined && { at: dateOf(wallMs).toISOString() }),
-      }))
-      return { node, checks, recent: dated }
-    },
-    whyPublisher: ({ query: { tenant, qos, ...message } }) => {
-      return { node, ...explainPublish(broker, tenant, { ...message, qos: qos as QoS }) }
-    },
+    why: ({ query }) => ({ node, ...explainDelivery(broker, query.client, query.tenant, query as PossibleMessage) }),
+    whyPublisher: ({ query }) => ({
+      node,
+      ...explainPublish(broker, query.tenant, { ...query, qos: query.qos as QoS }),
+    }),
     accounting: ({ query }) => ({ ...accountOfNode(ledger), topics: accountsOfTopics(ledger, query.topics) }),
     clientAccounting: ({ query }) => accountsOfClients(sessions, query),
     slow: ({ query }) => slowClients(sessions, query),
@@ -44,10 +38,7 @@ export function eventRoutes(events: EventLog, node: string): readonly Route[] {
   return bind(eventContract, {
     list: ({ query: { after, ...query } }) => {
       const { events: found, ...page } = events.read({ ...query, after: positionOf(after, node) })
-      return {
-        ...page,
-        events: found.map(({ wallMs, ...rest }) => ({ at: dateOf(wallMs).toISOString(), ...rest })),
-      }
+      return { ...page, events: found.map(dated) }
     },
   })
 }
@@ -63,7 +54,7 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
     },
     read: ({ query: { after, ...requested } }) => {
       const { steps, ...rest } = tracing.read(checkedTarget(requested), positionOf(after, node) ?? 0)
-      return { ...rest, steps: steps.map(({ wallMs, ...one }) => ({ at: dateOf(wallMs).toISOString(), ...one })) }
+      return { ...rest, steps: steps.map(dated) }
     },
   })
 }
@@ -72,4 +63,8 @@ export function traceRoutes(tracing: Tracing, node: string): readonly Route[] {
 function checkedTarget(requested: TraceTarget): TraceTarget {
   if (requested.kind !== 'topic') return requested
   return { kind: 'topic', value: parseField('value', () => parseFilter(requested.value)).filter }
+}
+
+function dated<Item extends { readonly wallMs: number }>({ wallMs, ...rest }: Item) {
+  return { at: timeText(wallMs), ...rest }
 }

@@ -2,7 +2,7 @@ import { deadLetterContract, type DeadLetterItem } from '../../api/dead-letters.
 import { delayedContract } from '../../api/delayed.ts'
 import { retainedContract } from '../../api/retained.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import type { DelayedMessages } from '../../publish/delayed/delayed.ts'
 import { contentOf } from '../messages.ts'
 import { selectPage } from '../pages.ts'
@@ -56,7 +56,7 @@ export function delayedRoutes(delayed: DelayedMessages, node: string): readonly 
         { value: ({ dueSeconds }) => dueSeconds, id: ({ id }) => `${String(id).padStart(16, '0')} ${node}` },
         ({ id, dueSeconds }) => {
           const { payloadBytes: bytes, topic, qos, retain } = delayed.describe(id) ?? {}
-          return { id, node, dueAt: dateOf(dueSeconds * 1000).toISOString(), topic, qos, retain, bytes }
+          return { id, node, dueAt: timeText(dueSeconds * 1000), topic, qos, retain, bytes }
         },
       ),
     delete: ({ path: { id } }) => {

@@ -1,7 +1,7 @@
 import { settingsOf } from '../../api/source-settings.ts'
 import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/sources.ts'
 import type { HostedSource } from '../../destinations/hosted-source.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
 import type { Source } from '../../destinations/source.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
@@ -32,7 +32,7 @@ export function detailsOf(hosted: HostedSource, node: string): SourceDetails {
   const members = readersOf(source).flatMap(({ dispatcher }) => dispatcher.members.all)
   return {
     ...summaryOf(hosted, node),
-    createdAt: dateOf(state.createdSeconds * 1000).toISOString(),
+    createdAt: timeText(state.createdSeconds * 1000),
     storedBytes: source.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
     ...(source instanceof MessageStream && { firstOffset: source.offsetOf('earliest') }),
     settings: settingsOf(state.definition),

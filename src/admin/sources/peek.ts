@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import { Slices } from '../../access/steps.ts'
 import type { peekPage, peekQuery, SourceItem } from '../../api/sources.ts'
 import type { Broker } from '../../broker/broker.ts'
-import { dateOf } from '../../platform/host.ts'
+import { timeText } from '../../platform/host.ts'
 import type { OpenMessage } from '../../destinations/dispatch/lane.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
 import type { Source } from '../../destinations/source.ts'
@@ -32,7 +32,7 @@ export async function peek(
     if (message === undefined) continue
     bytes += message.bytes
     items.push({
-      ...{ offset, at: dateOf(log.atMs).toISOString() },
+      ...{ offset, at: timeText(log.atMs) },
       ...{ topic: message.topic.name, qos: message.qos, bytes: message.payloadLength },
       ...reader.expiry(message.expiresAtMs),
       ...deliveryOf?.(priority, offset),

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { type Rule, ruleText } from '../../access/rules.ts'
 import { issueText, parseFile } from '../../config/file.ts'
 import { permissionsSchema } from '../../config/permissions.ts'
+import { definedOnly } from '../../platform/defined-only.ts'
 import { changeOwned } from '../../platform/files/owned-file.ts'
 import type { AclFlags, AclSetFlags } from '../acl.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
@@ -60,12 +61,7 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
 const reloadHint = 'a running broker applies this after godwit config reload, or SIGHUP'
 
 function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
-  const who = {
-    ...(anonymous && { anonymous }),
-    ...(user && { users: user }),
-    ...(group && { groups: group }),
-    ...(client && { clientIds: client }),
-  }
+  const who = definedOnly({ anonymous, users: user, groups: group, clientIds: client })
   const isNamed = Object.keys(who).length > 0
   if (isNamed === (everybody ?? false))
     throw usageError('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')

@@ -130,6 +130,17 @@ export class AdminClient {
   }
 }
 
+/** A single request to the node that the flags select. */
+export async function callAdmin<Input extends object, Answer>(
+  flags: AdminFlags,
+  io: Io,
+  route: ApiRoute<Input, Answer>,
+  input: NoInfer<Input>,
+  limitMs?: number,
+): Promise<Answer> {
+  return (await AdminClient.of(flags, io.env)).call(route, input, limitMs)
+}
+
 function failureText(origin: string, { code, message }: Error & { code?: string }): string {
   if (code === 'ECONNREFUSED') return `nothing answers at ${origin}: is the node running?`
   if (code === 'ECONNRESET') return `${origin} closed the connection without an answer: the node may have ended`

@@ -30,23 +30,15 @@ export function connectFrame(clientId: string, login: Login, keepAliveSeconds: n
   })
 }
 
-export function subscribeFrame(filter: string, qos: QoS, version: BenchVersion): Buffer {
-  return generate(
-    { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: filter, qos }] },
-    { protocolVersion: version },
-  )
+export function subscribeFrame(topic: string, qos: QoS, protocolVersion: BenchVersion): Buffer {
+  return generate({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] }, { protocolVersion })
 }
 
 export const pingFrame = generate({ cmd: 'pingreq' })
 
-const disconnectFrames = {
-  4: generate({ cmd: 'disconnect' }),
-  5: generate({ cmd: 'disconnect' }, { protocolVersion: 5 }),
-}
-
 /** Ends the connection in order; the session keeps the expiry that it has. */
 export function disconnectFrame(version: BenchVersion): Buffer {
-  return disconnectFrames[version]
+  return generate({ cmd: 'disconnect' }, { protocolVersion: version })
 }
 
 /** Offsets in the payload of a measured message, see `BenchSender` and `PayloadChecker`. */

@@ -8,8 +8,8 @@ const exact = 2 * perOctave
 
 export class Histogram {
   readonly #counts = new Float64Array(exact + 25 * perOctave)
-  #total = 0
-  #max = 0
+  count = 0
+  max = 0
   #sum = 0
 
   /** @param value whole or not, in any unit; values outside 0 … 2^32 - 1 count as the nearest end. */
@@ -17,37 +17,29 @@ export class Histogram {
     const whole = value < 0 ? 0 : value > 0xffff_ffff ? 0xffff_ffff : Math.floor(value)
     const at = bucketOf(whole)
     this.#counts[at] = (this.#counts[at] ?? 0) + 1
-    this.#total++
+    this.count++
     this.#sum += whole
-    if (whole > this.#max) this.#max = whole
+    if (whole > this.max) this.max = whole
   }
 
   clear(): void {
     this.#counts.fill(0)
-    this.#total = this.#max = this.#sum = 0
-  }
-
-  get count(): number {
-    return this.#total
-  }
-
-  get max(): number {
-    return this.#max
+    this.count = this.max = this.#sum = 0
   }
 
   get mean(): number {
-    return this.#total === 0 ? 0 : this.#sum / this.#total
+    return this.count === 0 ? 0 : this.#sum / this.count
   }
 
   /** The value that a share `q` (0 … 1) of the recorded ones does not exceed; 0 when nothing was recorded. */
   quantile(q: number): number {
-    const wanted = Math.max(1, Math.ceil(q * this.#total))
+    const wanted = Math.max(1, Math.ceil(q * this.count))
     let seen = 0
     for (let bucket = 0; bucket < this.#counts.length; bucket++) {
       seen += this.#counts[bucket] ?? 0
-      if (seen >= wanted) return Math.min(lastOf(bucket), this.#max)
+      if (seen >= wanted) return Math.min(lastOf(bucket), this.max)
     }
-    return this.#max
+    return this.max
   }
 }
 

@@ -59,28 +59,14 @@ export function topicOf(mode: Mode, prefix: string, publisher: number): string {
 }
 
 export function filterOf(mode: Mode, prefix: string, subscriber: number, publishers: number): string {
-  switch (mode) {
-    case 'pairs':
-    case 'fanout':
-      return topicOf(mode, prefix, subscriber % publishers)
-    case 'fanin':
-      return `${prefix}/#`
-    case 'shared':
-      return `$share/bench/${prefix}/#`
-  }
+  if (mode === 'pairs' || mode === 'fanout') return topicOf(mode, prefix, subscriber % publishers)
+  return mode === 'fanin' ? `${prefix}/#` : `$share/bench/${prefix}/#`
 }
 
 /** How many subscribers get each message. */
 export function deliveriesOf(mode: Mode, subscribers: number, publishers: number): number {
-  switch (mode) {
-    case 'pairs':
-      return subscribers / publishers
-    case 'fanout':
-    case 'fanin':
-      return subscribers
-    case 'shared':
-      return Math.min(1, subscribers)
-  }
+  if (mode === 'pairs') return subscribers / publishers
+  return mode === 'shared' ? Math.min(1, subscribers) : subscribers
 }
 
 /** Error message for options that do not fit together. */

@@ -2,7 +2,7 @@ import { isUnreachable } from '../../admin/control.ts'
 import { alarmsOf } from '../../api/alarm-kinds.ts'
 import { api } from '../../api/index.ts'
 import { parseEndpoint } from '../client/endpoint.ts'
-import { AdminClient, type AdminFlags } from '../admin/client.ts'
+import { AdminClient, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { bytesText, plural, sum } from '../text.ts'
 import type { CheckMeasurement } from './result.ts'
@@ -40,8 +40,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
 
 /** The alarms of all nodes. The state is that of the most urgent one. */
 export async function alarms(flags: AdminFlags & { readonly ignore?: string[] }, io: Io): Promise<CheckMeasurement> {
-  const client = await AdminClient.of(flags, io.env)
-  const status = await client.call(api.diagnostics.status, { node: flags.node })
+  const status = await callAdmin(flags, io, api.diagnostics.status, { node: flags.node })
   const active = alarmsOf(status).filter(({ alarm }) => !flags.ignore?.includes(alarm))
   const kinds = [...new Set(active.map(({ alarm }) => alarm))].join(', ')
   const details = active.map(
@@ -52,8 +51,7 @@ export async function alarms(flags: AdminFlags & { readonly ignore?: string[] },
 }
 
 export async function cluster(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
-  const client = await AdminClient.of(flags, io.env)
-  const { nodes, state } = await client.call(api.cluster.status, { node: flags.node })
+  const { nodes, state } = await callAdmin(flags, io, api.cluster.status, { node: flags.node })
   const members = nodes.filter((node) => !['left', 'evicted'].includes(node.state))
   const lost = nodes.filter(isUnreachable)
   const names = lost.length === 0 ? '' : `: ${lost.map(({ node }) => node).join(', ')}`
@@ -84,8 +82,7 @@ export async function queue(flags: AdminFlags & { readonly client?: string }, io
     const value = valueOf(samples, 'godwit_queued_messages', 'this node has no such metric')
     return { text: `${plural(value, 'message')} queued`, name: 'queued', value, unit: '' }
   }
-  const admin = await AdminClient.of(flags, io.env)
-  const { queued } = await admin.call(api.sessions.showByPath, { id, node: flags.node })
+  const { queued } = await callAdmin(flags, io, api.sessions.showByPath, { id, node: flags.node })
   return { text: `${plural(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
 }
 

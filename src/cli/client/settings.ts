@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
 import { withoutBrackets } from '../../config/host-port.ts'
+import { definedOnly } from '../../platform/defined-only.ts'
 import { checkUsage, topicName } from '../flags.ts'
 import { CliError, Exit, silenced, usageError, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
@@ -65,8 +66,7 @@ export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientK
       keepalive: flags.keepalive,
       protocolVersion: version,
       protocolId: version === 3 ? 'MQIsdp' : 'MQTT',
-      ...(username !== undefined && { username }),
-      ...(password !== undefined && { password }),
+      ...definedOnly({ username, password }),
       ...(version === 5 && { properties: connect }),
       ...will(flags, properties),
     },

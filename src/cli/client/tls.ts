@@ -5,6 +5,7 @@ import { InvalidArgumentError, type Command } from 'commander'
 import { flagName } from '../../api/units.ts'
 import { faultText } from '../../config/files.ts'
 import { attempt } from '../../platform/attempt.ts'
+import { definedOnly } from '../../platform/defined-only.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { isEncrypted } from '../../platform/tls/contexts.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
@@ -82,8 +83,7 @@ export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptio
   return {
     ...files,
     // As in Mosquitto, newer versions stay possible.
-    ...(flags.tlsVersion !== undefined && { minVersion: flags.tlsVersion }),
-    ...(ciphers !== undefined && { ciphers }),
+    ...definedOnly({ minVersion: flags.tlsVersion, ciphers }),
     ...(tlsAlpn !== undefined && { ALPNProtocols: [tlsAlpn] }),
     // The chain is still checked, as in mosquitto_pub 2.0.
     ...(insecure && { checkServerIdentity: () => undefined }),

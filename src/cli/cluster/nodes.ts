@@ -2,7 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
 import type { ClusterStatus, DrainReport, TableReport, Verified } from '../../api/cluster.ts'
 import { api, type AnswerOf } from '../../api/index.ts'
-import { AdminClient, adminCommand, AdminRefusal, type AdminFlags } from '../admin/client.ts'
+import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { decimal } from '../flags.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../io.ts'
@@ -15,8 +15,7 @@ import { bytesText, plural } from '../text.ts'
 export function statusCommand(io: Io): Command {
   const command = adminCommand('status', 'show the nodes as one of them sees them, and the messages that wait for each')
   return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
-    const client = await AdminClient.of(flags, io.env)
-    const status = await client.call(api.cluster.status, {})
+    const status = await callAdmin(flags, io, api.cluster.status, {})
     if (flags.json) return printJson(io, status)
     if (io.stdout.isTTY) io.stdout.write(summary(status))
     io.stdout.write(rowsText(status.nodes, statusColumns, flags, io))

@@ -2,7 +2,7 @@ import type { ConfigChange, Setting } from '../../api/configuration.ts'
 import { api } from '../../api/index.ts'
 import type { Flags } from '../../config/overrides.ts'
 import { changesOf, needsRestart, settingsOf, settingsWithSecrets, withoutSecret } from '../../config/settings.ts'
-import { AdminClient, AdminRefusal, type AdminFlags } from '../admin/client.ts'
+import { AdminClient, AdminRefusal, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { CliError, Exit, note, type Io } from '../io.ts'
 import { printJson, printRows, rowsText, type Column, type ShowFlags } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
@@ -56,8 +56,7 @@ function settingsIn(file: string): readonly Setting[] {
 }
 
 async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {
-  const client = await AdminClient.of(flags, io.env)
-  return (await client.call(api.config.show, {})).settings
+  return (await callAdmin(flags, io, api.config.show, {})).settings
 }
 
 const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean }>[] = [

@@ -1,4 +1,5 @@
 import { ConfigError } from '../../config/problem.ts'
+import { definedOnly } from '../../platform/defined-only.ts'
 import { AdminClient } from '../admin/client.ts'
 import { dataDirectory } from '../flags.ts'
 import { type Column, jsonLines, rowsText } from '../output.ts'
@@ -20,12 +21,10 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   }
   const data = config?.data ?? dataDirectory(flags.data, io.env)
   const tokenFile = config?.admin?.tokenFile
-  const client = await AdminClient.of({ data, ...(tokenFile !== undefined && { tokenFile }) }, io.env).catch(
-    (fault: unknown) => {
-      if (fault instanceof CliError) return undefined
-      throw fault
-    },
-  )
+  const client = await AdminClient.of(definedOnly({ data, tokenFile }), io.env).catch((fault: unknown) => {
+    if (fault instanceof CliError) return undefined
+    throw fault
+  })
   if (config) findings.push(...(await configurationFindings(config)))
   findings.push(...(await machineFindings(config, data, client !== undefined)))
   if (client) findings.push(...(await nodeFindings(client)))

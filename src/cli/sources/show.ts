@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { api } from '../../api/index.ts'
 import type { SourceKind } from '../../api/source-settings.ts'
 import type { SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
-import { AdminClient, adminCommand, type AdminFlags } from '../admin/client.ts'
+import { adminCommand, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
 import { type Column, jsonLines, numbers, rowsText, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
@@ -52,8 +52,7 @@ export function showCommand(kind: SourceKind, io: Io): Command {
   return partFlag(sourceCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]))
     .option('--json', 'print JSON')
     .action(async (name: string, flags: AdminFlags) => {
-      const client = await AdminClient.of(flags, io.env)
-      const details = await client.call(api[`${kind}s`].show, { name, node: flags.node })
+      const details = await callAdmin(flags, io, api[`${kind}s`].show, { name, node: flags.node })
       io.stdout.write(flags.json ? jsonLines([details]) : detailsText(details, io))
     })
 }
