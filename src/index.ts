@@ -186,12 +186,9 @@ type ObservedEvent = Exclude<keyof BrokerEvents, 'failed'>
 /** Event listeners. A method of `observer` exists only after `on` for its event, so unused events cost nothing. */
 class BrokerEmitter {
   readonly observer: Observer = {}
-  readonly #log: Log
   readonly #listeners = new Map<keyof BrokerEvents, Set<(event: never) => void>>()
 
-  constructor(log: Log) {
-    this.#log = log
-  }
+  constructor(private readonly log: Log) {}
 
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void {
     const listeners = this.#listeners.get(name) ?? new Set()
@@ -205,7 +202,7 @@ class BrokerEmitter {
       try {
         listener(event as never)
       } catch (err) {
-        this.#log.error({ err, event: name }, 'an event listener threw an error')
+        this.log.error({ err, event: name }, 'an event listener threw an error')
       }
   }
 

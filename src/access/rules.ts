@@ -94,7 +94,6 @@ export interface Stage {
 
 /** A stage for statements of any kind. */
 export class RuleStage implements Stage {
-  readonly statements: readonly Statement[]
   readonly withPlaceholders: Statement[] = []
   // Undefined: no such statements. The rules in a token are for everybody, as only its client uses them.
   #everybody: Trees | undefined = undefined
@@ -104,9 +103,7 @@ export class RuleStage implements Stage {
   #groups: TreesByName | undefined = undefined
   #clientIds: TreesByName | undefined = undefined
 
-  private constructor(statements: readonly Statement[]) {
-    this.statements = statements
-  }
+  private constructor(readonly statements: readonly Statement[]) {}
 
   get size(): number {
     return this.statements.length

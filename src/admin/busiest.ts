@@ -16,17 +16,15 @@ const maxItems = 100
 
 /** Finds the clients and topics with the most messages since the last sample. */
 export class BusiestSampler {
-  readonly #broker: Broker
   #sampledMs: number
   #latest: Busiest = { seconds: 0, clients: [], topics: [] }
 
-  constructor(broker: Broker) {
-    this.#broker = broker
+  constructor(private readonly broker: Broker) {
     this.#sampledMs = broker.parts.now()
   }
 
   read(limit: number): Busiest {
-    const { sessions, ledger, parts } = this.#broker
+    const { sessions, ledger, parts } = this.broker
     const nowMs = parts.now()
     if (nowMs - this.#sampledMs >= sharedMs) {
       const seconds = (nowMs - this.#sampledMs) / 1000

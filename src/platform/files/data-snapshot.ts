@@ -25,13 +25,10 @@ const maxAttempts = 1000
  * deleted, and that there is no newer one.
  */
 export class DataSnapshot {
-  readonly #root: string
   /** Kept between attempts, so that each further attempt is short. */
   readonly #descriptors = new Map<string, number>()
 
-  constructor(root: string) {
-    this.#root = root
-  }
+  constructor(private readonly root: string) {}
 
   /** Blocks. @returns undefined when the files changed during each attempt. @throws as `node:fs` does */
   take(): readonly SnapshotFile[] | undefined {
@@ -39,7 +36,7 @@ export class DataSnapshot {
       try {
         const names = this.#names()
         for (const name of names)
-          if (!this.#descriptors.has(name)) this.#descriptors.set(name, openSync(join(this.#root, name), 'r'))
+          if (!this.#descriptors.has(name)) this.#descriptors.set(name, openSync(join(this.root, name), 'r'))
         const files = names.map((name) => this.#measure(name))
         if (this.#names().join('\0') === names.join('\0')) return files
       } catch (fault) {
@@ -60,7 +57,7 @@ export class DataSnapshot {
 
   #names(): string[] {
     // Nothing in a segment is acknowledged before it has its final name.
-    return stateEntries.flatMap((entry) => filesBelow(this.#root, entry)).filter((name) => name !== 'log/new')
+    return stateEntries.flatMap((entry) => filesBelow(this.root, entry)).filter((name) => name !== 'log/new')
   }
 }
 

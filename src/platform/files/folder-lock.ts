@@ -15,13 +15,10 @@ import { isMissing, namesIn } from './file-system.ts'
  * the other. If both do, neither gets the lock.
  */
 export class FolderLock {
-  readonly #server: Server
-  readonly #path: string
-
-  private constructor(server: Server, path: string) {
-    this.#server = server
-    this.#path = path
-  }
+  private constructor(
+    private readonly server: Server,
+    private readonly path: string,
+  ) {}
 
   /**
    * @param folder for the sockets; created if it does not exist
@@ -56,8 +53,8 @@ export class FolderLock {
 
   /** Safe to call twice. */
   release(): void {
-    rmSync(this.#path, { force: true })
-    this.#server.close()
+    rmSync(this.path, { force: true })
+    this.server.close()
   }
 }
 
