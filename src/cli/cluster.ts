@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { drainCommand, evictCommand, leaveCommand, routesCommand, statusCommand } from './cluster/nodes.ts'
 import { initCommand, joinCommand, rotateKeyCommand, tokenCommand } from './cluster/identity.ts'
 import { commandGroup } from './flags.ts'

@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import type { DelayedItem } from '../api/delayed.ts'
 import { api } from '../api/index.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'

@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import type { DeadLetterItem } from '../api/dead-letters.ts'
 import { type AnswerOf, api } from '../api/index.ts'
 import type { SourceKind } from '../api/source-settings.ts'

@@ -1,4 +1,5 @@
-import { Argument, Command, Option } from 'commander'
+import type { Command } from 'commander'
+import { Argument, Option } from 'commander'
 import type { LevelReport } from '../api/configuration.ts'
 import { api } from '../api/index.ts'
 import { type LogComponent, logComponents, type LogLevel, logLevels } from '../api/log-level.ts'

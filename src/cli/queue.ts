@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { api } from '../api/index.ts'
 import type { AcceptOptions } from '../api/messages.ts'
 import type { Purged, QueueItem, QueuePage, QueueSearch } from '../api/queue.ts'

@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { api } from '../api/index.ts'
 import type { AdminFlags } from './admin/client.ts'
 import { commandGroup } from './flags.ts'

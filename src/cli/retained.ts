@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { api } from '../api/index.ts'
 import type { RetainedItem, RetainedSearch } from '../api/retained.ts'
 import type { QoS } from '../mqtt/topic.ts'

@@ -1,4 +1,5 @@
-import { Command, Option } from 'commander'
+import type { Command } from 'commander'
+import { Option } from 'commander'
 import { api } from '../api/index.ts'
 import type { OfNodes } from '../api/route.ts'
 import {

@@ -1,4 +1,5 @@
-import { Command, InvalidArgumentError } from 'commander'
+import type { Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { api, type ApiRoute } from '../api/index.ts'
 import type { GroupSummary } from '../api/sources.ts'
 import { parseDuration } from '../api/units.ts'

@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { api } from '../api/index.ts'
 import type { Recipient, SubscriptionSummary } from '../api/subscriptions.ts'
 import { adminCommand } from './admin/client.ts'
