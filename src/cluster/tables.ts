@@ -50,7 +50,8 @@ export function clusterTables(store: Store): ClusterTables {
 
 /** The key of a row that belongs to a node or a session. Names of nodes contain no U+0000. */
 export function rowKey(owner: NodeId | number, name: string | number): string {
-  return `${owner}\0${name}`
+  // A concatenation would keep an additional object in memory for each row.
+  return [owner, name].join('\0')
 }
 
 export function parseRowKey(key: string): [owner: string, name: string] {
