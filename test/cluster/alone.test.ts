@@ -16,7 +16,12 @@ test.each(['kill', 'power'] as const)(
     const a = cluster.machine('a')
     const rows = () => {
       let found: object[] = []
-      a.inspect((_, store) => (found = Object.values(clusterTables(store)).map((table) => new Map(table))))
+      a.inspect(
+        (_, store) =>
+          (found = Object.values<Iterable<[string, unknown]>>({ ...clusterTables(store) }).map(
+            (table) => new Map(table),
+          )),
+      )
       return found
     }
     const before = rows()

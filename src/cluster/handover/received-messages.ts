@@ -133,7 +133,7 @@ export class ReceivedMessages {
 
   #unpackedOf(node: NodeId): Map<number, number> {
     let unpacked = this.#unpacked.get(node)
-    if (unpacked === undefined) this.#unpacked.set(node, (unpacked = new Map()))
+    if (unpacked === undefined) this.#unpacked.set(node, (unpacked = new Map<number, number>()))
     return unpacked
   }
 }
