@@ -65,7 +65,7 @@ export class MessageRouter {
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    const { message, durability, plain, groups, sender, packetId } = forwardedMessage
+    const { message, durability, plain, groups } = forwardedMessage
     const { tree, store, ledger, packetTrace } = this.#parts
     if (packetTrace.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
     const copiesBefore = ledger.copies
@@ -81,8 +81,8 @@ export class MessageRouter {
       else if (deliver(message, member)) recorded = true
     }
     ledger.topics.of(message.topic).copies += ledger.copies - copiesBefore
-    if (!recorded && !(isPersistent && (retains || sender !== 0))) return 0
-    const lsn = store.message(message, isPersistent && retains, sender, packetId, durability)
+    if (!recorded && !(isPersistent && retains)) return 0
+    const lsn = store.message(message, isPersistent && retains, 0, 0, durability)
     return isPersistent ? lsn : 0
   }
 

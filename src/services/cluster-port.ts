@@ -57,8 +57,6 @@ export interface ForwardedMessage {
   readonly plain: boolean
   /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node. */
   readonly groups: readonly string[]
-  readonly sender: 0
-  readonly packetId: 0
 }
 
 /** What the cluster needs from the broker. */

@@ -160,7 +160,7 @@ export class ForwardReceiver {
     reader.read(frame, this.#context.now())
     const { message, durabilityCode, plain, groups } = reader
     const durability = decodeDurability(durabilityCode, this.#context.store)
-    const forwarded: ForwardedMessage = { message, durability, plain, groups, sender: 0, packetId: 0 }
+    const forwarded: ForwardedMessage = { message, durability, plain, groups }
     if (message.qos === 0) return void broker.deliverForwarded(forwarded, ignore)
     const { seq } = reader
     const stream = this.#listed[reader.stream]
