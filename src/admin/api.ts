@@ -7,7 +7,7 @@ import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../platform/http/
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from './across-nodes.ts'
 import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
-import { checkOrigin, cookieOf } from './dashboard/cookie.ts'
+import { checkOrigin, cookieOf } from './dashboard/log-ins.ts'
 import type { Dashboard } from './dashboard/dashboard.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
 import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'

@@ -1,53 +1,10 @@
-import type { accessContract } from './access.ts'
-import type { clusterContract } from './cluster.ts'
-import type { configContract, logLevelContract } from './configuration.ts'
-import type { deadLetterContract } from './dead-letters.ts'
-import type { delayedContract } from './delayed.ts'
-import type { diagnosticsContract } from './diagnostics.ts'
-import type { eventContract } from './events.ts'
-import type { healthContract } from './health.ts'
-import type { liveContract } from './live.ts'
-import type { logInContract } from './log-in.ts'
-import type { messageContract } from './messages.ts'
+import type * as contracts from './contracts.ts'
 import { type RouteAddress, paths } from './paths.ts'
-import type { sessionQueueContract } from './queue.ts'
-import type { replicaContract } from './replica.ts'
-import type { retainedContract } from './retained.ts'
 import type { SpecAnswer, SpecInput } from './route.ts'
-import type { sessionContract } from './sessions.ts'
-import type { streamContract, workQueueContract } from './sources.ts'
-import type { metricsContract, statsContract } from './stats.ts'
-import type { subscriptionContract } from './subscriptions.ts'
-import type { topicContract } from './topics.ts'
-import type { traceContract } from './traces.ts'
 
 // What clients of the admin API use. It imports only the types of the schemas, so that no client loads zod.
 
-interface Contracts {
-  access: typeof accessContract
-  cluster: typeof clusterContract
-  config: typeof configContract
-  logLevel: typeof logLevelContract
-  deadLetters: typeof deadLetterContract
-  delayed: typeof delayedContract
-  events: typeof eventContract
-  stats: typeof statsContract
-  live: typeof liveContract
-  logIn: typeof logInContract
-  diagnostics: typeof diagnosticsContract
-  metrics: typeof metricsContract
-  topics: typeof topicContract
-  sessionQueue: typeof sessionQueueContract
-  replica: typeof replicaContract
-  retained: typeof retainedContract
-  messages: typeof messageContract
-  sessions: typeof sessionContract
-  subscriptions: typeof subscriptionContract
-  traces: typeof traceContract
-  health: typeof healthContract
-  queues: typeof workQueueContract
-  streams: typeof streamContract
-}
+type Contracts = typeof contracts
 
 /** The address of a route, with the types of its request and answer. */
 export interface ApiRoute<Input = never, Answer = unknown> extends RouteAddress {

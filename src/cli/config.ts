@@ -4,7 +4,7 @@ import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { commandGroup } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import { configFlags } from './config-flags.ts'
-import type { ConvertFlags } from './config/convert.ts'
+import type { ConvertFlags } from './config/check.ts'
 import type { Io } from './io.ts'
 
 /** `godwit config`: checks, shows, compares and converts configurations, and makes a node read its own again. */
@@ -72,7 +72,7 @@ function convertCommand(io: Io): Command {
     .option('-o, --output <file>', 'new file for the configuration (default: stdout)')
     .option('--json', 'print the configuration and the report as JSON')
     .addHelpText('after', convertHelp)
-    .action(async (file: string, flags: ConvertFlags) => (await import('./config/convert.ts')).convert(file, flags, io))
+    .action(async (file: string, flags: ConvertFlags) => (await import('./config/check.ts')).convert(file, flags, io))
 }
 
 function schemaCommand(io: Io): Command {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { DelayedItem } from '../api/delayed.ts'
+import type { DelayedItem } from '../api/stored-messages.ts'
 import { api } from '../api/index.ts'
 import { adminCommand, type AdminFlags } from './admin/client.ts'
 import { clientForItems, listFlags, showList, type ListFlags } from './admin/list.ts'

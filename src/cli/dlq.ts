@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { DeadLetterItem } from '../api/dead-letters.ts'
+import type { DeadLetterItem } from '../api/stored-messages.ts'
 import { type AnswerOf, api } from '../api/index.ts'
 import type { SourceKind } from '../api/source-settings.ts'
 import { parseFilter, type QoS } from '../mqtt/topic.ts'

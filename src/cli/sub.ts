@@ -1,12 +1,11 @@
 import { Option, type Command } from 'commander'
 import { ClientCommand } from './client/command.ts'
-import { withConnection } from './client/connection.ts'
+import { subscribeTo, withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
 import { Inbox, type InboxFlags } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
 import { formatHelp, outputFlags, printerFor, watchPrinter, type OutputFlags, type Printer } from './client/output.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
-import { subscribeTo } from './client/subscribe.ts'
 import { decimal, integer, qos, repeatedly, topicFilter } from './flags.ts'
 import { usageError, type Io } from './io.ts'
 

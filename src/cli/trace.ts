@@ -1,6 +1,6 @@
 import { Argument, type Command } from 'commander'
 import { api } from '../api/index.ts'
-import type { TraceStepRecord } from '../api/traces.ts'
+import type { TraceStepRecord } from '../api/events.ts'
 import type { TraceTarget } from '../services/monitoring/trace.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { decimal, duration } from './flags.ts'

@@ -61,10 +61,6 @@ export function isLoopback(host: string): boolean {
   return host === '::1' || host.toLowerCase() === 'localhost' || /^127(\.[0-9]{1,3}){3}$/.test(host)
 }
 
-export function isTls(transport: Transport): boolean {
-  return transport === 'tls' || transport === 'wss'
-}
-
 function addressFault(text: string): string {
   const example = 'write it like tcp://127.0.0.1:1883'
   if (!text.includes('://')) return `no tcp://, tls://, ws:// or wss:// in front: ${example}`

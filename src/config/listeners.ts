@@ -5,7 +5,6 @@ import { besideFile, type ReadFile, tryRead } from './files.ts'
 import {
   addressUrl,
   isLoopback,
-  isTls,
   type ListenAddress,
   type Listener,
   type PemFile,
@@ -65,7 +64,7 @@ export function openListener(
       ...wanted.where('origins'),
       message: `${url} is not a WebSocket address: only WebSockets have origins`,
     })
-  const secure = isTls(address.transport)
+  const secure = address.transport === 'tls' || address.transport === 'wss'
   if (!tls) {
     const message = `${url} needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`
     if (secure) problems.push({ ...wanted.where('url'), message })

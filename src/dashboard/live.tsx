@@ -1,7 +1,7 @@
 import { createContext, type VNode } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'
 import { api } from '../api/index.ts'
-import type { LiveEvent } from '../api/live.ts'
+import type { LiveEvent } from '../api/dashboard.ts'
 import { call } from './api.ts'
 import type { Parent } from './components/display.tsx'
 

@@ -3,12 +3,14 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 type PageQuery = Readonly<Record<string, string | undefined>>
 
 export interface PageProps {
-  readonly query: Readonly<Record<string, string | undefined>>
+  readonly query: PageQuery
 }
 
 /** Names are always in the query, as they may contain any character: `#/client?id=a%2Fb`. */
 export function linkTo(page: string, query: PageQuery = {}): string {
-  return withQuery(`#/${page}`, query)
+  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== '')
+  const text = given.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join('&')
+  return text === '' ? `#/${page}` : `#/${page}?${text}`
 }
 
 export function useRoute(): PageProps & { readonly page: string; readonly hash: string } {
@@ -20,11 +22,4 @@ export function useRoute(): PageProps & { readonly page: string; readonly hash: 
   }, [])
   const [, page = '', search = ''] = /^#\/([^?]*)(.*)$/.exec(hash) ?? []
   return { hash, page, query: Object.fromEntries(new URLSearchParams(search)) }
-}
-
-/** Adds the parameters that are not empty. */
-function withQuery(path: string, query: PageQuery): string {
-  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== '')
-  const text = given.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join('&')
-  return text === '' ? path : `${path}?${text}`
 }

@@ -46,13 +46,14 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }
+  const nonce = (): string => Buffer.from(random.bytes(18)).toString('base64')
   const scramUsers = auth.scram && auth.users ? scramOf(auth.users.users, host.decoyKey) : undefined
   return {
     chain: new Chain(
       auth.order.map((step) => factories[step]()),
       host.check,
     ),
-    scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonceOf(random.bytes(18)))),
+    scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
     close: () => client?.close(),
   }
@@ -73,8 +74,4 @@ function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInH
 function scramOf(users: ReadonlyMap<string, FileUser>, decoyKey: Bytes): ScramUsers {
   const known = [...users].flatMap(([name, { scram, ...rest }]) => (scram ? [[name, { ...rest, scram }] as const] : []))
   return new ScramUsers(new Map(known), digests, decoyKey)
-}
-
-function nonceOf(bytes: Bytes): string {
-  return Buffer.from(bytes).toString('base64')
 }

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { attempt } from './attempt.ts'
 
 /** Bytes of heap in use. */
 export function heapBytes(): number {
@@ -91,12 +92,9 @@ function readSocketLimit(): number {
 
 /** A report needs 1 MB of memory, so Linux is asked directly. */
 function fileLimitOfLinux(): number | undefined {
-  try {
-    const soft = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1]
-    return soft === undefined ? undefined : Number(soft)
-  } catch {
-    return undefined
-  }
+  const limits = attempt(() => readFileSync('/proc/self/limits', 'latin1')) ?? ''
+  const soft = /^Max open files +(\d+)/m.exec(limits)?.[1]
+  return soft === undefined ? undefined : Number(soft)
 }
 
 function reportedFileLimit(): number | 'unlimited' | undefined {

@@ -1,4 +1,4 @@
-import type { LiveNode, LiveSample } from '../../api/live.ts'
+import type { LiveNode, LiveSample } from '../../api/dashboard.ts'
 import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
 import type { EventStream } from '../../platform/http/event-stream.ts'

@@ -1,14 +1,12 @@
-import type { LiveSample } from '../../api/live.ts'
+import type { LiveSample } from '../../api/dashboard.ts'
 import { ratesBetween, type TrafficTotals } from '../../broker/monitoring/traffic-rates.ts'
 import { type ProcessFigures, ProcessMeter } from '../../platform/process-figures.ts'
+import type { DurationHistogram } from '../../store/duration-histogram.ts'
 import { durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 import { overviewOf } from '../status.ts'
 
-interface Commits {
-  readonly counts: readonly number[]
-  readonly sumSeconds: number
-}
+type Commits = Pick<DurationHistogram, 'counts' | 'sumSeconds'>
 
 interface Totals {
   readonly traffic: TrafficTotals

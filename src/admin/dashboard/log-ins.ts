@@ -1,6 +1,7 @@
 import type { Scope } from '../../api/scopes.ts'
 import type { Clock, Random } from '../../host.ts'
-import { sameSecret } from '../../platform/http/server.ts'
+import { sameSecret, type HttpRequest } from '../../platform/http/server.ts'
+import { AdminProblem } from '../problem.ts'
 
 /** A log-in code, or the value of a cookie. */
 export interface Credential {
@@ -66,4 +67,34 @@ export class DashboardLogIns {
     if (found) this.codes.revoke(found)
     return found?.scope
   }
+}
+
+/** Browsers share cookies between the ports of a host, where each node needs its own. */
+function cookieName({ header }: HttpRequest): string {
+  return `godwit-${/:([0-9]+)$/.exec(header('host') ?? '')?.[1] ?? 'default'}`
+}
+
+export function cookieOf(request: HttpRequest): string | undefined {
+  const start = `${cookieName(request)}=`
+  const cookies = request.header('cookie')?.split(/; */)
+  return cookies?.find((cookie) => cookie.startsWith(start))?.slice(start.length)
+}
+
+/** A value for `Set-Cookie`. With 0 seconds it deletes the cookie. */
+export function cookieText(request: HttpRequest, value: string, seconds: number): string {
+  const secure = request.header('origin')?.startsWith('https:') ? '; Secure' : ''
+  return `${cookieName(request)}=${value}; Max-Age=${seconds}; Path=/v1; HttpOnly; SameSite=Strict${secure}`
+}
+
+/**
+ * Refuses requests of other web pages. SameSite is not enough: all ports of a host are the same site.
+ * @param isRequired browsers send an Origin with all methods but GET
+ * @throws AdminProblem
+ */
+export function checkOrigin({ header }: HttpRequest, isRequired: boolean): void {
+  const origin = header('origin')
+  const host = header('host')?.toLowerCase() ?? ''
+  const isOwn = origin === undefined ? !isRequired : [`http://${host}`, `https://${host}`].includes(origin)
+  if (isOwn && ['same-origin', 'none'].includes(header('sec-fetch-site') ?? 'none')) return
+  throw new AdminProblem(403, 'origin', 'the request must come from the dashboard: its Origin must match its Host')
 }

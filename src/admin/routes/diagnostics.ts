@@ -1,7 +1,5 @@
 import { diagnosticsContract } from '../../api/diagnostics.ts'
-import { eventContract } from '../../api/events.ts'
-import { positionOf } from '../../api/positions.ts'
-import { traceContract } from '../../api/traces.ts'
+import { eventContract, positionOf, traceContract } from '../../api/events.ts'
 import { parseFilter, type QoS } from '../../mqtt/topic.ts'
 import { timeText } from '../../platform/host.ts'
 import type { EventLog } from '../../services/monitoring/events.ts'

@@ -1,5 +1,4 @@
-import { deadLetterContract, type DeadLetterItem } from '../../api/dead-letters.ts'
-import { delayedContract } from '../../api/delayed.ts'
+import { deadLetterContract, delayedContract, type DeadLetterItem } from '../../api/stored-messages.ts'
 import { retainedContract } from '../../api/retained.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { timeText } from '../../platform/host.ts'

@@ -1,7 +1,9 @@
 import { Command, Option } from 'commander'
 import { decimal, integer, protocolVersion, qos } from '../flags.ts'
 import { CliError, Exit, note, silenced, usageError, type Io } from '../io.ts'
+import { jsonLines } from '../output.ts'
 import { Progress } from '../progress.ts'
+import { countText, table } from '../text.ts'
 import type { BenchHost, BenchOutcome } from './bench.ts'
 import type { BenchVersion } from './frames.ts'
 import {
@@ -12,7 +14,6 @@ import {
   type ConnectOptions,
   type SubscribeOptions,
 } from './options.ts'
-import { exitOf, render } from './report.ts'
 import { tcpDial } from './socket.ts'
 
 const maxClients = 1_000_000
@@ -72,7 +73,7 @@ function subCommand(io: Io): Command {
       'resume the sessions of an earlier bench pub --persistent, with their queues; needs the same --prefix',
     )
     .action((options: SubscribeOptions) =>
-      runAndReport('sub', io, options, async (host) => (await import('./idle.ts')).runSubscribe(options, host)),
+      runAndReport('sub', io, options, async (host) => (await import('./run.ts')).runSubscribe(options, host)),
     )
 }
 
@@ -81,7 +82,7 @@ function connCommand(io: Io): Command {
     .option('-n, --connections <n>', 'number of clients', integer(1, maxClients), 1000)
     .option('--hold <s>', 'time for which the connections are held', decimal(0, maxSeconds), 5)
     .action((options: ConnectOptions) =>
-      runAndReport('conn', io, options, async (host) => (await import('./idle.ts')).runConnect(options, host)),
+      runAndReport('conn', io, options, async (host) => (await import('./run.ts')).runConnect(options, host)),
     )
 }
 
@@ -167,4 +168,27 @@ async function runAndReport(
   for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)
   const exit = exitOf(outcome)
   if (exit !== Exit.ok) throw new CliError(exit, '')
+}
+
+export interface ReportOptions {
+  readonly json?: boolean
+  readonly headers: boolean
+}
+
+/** Output for stdout: a line of JSON, a table for a terminal, or tab-separated values for a pipe. */
+function render(command: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
+  const { figures, ok, ending } = outcome
+  if (options.json) return jsonLines([{ bench: command, ok, ending, ...figures }])
+  const rows = Object.entries(figures)
+  if (!terminal) {
+    const lines = rows.map(([name, value]) => `${name}\t${value}`)
+    return [...(options.headers ? ['figure\tvalue'] : []), ...lines, ''].join('\n')
+  }
+  const cells = rows.map(([name, value]) => [name, typeof value === 'number' ? countText(value) : value])
+  return table(cells, new Set([1]))
+}
+
+/** A run fails when a client or message was lost or refused. */
+function exitOf(outcome: BenchOutcome): Exit {
+  return outcome.ending === 'timeout' ? Exit.timeout : outcome.ok ? Exit.ok : Exit.failure
 }

@@ -1,7 +1,7 @@
 import type { HostPort } from '../../config/host-port.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import type { BenchVersion } from './frames.ts'
-import type { ReportOptions } from './report.ts'
+import type { ReportOptions } from './command.ts'
 
 export const modes = ['pairs', 'fanin', 'fanout', 'shared'] as const
 export type Mode = (typeof modes)[number]

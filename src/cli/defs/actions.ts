@@ -8,8 +8,7 @@ import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { plural } from '../text.ts'
 import { escapeControlsInLines } from '../terminal.ts'
 import { changesBetween, type DefinitionChange, detailOf } from './definitions.ts'
-import { readDefinitions, readInstallation } from './read.ts'
-import { prepareChanges } from './write.ts'
+import { prepareChanges, readDefinitions, readInstallation } from './files.ts'
 
 /** `godwit defs export`. */
 export async function exportDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {

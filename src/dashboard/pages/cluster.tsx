@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { api } from '../../api/index.ts'
-import type { LiveLink, LiveNode } from '../../api/live.ts'
+import type { LiveLink, LiveNode } from '../../api/dashboard.ts'
 import type { ReplicaReport } from '../../api/replica.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { alarmsOf } from '../../api/alarm-kinds.ts'
-import type { LiveEvent, LiveNode } from '../../api/live.ts'
+import type { LiveEvent, LiveNode } from '../../api/dashboard.ts'
 import type { NodeAccount } from '../../api/status.ts'
 import { AlarmList } from '../components/alarms.tsx'
 import { Chart } from '../components/chart.tsx'

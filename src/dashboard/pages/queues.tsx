@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import type { DeadLetterItem } from '../../api/dead-letters.ts'
+import type { DeadLetterItem } from '../../api/stored-messages.ts'
 import { api, type InputOf } from '../../api/index.ts'
 import type { SourceSummary } from '../../api/sources.ts'
 import { call } from '../api.ts'

@@ -113,14 +113,13 @@ function verificationOptions({ ca, crl, requestCert }: TlsSettings): SecureConte
   }
 }
 
-function checkPair({ cert, key, passphrase }: KeyPair, nowMs: number): string[] {
+function checkPair(pair: KeyPair, nowMs: number): string[] {
+  const { cert, key, passphrase } = pair
   const certificate = checked(cert, (pem) => new X509Certificate(pem))
   const privateKey = isEncrypted(key) ? decrypted(key, passphrase) : checked(key, (pem) => createPrivateKey(pem))
   if (!certificate.checkPrivateKey(privateKey))
     throw new TlsFileError(`${key.file} is not the private key of ${cert.file}`)
-  checked(cert, () =>
-    createSecureContext(identityOptions({ cert, key, ...(passphrase !== undefined && { passphrase }) })),
-  )
+  checked(cert, () => createSecureContext(identityOptions(pair)))
   const end = certificate.validTo
   return Date.parse(end) > nowMs ? [] : [`${cert.file} has expired (${end}): clients will reject it`]
 }

@@ -5,7 +5,34 @@ import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
-const item = z.object({
+const delayedItem = z.object({
+  id: int.describe('Number of the message on its node.'),
+  node: z.string(),
+  dueAt: z.iso.datetime().describe('When it is published.'),
+  topic: z.string().optional().describe('Absent: the message is damaged.'),
+  qos: int.optional(),
+  retain: z.boolean().optional(),
+  bytes: int.optional().describe('Size of the payload.'),
+})
+
+export type DelayedItem = z.output<typeof delayedItem>
+
+export const delayedContract = contractOf(paths.delayed, () => ({
+  list: listOf({
+    summary: 'Messages that are published later, the next one first',
+    scope: 'read',
+    query: {},
+    item: delayedItem,
+  }),
+  delete: {
+    summary: 'Cancels a delayed message. Name its node with `node`',
+    scope: 'operate',
+    parameters: z.object({ id: z.coerce.number().int().min(0) }),
+    answer: z.object({ id: int }),
+  },
+}))
+
+const deadLetterItem = z.object({
   id: int.describe('Number of the letter on its node.'),
   node: z.string(),
   at: z.string().optional().describe('When the message was lost. Absent, with all following fields: it is damaged.'),
@@ -18,7 +45,7 @@ const item = z.object({
   bytes: int.optional().describe('Size of the payload.'),
   count: int.optional().describe('How often this delivery has failed.'),
 })
-export type DeadLetterItem = z.output<typeof item>
+export type DeadLetterItem = z.output<typeof deadLetterItem>
 
 const named = z.object({ id: z.coerce.number().int().min(0) })
 
@@ -27,13 +54,13 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
     summary: 'Messages that did not reach a client, the latest first',
     scope: 'read',
     query: {},
-    item,
+    item: deadLetterItem,
   }),
   show: {
     summary: 'A dead letter with its payload',
     scope: 'operate',
     parameters: named,
-    answer: item.extend(shownContent),
+    answer: deadLetterItem.extend(shownContent),
   },
   delete: {
     summary: 'Removes a dead letter',

@@ -1,24 +1,26 @@
+import { type Document, isMap, parseDocument, visit, YAMLMap } from 'yaml'
 import { z } from 'zod'
 import { isName } from '../../access/identity.ts'
 import { parseHash } from '../../access/password-hash.ts'
 import { parseVerifier, verifierText } from '../../access/scram.ts'
-import type { FileUser, UserFields } from '../../access/users-file.ts'
+import type { FileUser, UserFields, UsersText } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
 import { parseFile } from '../../config/file.ts'
 import { ConfigError, type Problem } from '../../config/problem.ts'
 import { didYouMean } from '../../config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
+import { changeOwned } from '../../platform/files/owned-file.ts'
 import { decodeText, readText } from '../../platform/files/read-file.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
-import { readUsers } from '../users/file.ts'
-import { configSections, type DefinitionsFile, isRecord, sections } from './definitions.ts'
+import { changeUsers, readUsers } from '../users/file.ts'
+import { configSections, isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
 
 /** The files of a broker, and the definitions in them. */
-export interface Installation {
+interface Installation {
   readonly config: ConfigFile
   readonly usersFile: string | undefined
   readonly definitions: DefinitionsFile
@@ -51,7 +53,7 @@ export async function readDefinitions(file: string, io: Io): Promise<Definitions
 }
 
 /** For problems in a generated text, whose lines the user cannot see. */
-export function errorWithoutLines(problems: readonly Problem[]): ConfigError {
+function errorWithoutLines(problems: readonly Problem[]): ConfigError {
   return new ConfigError(
     problems.map(({ source, key, message }) => ({
       source,
@@ -115,4 +117,84 @@ function userProblems(source: string, users: unknown): Problem[] {
 
 function fieldsOf({ password, scram, ...rest }: FileUser): UserFields {
   return { ...(password && { password: password.text }), ...(scram && { scram: verifierText(scram) }), ...rest }
+}
+
+/** Checks that the changes can be made. @returns a function that makes them. @throws CliError, ConfigError */
+export function prepareChanges(installation: Installation, changes: readonly DefinitionChange[]): () => Promise<void> {
+  const { config, usersFile } = installation
+  const { text } = config
+  const ofUsers = changes.filter(({ section }) => section === 'users')
+  if (ofUsers.length > 0 && usersFile === undefined)
+    throw new CliError(Exit.config, `${config.source} names no users file: auth: { users: FILE }`)
+  if (changes.some(({ section, action }) => section === 'permissions' && action === 'remove'))
+    throw new CliError(
+      Exit.refused,
+      `without permissions everything is allowed; if you want that, remove them from ${config.source}`,
+    )
+  const writeUsers = async (): Promise<void> => {
+    if (ofUsers.length > 0) await changeUsers(usersFile!, (users) => editUsers(users, ofUsers))
+  }
+  if (ofUsers.length === changes.length) return writeUsers
+  const edited = editConfig(config.source, text, changes)
+  // The users are written while the configuration is locked, so that neither changes if one of them is read-only.
+  const change = async (current: string | undefined): Promise<string> => {
+    if (current !== text) throw new CliError(Exit.failure, `${config.source} was changed meanwhile: import again`)
+    await writeUsers()
+    return edited
+  }
+  return () => changeOwned(config.source, change, { isSecret: false })
+}
+
+function editUsers(users: UsersText, changes: readonly DefinitionChange[]): void {
+  for (const { name, before, after } of changes) {
+    // `set` keeps comments, but also fields that the new entry does not have.
+    const losesField = Object.keys(before ?? {}).some((field) => !Object.hasOwn(after ?? {}, field))
+    if (losesField) users.remove(name!)
+    if (after !== undefined) users.set(name!, after as UserFields)
+  }
+}
+
+/** Keeps the comments outside of the changed values. */
+function editConfig(source: string, text: string, changes: readonly DefinitionChange[]): string {
+  const document: Document = parseDocument(text, { stringKeys: true, uniqueKeys: false })
+  if (!isMap(document.contents)) document.contents = new YAMLMap()
+  for (const section of configSections) {
+    const own = changes.filter((change) => change.section === section)
+    if (own.length === 0) continue
+    if (usesAnchors(document.get(section, true) as YAMLMap | undefined))
+      throw new CliError(
+        Exit.config,
+        `${source}: ${section} shares values by YAML anchors (& and *): write them out first`,
+      )
+    const value = own[0]!.name === undefined ? own[0]!.after : editMap(document, section, own)
+    if (value === undefined) document.delete(section)
+    else document.set(section, value)
+  }
+  const edited = document.toString({ lineWidth: 0 })
+  const problems: Problem[] = []
+  if (!parseFile(`${source} after the import`, edited, problems)) throw errorWithoutLines(problems)
+  return edited
+}
+
+/** @returns undefined when no entry is left */
+function editMap(document: Document, section: string, changes: readonly DefinitionChange[]): YAMLMap | undefined {
+  const existing = document.get(section, true)
+  const map = isMap(existing) ? existing : new YAMLMap()
+  // `YAMLMap.set` searches all entries at each call.
+  const pairs = new Map(map.items.map((pair) => [String(pair.key), pair]))
+  for (const { name, after } of changes)
+    if (after === undefined) pairs.delete(name!)
+    else pairs.set(name!, document.createPair(pairs.get(name!)?.key ?? name, after))
+  map.items = [...pairs.values()]
+  return pairs.size === 0 ? undefined : map
+}
+
+/** A change of a shared value would also change, or break, its other uses. */
+function usesAnchors(section: YAMLMap | undefined): boolean {
+  let found = false
+  visit(section ?? null, {
+    Alias: () => void (found = true),
+    Value: (_, node) => void (found ||= node.anchor !== undefined),
+  })
+  return found
 }
