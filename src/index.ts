@@ -186,9 +186,12 @@ type ObservedEvent = Exclude<keyof BrokerEvents, 'failed'>
 /** Event listeners. A method of `observer` exists only after `on` for its event, so unused events cost nothing. */
 class BrokerEmitter {
   readonly observer: Observer = {}
+  readonly #log: Log
   readonly #listeners = new Map<keyof BrokerEvents, Set<(event: never) => void>>()
 
-  constructor(private readonly log: Log) {}
+  constructor(log: Log) {
+    this.#log = log
+  }
 
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void {
     const listeners = this.#listeners.get(name) ?? new Set()
@@ -202,7 +205,7 @@ class BrokerEmitter {
       try {
         listener(event as never)
       } catch (err) {
-        this.log.error({ err, event: name }, 'an event listener threw an error')
+        this.#log.error({ err, event: name }, 'an event listener threw an error')
       }
   }
 

@@ -91,6 +91,8 @@ export type RefusalEvent = Extract<AuditEvent, { event: 'refused' | 'log-in-deni
 
 /** Writes audit events. They have no field for credentials. */
 export class Audit {
+  readonly #sink: AuditSink
+  readonly #time: () => string
   readonly #kinds = new Map<string, { readonly event: RefusalEvent; more: number }>()
   #unlisted = 0
   /** Lines that the sink has dropped. */
@@ -98,10 +100,10 @@ export class Audit {
   #unreportedLosses = 0
 
   /** @param time returns the current time in ISO 8601 */
-  constructor(
-    private readonly sink: AuditSink,
-    private readonly time: () => string,
-  ) {}
+  constructor(sink: AuditSink, time: () => string) {
+    this.#sink = sink
+    this.#time = time
+  }
 
   /**
    * Writes the first refusal of each kind. The next `flush` writes the number of the others, so that a client cannot
@@ -139,7 +141,7 @@ export class Audit {
     const lost = this.#unreportedLosses > 0 ? { lostBefore: this.#unreportedLosses } : {}
     const { clientId, user, tenant, remote, protocol } = party
     const who = { client: clientId, user, tenant, remote, protocol }
-    if (this.sink.write(`${escaped({ time: this.time(), event: name, ...who, ...more, ...lost })}\n`)) {
+    if (this.#sink.write(`${escaped({ time: this.#time(), event: name, ...who, ...more, ...lost })}\n`)) {
       this.#unreportedLosses = 0
       return
     }

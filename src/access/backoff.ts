@@ -18,13 +18,16 @@ interface Failures {
  *   attempt() ─▶ wait the returned time ─▶ check the password ─▶ failed() or succeeded()
  */
 export class Backoff {
+  readonly #maxEntries: number
   /** In the order of their last failure. */
   readonly #failures = new Map<string, Failures>()
   /** Pairs that were forgotten early because there were too many. */
   dropped = 0
 
   /** @param maxEntries maximum number of pairs of address and user */
-  constructor(private readonly maxEntries = 100_000) {}
+  constructor(maxEntries = 100_000) {
+    this.#maxEntries = maxEntries
+  }
 
   get size(): number {
     return this.#failures.size
@@ -76,7 +79,7 @@ export class Backoff {
       const [oldest] = this.#failures
       if (!oldest) return
       const isExpired = oldest[1].nextMs + forgetMs <= nowMs
-      if (!isExpired && this.#failures.size <= this.maxEntries) return
+      if (!isExpired && this.#failures.size <= this.#maxEntries) return
       this.#failures.delete(oldest[0])
       if (!isExpired) this.dropped++
     }

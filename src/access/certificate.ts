@@ -12,24 +12,27 @@ export type CertificateName = (typeof certificateNames)[number]
  */
 export class CertificateAuthenticator implements Authenticator {
   readonly source = 'certificate'
+  readonly #name: CertificateName
+  readonly #now: () => number
 
   /** @param now returns Unix milliseconds */
-  constructor(
-    private readonly name: CertificateName,
-    private readonly now: () => number,
-  ) {}
+  constructor(name: CertificateName, now: () => number) {
+    this.#name = name
+    this.#now = now
+  }
 
   authenticate({ certificate }: Credentials): AuthenticationResult {
     if (!certificate) return 'not-mine'
     if (!certificate.authorized) return { denied: 'certificate: TLS verification has failed' }
     const [from, to] = [Date.parse(certificate.valid_from), Date.parse(certificate.valid_to)]
     // A resumed TLS session does not check the dates again.
-    if (!(from <= this.now() && this.now() < to)) return { denied: 'certificate: it has expired, or is not valid yet' }
-    const names = this.name === 'cn' ? commonNames(certificate) : alternativeNames(certificate, this.name)
+    if (!(from <= this.#now() && this.#now() < to))
+      return { denied: 'certificate: it has expired, or is not valid yet' }
+    const names = this.#name === 'cn' ? commonNames(certificate) : alternativeNames(certificate, this.#name)
     if (names === undefined) return { denied: 'certificate: its names cannot be read' }
-    if (names.length !== 1) return { denied: `certificate: ${names.length} names of the kind ${this.name}` }
+    if (names.length !== 1) return { denied: `certificate: ${names.length} names of the kind ${this.#name}` }
     const [user] = names
-    if (!isName(user)) return { denied: `certificate: its ${this.name} is not a valid user name` }
+    if (!isName(user)) return { denied: `certificate: its ${this.#name} is not a valid user name` }
     return { identity: { user, source: 'certificate', expiresAt: Math.floor(to / 1000) } }
   }
 }

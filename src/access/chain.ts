@@ -21,14 +21,17 @@ export type LogIn = { readonly identity: Identity } | (Denial & { readonly by: C
  *     └ identity or denial: the result
  */
 export class Chain {
-  constructor(
-    private readonly authenticators: readonly Authenticator[],
-    private readonly check: PasswordCheck,
-  ) {}
+  readonly #authenticators: readonly Authenticator[]
+  readonly #check: PasswordCheck
+
+  constructor(authenticators: readonly Authenticator[], check: PasswordCheck) {
+    this.#authenticators = authenticators
+    this.#check = check
+  }
 
   /** Never rejects: an error denies the log-in. */
   async authenticate(credentials: Credentials): Promise<LogIn> {
-    for (const authenticator of this.authenticators) {
+    for (const authenticator of this.#authenticators) {
       const answer = await answerOf(() => authenticator.authenticate(credentials))
       if (answer === 'not-mine') continue
       return 'identity' in answer ? answer : { ...answer, by: authenticator.source }
@@ -45,9 +48,9 @@ export class Chain {
   // Takes as long as checking the password of a known user, so that the time does not reveal which users exist. The
   // choice of that user is always the same for a name, and depends on a secret.
   async #decoy(username: string, password: Uint8Array, turn: PasswordTurn | undefined): Promise<'not-mine'> {
-    const all = this.authenticators.flatMap(({ decoys }) => decoys ?? [])
+    const all = this.#authenticators.flatMap(({ decoys }) => decoys ?? [])
     const count = all.reduce((sum, decoys) => sum + decoys.count, 0)
-    let index = numberBelow(count, this.check.derive('decoy', username))
+    let index = numberBelow(count, this.#check.derive('decoy', username))
     const chosen = all.find((decoys: Decoys) => {
       if (index < decoys.count) return true
       index -= decoys.count

@@ -62,10 +62,13 @@ export class ConnectionRates {
     'too-many-neighbours': 0,
   }
   readonly settings = settings
+  #limits: ConnectionRateLimits
   readonly #busy = new Map<string, AddressState>()
   readonly #idle = new Map<string, AddressState>()
 
-  constructor(private limits: ConnectionRateLimits = defaultConnectionRates) {}
+  constructor(limits = defaultConnectionRates) {
+    this.#limits = limits
+  }
 
   /** Number of addresses in the table. */
   get size(): number {
@@ -85,8 +88,8 @@ export class ConnectionRates {
     const key = addressKey(address)
     const state = this.#busy.get(key) ?? this.#idle.get(key) ?? this.#add(key, nowMs)
     if (state === undefined) return this.#refuse('too-many-neighbours')
-    if (state.open >= this.limits.atOnce) return this.#refuse('too-many-at-once')
-    if (state.waiting >= (this.limits.beforeConnect ?? Infinity)) return this.#refuse('too-many-before-connect')
+    if (state.open >= this.#limits.atOnce) return this.#refuse('too-many-at-once')
+    if (state.waiting >= (this.#limits.beforeConnect ?? Infinity)) return this.#refuse('too-many-before-connect')
     if (!state.bucket.take(1, nowMs)) return this.#refuse('too-fast')
     state.waiting++
     if (state.open++ === 0) {
@@ -115,18 +118,18 @@ export class ConnectionRates {
 
   /** Changes the limits. Existing connections stay open, and all token buckets are full again. */
   relimit(limits: ConnectionRateLimits, nowMs: number): void {
-    this.limits = limits
+    this.#limits = limits
     for (const known of [this.#busy, this.#idle])
       for (const state of known.values()) state.bucket = bucketOf(limits, nowMs)
   }
 
   #add(key: string, nowMs: number): AddressState | undefined {
-    if (this.size >= this.limits.neighbours) {
+    if (this.size >= this.#limits.neighbours) {
       const [oldest] = this.#idle.keys()
       if (oldest === undefined) return undefined
       this.#idle.delete(oldest)
     }
-    const state = { open: 0, waiting: 0, bucket: bucketOf(this.limits, nowMs) }
+    const state = { open: 0, waiting: 0, bucket: bucketOf(this.#limits, nowMs) }
     this.#idle.set(key, state)
     return state
   }

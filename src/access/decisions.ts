@@ -21,6 +21,7 @@ const minSize = 1024
 export class Decisions {
   /** Lookups that found no entry and had to be decided by the rules. */
   misses = 0
+  readonly #limit: number
   #numbers = 0
   #mask = 0
   #clients = new Float64Array(0)
@@ -29,7 +30,8 @@ export class Decisions {
   #kept = 0
 
   /** @param limit maximum number of entries, a power of two; each needs 17 bytes */
-  constructor(private readonly limit = 262_144) {
+  constructor(limit = 262_144) {
+    this.#limit = limit
     this.#resize(Math.min(minSize, limit))
   }
 
@@ -54,7 +56,7 @@ export class Decisions {
     if (number === 0) topic.permissionKey = new Key(this, (number = ++this.#numbers))
     this.misses++
     // Grow when half of the entries are used, or when pairs replace each other often.
-    if (++this.#kept * 2 > this.size && this.size < this.limit) this.#resize(this.size * 2)
+    if (++this.#kept * 2 > this.size && this.size < this.#limit) this.#resize(this.size * 2)
     const at = slotOf(client, number) & this.#mask
     this.#clients[at + 1] = this.#clients[at]!
     this.#topics[at + 1] = this.#topics[at]!

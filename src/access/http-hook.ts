@@ -28,7 +28,10 @@ interface CachedLogIn {
  */
 export class HttpHook implements Authenticator {
   readonly source = 'http'
+  readonly #service: HttpService
+  readonly #digests: DigestFunctions
   readonly #clock: Pick<Clock, 'now' | 'wall'>
+  readonly #settings: HttpHookSettings
   readonly #key: Bytes
   /** Accepted log-ins, oldest first. */
   readonly #cache = new Map<string, CachedLogIn>()
@@ -40,12 +43,15 @@ export class HttpHook implements Authenticator {
   refused = 0
 
   constructor(
-    private readonly service: HttpService,
-    private readonly digests: DigestFunctions,
+    service: HttpService,
+    digests: DigestFunctions,
     { clock, random }: { readonly clock: Pick<Clock, 'now' | 'wall'>; readonly random: Random },
-    private readonly settings: HttpHookSettings,
+    settings: HttpHookSettings,
   ) {
+    this.#service = service
+    this.#digests = digests
     this.#clock = clock
+    this.#settings = settings
     this.#key = random.bytes(32)
   }
 
@@ -61,7 +67,7 @@ export class HttpHook implements Authenticator {
     if (known) return { identity: known }
     const open = this.#open.get(key)
     if (open) return open
-    const { concurrency, waiting } = this.settings
+    const { concurrency, waiting } = this.#settings
     if (this.#running >= concurrency && this.#queue.length >= waiting) {
       this.refused++
       return { denied: 'http: too many requests are waiting', busy: true }
@@ -72,10 +78,10 @@ export class HttpHook implements Authenticator {
   }
 
   async #request(credentials: Credentials, json: string, key: string): Promise<AuthenticationResult> {
-    if (this.#running >= this.settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
+    if (this.#running >= this.#settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
     else this.#running++
     try {
-      const answer = answerOf(await this.service.post(json), credentials)
+      const answer = answerOf(await this.#service.post(json), credentials)
       if (typeof answer === 'object' && 'identity' in answer) return this.#accept(credentials, key, answer.identity)
       return answer
     } finally {
@@ -89,7 +95,7 @@ export class HttpHook implements Authenticator {
   #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
     const leftMs = identity.expiresAt === undefined ? Infinity : identity.expiresAt * 1000 - this.#clock.wall()
     if (leftMs <= 0) return { denied: 'http: expiresAt is in the past' }
-    const { cacheSeconds, cacheEntries } = this.settings
+    const { cacheSeconds, cacheEntries } = this.#settings
     // A client id that the broker has generated will not be used again, so caching it would waste an entry.
     if (cacheSeconds === 0 || cacheEntries === 0 || idIsOurs) return { identity }
     const untilMs = this.#clock.now() + Math.min(leftMs, cacheSeconds * 1000)
@@ -108,7 +114,7 @@ export class HttpHook implements Authenticator {
   }
 
   #keyOf(json: string): string {
-    return Buffer.from(this.digests.hmacSha256(this.#key, Buffer.from(json))).toString('base64')
+    return Buffer.from(this.#digests.hmacSha256(this.#key, Buffer.from(json))).toString('base64')
   }
 }
 

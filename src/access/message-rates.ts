@@ -47,14 +47,16 @@ const checksPerOpen = 2
 export class MessageRates {
   /** Accounts that were removed early, so that their debt was lost. */
   forgotten = 0
+  readonly #limits: MessageRateLimits
+  readonly #maxUnused: number
   readonly #inUse = new Map<string, RateAccount>()
   readonly #unused = new Map<string, RateAccount>()
 
   /** @param maxUnused maximum number of unused accounts */
-  constructor(
-    private readonly limits: MessageRateLimits,
-    private readonly maxUnused = 100_000,
-  ) {}
+  constructor(limits: MessageRateLimits, maxUnused = 100_000) {
+    this.#limits = limits
+    this.#maxUnused = maxUnused
+  }
 
   get size(): number {
     return this.#inUse.size + this.#unused.size
@@ -62,7 +64,7 @@ export class MessageRates {
 
   /** @returns undefined when the client has no limits; else call `release` when its connection ends */
   open(user: string | undefined, clientId: string, nowMs: number, tenant?: TenantRates): MessageRate | undefined {
-    const { client, user: ofUser } = this.limits
+    const { client, user: ofUser } = this.#limits
     const accounts: RateAccount[] = []
     const hold = (key: string, rates: SendingRates) => {
       if (rates.messages || rates.bytes) accounts.push(this.#hold(key, rates, nowMs))
@@ -90,7 +92,7 @@ export class MessageRates {
     if (--account.holders > 0) return
     this.#inUse.delete(account.key)
     this.#unused.set(account.key, account)
-    if (this.#unused.size <= this.maxUnused) return
+    if (this.#unused.size <= this.#maxUnused) return
     const [first] = this.#unused.keys()
     this.#unused.delete(first!)
     this.forgotten++

@@ -104,6 +104,9 @@ export class Permissions {
 
 /** The permissions of one client. They stay usable after a reload. */
 export class ClientPermissions {
+  readonly #all: Permissions
+  readonly #subject: Subject
+  readonly #own: readonly Policy[]
   readonly #decisions: Decisions
   #policies: readonly Policy[] = []
   #generation = 0
@@ -111,24 +114,27 @@ export class ClientPermissions {
 
   /** Use `Permissions.for`. */
   constructor(
-    private readonly all: Permissions,
-    private readonly subject: Subject,
-    private readonly own: readonly Policy[],
+    all: Permissions,
+    subject: Subject,
+    own: readonly Policy[],
     /** Its groups and rules come from a token or HTTP hook, not from a file. */
     readonly hasExternalRules: boolean,
   ) {
+    this.#all = all
+    this.#subject = subject
+    this.#own = own
     this.#decisions = all.decisions
   }
 
   /** For explanations. */
   get basis(): { readonly policies: readonly Policy[]; readonly subject: Subject } {
-    if (this.#generation !== this.all.generation) this.#renew()
-    return { policies: this.#policies, subject: this.subject }
+    if (this.#generation !== this.#all.generation) this.#renew()
+    return { policies: this.#policies, subject: this.#subject }
   }
 
   /** Whether all of these actions (bits of `Act`) are allowed on a topic. */
   may(actions: number, topic: Topic): boolean {
-    if (this.#generation !== this.all.generation) this.#renew()
+    if (this.#generation !== this.#all.generation) this.#renew()
     const known = this.#decisions.find(this.#number, topic)
     return ((known < 0 ? this.#decide(topic) : known) & actions) === actions
   }
@@ -146,7 +152,7 @@ export class ClientPermissions {
    * for each message.
    */
   mayFilter(filter: TopicFilter, shared: boolean): boolean {
-    if (this.#generation !== this.all.generation) this.#renew()
+    if (this.#generation !== this.#all.generation) this.#renew()
     if (this.#policies.length === 0) return true
     const wanted = Act.subscribe | (shared ? Act.shared : 0)
     return (this.#granted(new RequestedTopic(clientFilter(filter))) & wanted) === wanted
@@ -154,7 +160,7 @@ export class ClientPermissions {
 
   /** Whether a rule explicitly denies one of these actions on a topic, or on all topics of a filter. */
   denies(actions: number, topic: string): boolean {
-    if (this.#generation !== this.all.generation) this.#renew()
+    if (this.#generation !== this.#all.generation) this.#renew()
     return ((this.#verdicts(new RequestedTopic(topic)) >> 8) & actions) !== 0
   }
 
@@ -163,7 +169,7 @@ export class ClientPermissions {
    * others, or disk space, so an `acl_file` must have a line for it.
    */
   mayConsume(filter: string, group: string | undefined): boolean {
-    if (this.#generation !== this.all.generation) this.#renew()
+    if (this.#generation !== this.#all.generation) this.#renew()
     if (this.#policies.length === 0) return true
     const requested = new RequestedTopic(filter)
     const wanted = Act.subscribe | (group === undefined ? 0 : Act.shared)
@@ -171,32 +177,32 @@ export class ClientPermissions {
     for (const policy of this.#policies)
       verdicts |= allowsEverySubscription(policy)
         ? this.#verdictByReading(policy, filter, group)
-        : verdict(policy, this.subject, requested)
+        : verdict(policy, this.#subject, requested)
     return (granted(verdicts) & wanted) === wanted
   }
 
   /** The actions that the rules of its token or HTTP hook allow on a topic; undefined: it has none. */
   ownActions(topic: Topic): number | undefined {
-    const [own] = this.own
-    return own && granted(verdict(own, this.subject, this.all.requested(topic)))
+    const [own] = this.#own
+    return own && granted(verdict(own, this.#subject, this.#all.requested(topic)))
   }
 
   /** Whether all messages that match the filter are allowed. If so, they need no checks until the next reload. */
   receivesAll(filter: TopicFilter): boolean {
-    if (this.#generation !== this.all.generation) this.#renew()
+    if (this.#generation !== this.#all.generation) this.#renew()
     if (this.#policies.length === 0) return true
     if (isAboutDeadLetters(clientFilter(filter))) return false
     const requested = new RequestedTopic(clientFilter(filter))
     let allowed = false
     for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
-      if (stage.overlapping(requested, this.subject).some(deniesReceiving)) return false
-      allowed ||= stage.covering(requested, this.subject).some(allowsReceiving)
+      if (stage.overlapping(requested, this.#subject).some(deniesReceiving)) return false
+      allowed ||= stage.covering(requested, this.#subject).some(allowsReceiving)
     }
     return allowed
   }
 
   #decide(topic: Topic): number {
-    let bits = this.#policies.length === 0 ? everyAction : this.#granted(this.all.requested(topic))
+    let bits = this.#policies.length === 0 ? everyAction : this.#granted(this.#all.requested(topic))
     if ((bits & Act.receive) !== 0 && !this.#receivesOriginal(topic.shown)) bits &= ~Act.receive
     this.#decisions.keep(this.#number, topic, bits)
     return bits
@@ -212,7 +218,7 @@ export class ClientPermissions {
 
   /** The verdict on subscribing, by the lines for reading. A group needs a line for `$share/GROUP/ADDRESS`. */
   #verdictByReading(policy: Policy, filter: string, group: string | undefined): number {
-    const reading = (topic: string): number => verdict(policy, this.subject, new RequestedTopic(topic))
+    const reading = (topic: string): number => verdict(policy, this.#subject, new RequestedTopic(topic))
     const plain = reading(filter)
     const bits = group === undefined ? plain : reading(`$share/${group}/${filter}`) | (plain & (Act.receive << 8))
     const subscribing = Act.subscribe | Act.shared
@@ -225,15 +231,15 @@ export class ClientPermissions {
 
   #verdicts(requested: RequestedTopic): number {
     let verdicts = 0
-    for (const policy of this.#policies) verdicts |= verdict(policy, this.subject, requested)
+    for (const policy of this.#policies) verdicts |= verdict(policy, this.#subject, requested)
     return verdicts
   }
 
   #renew(): void {
-    this.#generation = this.all.generation
-    const { policies } = this.all
-    this.#policies = this.own.length === 0 ? policies : [...policies, ...this.own]
-    this.#number = this.all.addClient(this.subject, this.#policies)
+    this.#generation = this.#all.generation
+    const { policies } = this.#all
+    this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
+    this.#number = this.#all.addClient(this.#subject, this.#policies)
   }
 }
 

@@ -26,6 +26,9 @@ const maxWaiting = 256
  *   correct password ─▶ new argon2id hash ─▶ one write for all new hashes ─▶ `PasswordTable`
  */
 export class Rehashing {
+  readonly #host: RehashingHost
+  readonly #table: PasswordTable
+  readonly #save: SaveHashes
   /** Users whose hash is being replaced. */
   readonly #begun = new Set<string>()
   /** One hash is computed at a time: it takes a hundred times as long as the check of a weak one, and log-ins wait behind it. */
@@ -33,25 +36,25 @@ export class Rehashing {
   #ready = new Map<string, NewHash>()
   #saving: Promise<void> | undefined
 
-  constructor(
-    private readonly host: RehashingHost,
-    private readonly table: PasswordTable,
-    private readonly save: SaveHashes,
-  ) {}
+  constructor(host: RehashingHost, table: PasswordTable, save: SaveHashes) {
+    this.#host = host
+    this.#table = table
+    this.#save = save
+  }
 
   /** Call it with each correct password. The promise is for tests. */
   async verified(username: string, hash: PasswordHash, password: Bytes): Promise<void> {
     if (!hash.weak || this.#begun.has(username) || this.#begun.size >= maxWaiting) return
     this.#begun.add(username)
     try {
-      const hashing = this.#hashing.then(() => hashPassword(this.host.hasher, this.host.random, password))
+      const hashing = this.#hashing.then(() => hashPassword(this.#host.hasher, this.#host.random, password))
       this.#hashing = hashing.catch(() => {})
       const text = await hashing
       this.#ready.set(username, { old: hash.text, new: text })
       await (this.#saving ??= this.#saveAll())
     } catch (fault) {
       if (!(fault instanceof BusyError))
-        this.host.log.warn(
+        this.#host.log.warn(
           { user: username, fault: (fault as Error).message },
           'a weak password hash could not be replaced',
         )
@@ -65,7 +68,7 @@ export class Rehashing {
       while (this.#ready.size > 0) {
         const hashes = this.#ready
         this.#ready = new Map()
-        await this.save(hashes)
+        await this.#save(hashes)
         for (const [username, { new: text }] of hashes) this.#replace(username, text)
       }
     } finally {
@@ -75,8 +78,8 @@ export class Rehashing {
   }
 
   #replace(username: string, text: string): void {
-    const user = this.table.get(username)
+    const user = this.#table.get(username)
     const password = parseHash(text)
-    if (user && typeof password !== 'string') this.table.set(username, { ...user, password })
+    if (user && typeof password !== 'string') this.#table.set(username, { ...user, password })
   }
 }

@@ -94,6 +94,7 @@ export interface Stage {
 
 /** A stage for statements of any kind. */
 export class RuleStage implements Stage {
+  readonly statements: readonly Statement[]
   readonly withPlaceholders: Statement[] = []
   // Undefined: no such statements. The rules in a token are for everybody, as only its client uses them.
   #everybody: Trees | undefined = undefined
@@ -103,7 +104,9 @@ export class RuleStage implements Stage {
   #groups: TreesByName | undefined = undefined
   #clientIds: TreesByName | undefined = undefined
 
-  private constructor(readonly statements: readonly Statement[]) {}
+  private constructor(statements: readonly Statement[]) {
+    this.statements = statements
+  }
 
   get size(): number {
     return this.statements.length

@@ -114,14 +114,17 @@ export class ScramUsers {
 
 /** One log-in. Call `first`, then `final`, once each. */
 export class ScramExchange {
+  readonly #users: ScramUsers
+  readonly #digests: DigestFunctions
+  readonly #nonce: string
   #state: ScramState | undefined
 
   /** @param nonce printable, without commas, and unique */
-  constructor(
-    private readonly users: ScramUsers,
-    private readonly digests: DigestFunctions,
-    private readonly nonce: string,
-  ) {}
+  constructor(users: ScramUsers, digests: DigestFunctions, nonce: string) {
+    this.#users = users
+    this.#digests = digests
+    this.#nonce = nonce
+  }
 
   /** The user name in client-first; not authenticated yet. */
   get user(): string | undefined {
@@ -133,8 +136,8 @@ export class ScramExchange {
     const parsed = parseFirst(message)
     if (typeof parsed === 'string') return { denied: `SCRAM: ${parsed}` }
     const { user, bare, header, nonce } = parsed
-    const verifier = this.users.get(user)?.scram ?? this.users.decoy(user)
-    const fullNonce = nonce + this.nonce
+    const verifier = this.#users.get(user)?.scram ?? this.#users.decoy(user)
+    const fullNonce = nonce + this.#nonce
     const answer = `r=${fullNonce},s=${base64(verifier.salt)},i=${verifier.iterations}`
     this.#state = { user, verifier, fullNonce, header, firstMessages: `${bare},${answer}` }
     return { data: Buffer.from(answer) }
@@ -153,11 +156,11 @@ export class ScramExchange {
     if (parsed.nonce !== fullNonce) return { denied: 'SCRAM: the nonce is not the one that was given' }
 
     const signed = Buffer.from(`${firstMessages},${parsed.withoutProof}`)
-    const mask = this.digests.hmacSha256(verifier.storedKey, signed)
+    const mask = this.#digests.hmacSha256(verifier.storedKey, signed)
     const clientKey = parsed.proof.map((byte, at) => byte ^ mask[at]!)
-    const isCorrect = this.digests.same(this.digests.sha256(clientKey), verifier.storedKey)
-    const signature = this.digests.hmacSha256(verifier.serverKey, signed)
-    const known = this.users.get(user)
+    const isCorrect = this.#digests.same(this.#digests.sha256(clientKey), verifier.storedKey)
+    const signature = this.#digests.hmacSha256(verifier.serverKey, signed)
+    const known = this.#users.get(user)
     if (!known) return { denied: 'unknown user' }
     if (!isCorrect || known.scram !== verifier) return { denied: 'wrong password' }
     return { identity: userIdentity(user, known, 'scram'), data: Buffer.from(`v=${base64(signature)}`) }

@@ -148,11 +148,13 @@ function hashOf(parent: number, word: string): number {
 /** A node, for the time of one search. */
 class NodeView implements RuleBranch<Statement> {
   readonly placeholders = undefined
+  readonly #tables: LineTables
+  readonly #node: number
 
-  constructor(
-    private readonly tables: LineTables,
-    private readonly node: number,
-  ) {}
+  constructor(tables: LineTables, node: number) {
+    this.#tables = tables
+    this.#node = node
+  }
 
   get ends(): Statement[] | undefined {
     return this.#statements(Node.ends)
@@ -163,28 +165,28 @@ class NodeView implements RuleBranch<Statement> {
   }
 
   get any(): NodeView | undefined {
-    return this.#view(this.tables.nodes.get(this.node, Node.any))
+    return this.#view(this.#tables.nodes.get(this.#node, Node.any))
   }
 
   below(word: string): NodeView | undefined {
-    return this.#view(this.tables.child(this.node, word))
+    return this.#view(this.#tables.child(this.#node, word))
   }
 
   eachWord(visit: (word: string, below: NodeView) => void): void {
-    const { nodes, words } = this.tables
-    for (let node = nodes.get(this.node, Node.child); node !== 0; node = nodes.get(node, Node.sibling))
-      visit(words.get(node), new NodeView(this.tables, node))
+    const { nodes, words } = this.#tables
+    for (let node = nodes.get(this.#node, Node.child); node !== 0; node = nodes.get(node, Node.sibling))
+      visit(words.get(node), new NodeView(this.#tables, node))
   }
 
   #view(node: number): NodeView | undefined {
-    return node === 0 ? undefined : new NodeView(this.tables, node)
+    return node === 0 ? undefined : new NodeView(this.#tables, node)
   }
 
   #statements(list: number): Statement[] | undefined {
-    const { nodes, lines } = this.tables
+    const { nodes, lines } = this.#tables
     let found: Statement[] | undefined
-    for (let line = nodes.get(this.node, list); line !== 0; line = lines.get(line, Line.next))
-      (found ??= []).push(new LineView(this.tables, line))
+    for (let line = nodes.get(this.#node, list); line !== 0; line = lines.get(line, Line.next))
+      (found ??= []).push(new LineView(this.#tables, line))
     return found
   }
 }

@@ -106,36 +106,45 @@ function userOf(fields: EntryFields): FileUser | undefined {
 
 /** A file in the usual layout. Only changed entries are written again. */
 class UsersEntries implements UsersText {
-  constructor(
-    private readonly head: string,
-    private readonly indent: number,
-    readonly users: ReadonlyMap<string, FileUser>,
+  readonly users: ReadonlyMap<string, FileUser>
+  readonly #head: string
+  readonly #indent: number
+  /** Undefined: removed. */
+  readonly #texts: ShardedMap<string | undefined>
 
-    /** Undefined: removed. */
-    private readonly texts: ShardedMap<string | undefined>,
-  ) {}
+  constructor(
+    head: string,
+    indent: number,
+    users: ReadonlyMap<string, FileUser>,
+    texts: ShardedMap<string | undefined>,
+  ) {
+    this.#head = head
+    this.#indent = indent
+    this.users = users
+    this.#texts = texts
+  }
 
   set(name: string, fields: UserFields): void {
-    const text = this.texts.get(name)
+    const text = this.#texts.get(name)
     // `writeEntry` writes no comments, so entries with comments are changed by the YAML library.
     const known = text === undefined ? { fields: {} } : /^ *#/m.test(text) ? undefined : readEntry(text)
     if (known) {
       const next = Object.entries({ ...known.fields, ...fields }).filter(([, value]) => value != null)
       const blank = /\n(\n*)$/.exec(text ?? '')?.[1] ?? ''
-      this.texts.set(name, writeEntry(name, Object.fromEntries(next) as EntryFields, this.indent) + blank)
+      this.#texts.set(name, writeEntry(name, Object.fromEntries(next) as EntryFields, this.#indent) + blank)
     } else {
       const document = new UsersDocument(`users:\n${text}`, [])
       document.set(name, fields)
-      this.texts.set(name, document.toString(this.indent).replace('users:\n', ''))
+      this.#texts.set(name, document.toString(this.#indent).replace('users:\n', ''))
     }
   }
 
   remove(name: string): void {
-    if (this.texts.has(name)) this.texts.set(name, undefined)
+    if (this.#texts.has(name)) this.#texts.set(name, undefined)
   }
 
   toString(): string {
-    return this.head + [...this.texts.values()].join('')
+    return this.#head + [...this.#texts.values()].join('')
   }
 }
 

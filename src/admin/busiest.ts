@@ -16,15 +16,17 @@ const maxItems = 100
 
 /** Finds the clients and topics with the most messages since the last sample. */
 export class BusiestSampler {
+  readonly #broker: Broker
   #sampledMs: number
   #latest: Busiest = { seconds: 0, clients: [], topics: [] }
 
-  constructor(private readonly broker: Broker) {
+  constructor(broker: Broker) {
+    this.#broker = broker
     this.#sampledMs = broker.parts.now()
   }
 
   read(limit: number): Busiest {
-    const { sessions, ledger, parts } = this.broker
+    const { sessions, ledger, parts } = this.#broker
     const nowMs = parts.now()
     if (nowMs - this.#sampledMs >= sharedMs) {
       const seconds = (nowMs - this.#sampledMs) / 1000

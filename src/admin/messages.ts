@@ -31,7 +31,11 @@ export function contentOf(message: Message): ShownContent {
 
 /** Converts between messages and JSON, and checks topics. */
 export class RequestMessageReader {
-  constructor(private readonly broker: Broker) {}
+  readonly #broker: Broker
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
 
   /**
    * @param topic as clients of the tenant see it
@@ -39,12 +43,12 @@ export class RequestMessageReader {
    * @throws AdminProblem for a topic that no client could publish to
    */
   topic(topic: string, tenant: string | undefined, origin: 'admin' | 'replay' = 'replay'): Topic {
-    const { admission } = this.broker
+    const { admission } = this.#broker
     const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
     const named = parseField('topic', () => {
       // With the prefix of a tenant, an empty topic would look valid.
-      const checked = this.broker.parts.topics.named(topic)
-      return prefix === undefined ? checked : this.broker.parts.topics.named(prefix.topic(checked.name))
+      const checked = this.#broker.parts.topics.named(topic)
+      return prefix === undefined ? checked : this.#broker.parts.topics.named(prefix.topic(checked.name))
     })
     if (origin === 'replay' && isAboutDeadLetters(named.shown)) return named
     const address = admission.address(origin, named)
@@ -58,7 +62,7 @@ export class RequestMessageReader {
 
   /** @returns undefined when the message has expired already @throws AdminProblem */
   message(topic: Topic, retain: boolean, content: MessageContent): Message | undefined {
-    const { clock, limits } = this.broker.parts
+    const { clock, limits } = this.#broker.parts
     const { qos, properties = {}, expiresAt } = content
     const { correlationData, messageExpiryInterval = Infinity, ...rest } = properties
     // One too many is enough for the error, so the others are not encoded.
@@ -82,7 +86,7 @@ export class RequestMessageReader {
   /** The expiry of a message for answers. */
   expiry(expiresAtMs: number | undefined): { expiresAt?: string } {
     if (expiresAtMs === undefined || expiresAtMs === Infinity) return {}
-    const { clock } = this.broker.parts
+    const { clock } = this.#broker.parts
     return { expiresAt: timeText(Math.round(expiresAtMs - clock.now() + clock.wall())) }
   }
 }

@@ -9,15 +9,17 @@ import { AdminProblem, checkedBy, malformed } from './problem.ts'
 
 /** Publishes messages for operators. Permissions and rates of clients do not apply. */
 export class AdminPublishing {
+  readonly #broker: Broker
   readonly #reader: RequestMessageReader
 
-  constructor(private readonly broker: Broker) {
+  constructor(broker: Broker) {
+    this.#broker = broker
     this.#reader = new RequestMessageReader(broker)
   }
 
   /** Publishes the messages in their order. Resolves when they are on disk. */
   publishAll(messages: readonly unknown[], options: AcceptOptions): Promise<Accepted> {
-    return acceptAll(this.broker, messages, options, {
+    return acceptAll(this.#broker, messages, options, {
       read: (one) => this.#read(one),
       accept: (message) => this.publish(message),
     })
@@ -29,12 +31,12 @@ export class AdminPublishing {
    * @throws AdminProblem when the disk or a queue is full, or a limit of retained messages is reached
    */
   publish(message: Message): Lsn {
-    const { store, retained } = this.broker.parts
+    const { store, retained } = this.#broker.parts
     if (store.full) throw storeFull(store)
     const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
     if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
     const { next } = store
-    const refused = this.broker.admission.submit('admin', message)
+    const refused = this.#broker.admission.submit('admin', message)
     if (refused?.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', refused.message)
     if (refused) throw malformed(`topic: ${refused.message}`)
     return store.next > next ? next : 0
@@ -42,10 +44,10 @@ export class AdminPublishing {
 
   /** Deletes a retained message. @returns for `untilDurable` @throws AdminProblem when the disk is full */
   clearRetained(name: string): Lsn {
-    const { store, topics } = this.broker.parts
+    const { store, topics } = this.#broker.parts
     if (store.full) throw storeFull(store)
     const { next } = store
-    this.broker.clearRetained(topics.named(name))
+    this.#broker.clearRetained(topics.named(name))
     return store.next > next ? next : 0
   }
 

@@ -8,10 +8,13 @@ const tickMs = 50
 
 /** Sends clients to other nodes, to balance the load. Their sessions follow them when they connect there. */
 export class SessionDrain {
-  constructor(
-    private readonly broker: Broker,
-    private readonly control: Pick<ClusterControl, 'otherServers'>,
-  ) {}
+  readonly #broker: Broker
+  readonly #control: Pick<ClusterControl, 'otherServers'>
+
+  constructor(broker: Broker, control: Pick<ClusterControl, 'otherServers'>) {
+    this.#broker = broker
+    this.#control = control
+  }
 
   /**
    * Disconnects clients with 0x9C and the address of another node. Those that connected first are first, so that a client
@@ -21,7 +24,7 @@ export class SessionDrain {
    */
   async run(count: number, clientsPerSecond: number): Promise<number> {
     this.#servers()
-    const { sessions, clock } = this.broker.parts
+    const { sessions, clock } = this.#broker.parts
     const order = {
       value: ({ connection }: Session) => connection!.connectNumber,
       id: () => '',
@@ -57,7 +60,7 @@ export class SessionDrain {
   }
 
   #servers(): readonly (string | undefined)[] {
-    const servers = this.control.otherServers()
+    const servers = this.#control.otherServers()
     if (servers.length > 0) return servers
     throw new ControlError('not-possible', 'there is no other node that accepts clients')
   }

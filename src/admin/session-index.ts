@@ -32,6 +32,8 @@ type Parts = Pick<BrokerParts, 'sessions' | 'clock' | 'wheel'>
  * The first list builds it. From then on a change of a session is noted, and applied at the next tick or list.
  */
 export class SessionIndex {
+  readonly #parts: Parts
+  readonly #blockRows: number
   readonly #blocks: SessionBlock[] = []
   /** The highest position that belongs in each block but the last. */
   readonly #bounds: string[] = []
@@ -39,10 +41,10 @@ export class SessionIndex {
   readonly #timer: Timed = { dueMs: Infinity, tick: -1, due: () => void this.#run(this.#update()) }
   #running: Promise<unknown> = Promise.resolve()
 
-  constructor(
-    private readonly parts: Parts,
-    private readonly blockRows = 512,
-  ) {}
+  constructor(parts: Parts, blockRows = 512) {
+    this.#parts = parts
+    this.#blockRows = blockRows
+  }
 
   /** Its keys are value and position. Other clients are served in between. */
   page(query: SessionQuery): Promise<Page<Session>> {
@@ -51,7 +53,7 @@ export class SessionIndex {
 
   /** One task at a time, so that rows do not move during a search. */
   #run<T>(steps: Steps<T>): Promise<T> {
-    const result = this.#running.then(() => inSlices(steps, this.parts.clock))
+    const result = this.#running.then(() => inSlices(steps, this.#parts.clock))
     this.#running = Promise.allSettled([result])
     return result
   }
@@ -60,7 +62,7 @@ export class SessionIndex {
     if (this.#blocks.length === 0) yield* this.#build()
     yield* this.#update()
     const { after, descending } = query
-    const search = new RowSearch(this.#blocks, this.blockRows, query, after ? this.#rankOf(after[1]) : 0)
+    const search = new RowSearch(this.#blocks, this.#blockRows, query, after ? this.#rankOf(after[1]) : 0)
     for (const at of scattered(this.#blocks.length)) {
       search.visit(descending ? this.#blocks.length - 1 - at : at)
       yield
@@ -69,7 +71,7 @@ export class SessionIndex {
   }
 
   *#build(): Steps<void> {
-    const { sessions, wheel } = this.parts
+    const { sessions, wheel } = this.#parts
     this.#blocks.push(new SessionBlock())
     sessions.onChange((key) => {
       if (this.#changedKeys.size === 0) wheel.schedule(this.#timer, 0)
@@ -89,7 +91,7 @@ export class SessionIndex {
     this.#changedKeys = new Set()
     let count = 0
     for (const key of keys) {
-      this.#set(key, this.parts.sessions.get(key))
+      this.#set(key, this.#parts.sessions.get(key))
       if (++count % itemsPerStep === 0) yield
     }
   }
@@ -99,7 +101,7 @@ export class SessionIndex {
     const at = countBelow(this.#bounds, position)
     const block = this.#blocks[at]!
     block.set(position, session)
-    if (block.sessions.length > this.blockRows) {
+    if (block.sessions.length > this.#blockRows) {
       this.#blocks.splice(at + 1, 0, block.split())
       this.#bounds.splice(at, 0, block.positions.at(-1)!)
     } else if (block.sessions.length === 0 && at < this.#bounds.length) {
@@ -113,7 +115,7 @@ export class SessionIndex {
     const at = countBelow(this.#bounds, position)
     const { positions } = this.#blocks[at]!
     const row = countBelow(positions, position)
-    return at * this.blockRows + row - (positions[row] === position ? 0 : 0.5)
+    return at * this.#blockRows + row - (positions[row] === position ? 0 : 0.5)
   }
 }
 

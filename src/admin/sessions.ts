@@ -28,11 +28,15 @@ import { SessionIndex, type SessionQuery } from './session-index.ts'
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
-  constructor(
-    private readonly broker: Broker,
-    private readonly node: string,
-    readonly index: SessionIndex = new SessionIndex(broker.parts),
-  ) {}
+  readonly index: SessionIndex
+  readonly #broker: Broker
+  readonly #node: string
+
+  constructor(broker: Broker, node: string, index = new SessionIndex(broker.parts)) {
+    this.index = index
+    this.#broker = broker
+    this.#node = node
+  }
 
   async list(
     request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
@@ -40,7 +44,7 @@ export class SessionAdmin {
     const { sort, descending, limit, cursor } = request
     // Keys are compared with those of other nodes, so they have the wall clock's time.
     const offset = sort === 'since' ? this.#wallSeconds(0) : 0
-    const where = sessionConditions(request, this.broker.parts.clock.now())
+    const where = sessionConditions(request, this.#broker.parts.clock.now())
     const after = cursor && ([Number(cursor[0]) - offset, cursor[1]] as const)
     const page = await this.index.page({ where, sortBy: sortBy[sort], descending, limit, after })
     const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
@@ -69,7 +73,7 @@ export class SessionAdmin {
   async remove(name: SessionName, will: boolean): Promise<SessionSummary> {
     const session = this.find(name)
     const summary = this.#summary(session)
-    await untilDurable(this.broker.parts.gate, this.#end(session, will))
+    await untilDurable(this.#broker.parts.gate, this.#end(session, will))
     return summary
   }
 
@@ -84,13 +88,13 @@ export class SessionAdmin {
     const removed = await this.#each(filter, (session) => {
       if (!dryRun) last = Math.max(last, this.#end(session, will))
     })
-    await untilDurable(this.broker.parts.gate, last)
+    await untilDurable(this.#broker.parts.gate, last)
     return removed
   }
 
   /** Calls `act` for all sessions that the filter selects. Serves other clients in between. */
   async #each(filter: SessionFilter, act: (session: Session) => void): Promise<SelectedSessions> {
-    const { sessions, clock } = this.broker.parts
+    const { sessions, clock } = this.#broker.parts
     const test = sessionTest(filter, clock.now())
     const counts = { sessions: 0, online: 0, messages: 0 }
     const slices = new Slices(clock)
@@ -110,7 +114,7 @@ export class SessionAdmin {
   }
 
   #end(session: Session, will: boolean): Lsn {
-    const { sessions } = this.broker.parts
+    const { sessions } = this.#broker.parts
     if (!will) session.will = undefined
     if (session.online) disconnect(session, { reason: 'the session was removed' })
     // One that is not persistent has ended with its connection.
@@ -119,7 +123,7 @@ export class SessionAdmin {
 
   /** @throws AdminProblem when there is none */
   find({ id, tenant, user }: SessionName): Session {
-    const { sessions } = this.broker.parts
+    const { sessions } = this.#broker.parts
     const keys = [sessionKey(tenant, undefined, id), ...(user === undefined ? [] : [sessionKey(tenant, user, id)])]
     for (const key of keys) {
       const session = sessions.get(key)
@@ -131,20 +135,20 @@ export class SessionAdmin {
   #whyMissing(id: string): string {
     const named = `there is no session ${JSON.stringify(id.length > maxNamed ? `${id.slice(0, maxNamed)}…` : id)}`
     const isSame = sessionTest({ id }, 0)
-    for (const session of this.broker.sessions.values()) {
+    for (const session of this.#broker.sessions.values()) {
       if (!isSame(session)) continue
       const owner = Object.entries({ tenant: session.tenant?.name, user: session.username })
         .flatMap(([kind, name]) => (name === undefined ? [] : [`${kind} ${JSON.stringify(name)}`]))
         .join(' and ')
       return `${named} of this owner; one belongs to ${owner || 'no user'}`
     }
-    const { directory } = this.broker.sources
+    const { directory } = this.#broker.sources
     const isQueue = directory.nodesOf(id.startsWith('$queue/') ? id : `$queue/${id}`).length > 0
     return isQueue ? `${named}, but a named queue: see godwit queues` : named
   }
 
   #wallSeconds(seconds: number): number {
-    const { clock } = this.broker.parts
+    const { clock } = this.#broker.parts
     return seconds + Math.round((clock.wall() - clock.now()) / 1000)
   }
 
@@ -156,7 +160,7 @@ export class SessionAdmin {
     const { clientId, online, username, tenant, connection, subscriptions, outbox, sinceSeconds } = session
     return {
       client: clientIdOf(clientId),
-      node: this.node,
+      node: this.#node,
       state: online ? 'online' : 'offline',
       since: this.#time(sinceSeconds),
       user: username,
@@ -170,7 +174,7 @@ export class SessionAdmin {
   }
 
   #details(session: Session): SessionDetails {
-    const { limits, throttle } = this.broker.parts
+    const { limits, throttle } = this.#broker.parts
     const { connection, will, expirySeconds, clientId, window } = session
     const { queueMessages, queueBytes, inflightMessages, subscriptionsPerSession } = limits
     const { messages, bytes } = throttle.rates.client
@@ -204,7 +208,7 @@ export class SessionAdmin {
         messagesPerSecond: messages?.perSecond,
         bytesPerSecond: bytes?.perSecond,
       },
-      disconnects: this.broker.disconnects
+      disconnects: this.#broker.disconnects
         .of(clientId)
         .map(({ atMs, remote, reason }) => ({ at: this.#time(Math.floor(atMs / 1000)), address: remote, reason })),
     }

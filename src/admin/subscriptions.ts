@@ -20,11 +20,15 @@ const shared = '$share/'
 
 /** Lists the subscriptions of this node. */
 export class SubscriptionAdmin {
-  constructor(
-    private readonly broker: Broker,
-    private readonly node: string,
-    private readonly index: SessionIndex,
-  ) {}
+  readonly #broker: Broker
+  readonly #node: string
+  readonly #index: SessionIndex
+
+  constructor(broker: Broker, node: string, index: SessionIndex) {
+    this.#broker = broker
+    this.#node = node
+    this.#index = index
+  }
 
   /** By client id, then by filter. */
   async list(request: PageRequest & SubscriptionFilter): Promise<Page<SubscriptionSummary>> {
@@ -40,7 +44,7 @@ export class SubscriptionAdmin {
     const where = [...sessionConditions({ client, tenant }, 0), { column: search.count.column, evaluate }]
     const after = cursor && ([0, String(cursor[0])] as const)
     // The session of the cursor may have no subscription behind it, so there is one session more.
-    const found = await this.index.page({ where, after, inclusive: true, descending: false, limit: limit + 1 })
+    const found = await this.#index.page({ where, after, inclusive: true, descending: false, limit: limit + 1 })
     const items: SubscriptionSummary[] = []
     const keys: SortKey[] = []
     for (const session of found.items)
@@ -61,14 +65,14 @@ export class SubscriptionAdmin {
     request: PageRequest & { readonly topic: string; readonly tenant?: string | undefined },
   ): Promise<Page<Recipient>> {
     const topic = topicOf(request.topic, request.tenant)
-    const match = this.broker.tree.match(topic)
+    const match = this.#broker.tree.match(topic)
     const order = {
       value: ({ subscriber }: Delivery<LocalSubscriber>) => clientOf(subscriber),
       id: ({ subscriber, group }: Delivery<LocalSubscriber>) =>
         shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
     }
     const show = (delivery: Delivery<LocalSubscriber>): Recipient => this.#recipient(delivery, topic)
-    return selectPageInSlices(deliveriesOf(match), request, order, show, this.broker.parts.clock)
+    return selectPageInSlices(deliveriesOf(match), request, order, show, this.#broker.parts.clock)
   }
 
   #recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Recipient {
@@ -87,7 +91,7 @@ export class SubscriptionAdmin {
   }
 
   #subscriber({ clientId, tenant }: LocalSubscriber): SubscriberSummary {
-    return { client: clientIdOf(clientId), node: this.node, tenant: tenant?.name }
+    return { client: clientIdOf(clientId), node: this.#node, tenant: tenant?.name }
   }
 }
 

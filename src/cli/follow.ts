@@ -27,14 +27,16 @@ type LiveAnswer<Fields = object> = OfNodes<Fields & { readonly next: number; rea
 
 /** Reads the events or trace steps of all nodes. It keeps the position on each node, also while one does not answer. */
 export class LiveReader {
+  readonly #io: Io
+  readonly #itemsName: string
   readonly #next = new Map<string, number>()
   #unreachable: readonly string[] = []
 
   /** @param itemsName what the notes call the items */
-  constructor(
-    private readonly io: Io,
-    private readonly itemsName: string,
-  ) {}
+  constructor(io: Io, itemsName: string) {
+    this.#io = io
+    this.#itemsName = itemsName
+  }
 
   /** The value of `after`; undefined before the first answer. */
   get after(): string | undefined {
@@ -55,7 +57,7 @@ export class LiveReader {
     for (const { node, next, missed } of nodes) {
       this.#next.set(node, next)
       if (missed)
-        note(this.io, `node ${escapeControls(node)}: some ${this.itemsName} came too fast and are missing here`)
+        note(this.#io, `node ${escapeControls(node)}: some ${this.#itemsName} came too fast and are missing here`)
     }
     const items = nodes.flatMap((part) => itemsOf(part).map((item) => ({ node: part.node, ...item })))
     return items.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
@@ -64,7 +66,7 @@ export class LiveReader {
   #noteUnreachable(now: readonly string[]): void {
     const before = this.#unreachable
     this.#unreachable = now
-    for (const node of now) if (!before.includes(node)) note(this.io, `node ${escapeControls(node)} does not answer`)
-    for (const node of before) if (!now.includes(node)) note(this.io, `node ${escapeControls(node)} answers again`)
+    for (const node of now) if (!before.includes(node)) note(this.#io, `node ${escapeControls(node)} does not answer`)
+    for (const node of before) if (!now.includes(node)) note(this.#io, `node ${escapeControls(node)} answers again`)
   }
 }

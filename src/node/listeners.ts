@@ -28,6 +28,7 @@ interface ClientListener {
 
 /** The listeners for clients, and the streams that they have accepted. */
 export class ClientListeners {
+  readonly #options: ClientListenersOptions
   readonly #endedSockets: EndedSockets
   readonly #threads: IoThreads
   readonly #servers: ClientListener[] = []
@@ -35,7 +36,8 @@ export class ClientListeners {
   /** Callers of `empty` that still wait. */
   readonly #whenEmpty = new Set<() => void>()
 
-  constructor(private readonly options: ClientListenersOptions) {
+  constructor(options: ClientListenersOptions) {
+    this.#options = options
     this.#endedSockets = new EndedSockets(options.host.clock)
     const { threads = 'auto', listeners } = options.config
     const needs = { hasTls: listeners.some(isSecure), hasWebSockets: listeners.some(isHttp) }
@@ -72,7 +74,7 @@ export class ClientListeners {
   }
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings'>> {
-    const { broker, host, pending } = this.options
+    const { broker, host, pending } = this.#options
     const settings = await settingsOf(listener, host)
     const server = await openListener({
       ...listener,
@@ -89,7 +91,7 @@ export class ClientListeners {
 
   #accept(stream: ByteStream, { durability, allowAnonymous }: Listener): StreamEvents {
     this.#streams.add(stream)
-    return this.options.broker.accept(stream, durability, allowAnonymous)
+    return this.#options.broker.accept(stream, durability, allowAnonymous)
   }
 
   readonly #ended = (stream: ByteStream): void => {
@@ -102,7 +104,7 @@ export class ClientListeners {
    * @returns applies them. @throws TlsFileError
    */
   async prepareReload({ listeners }: Config): Promise<() => void> {
-    const { host } = this.options
+    const { host } = this.#options
     const changes = await Promise.all(
       this.#servers.map(async (open) => {
         const next = listeners.find(({ url }) => url === open.listener.url)
@@ -121,7 +123,7 @@ export class ClientListeners {
   /** Accepts no more connections. Open ones stay. */
   async close(): Promise<void> {
     const closed = this.#servers.splice(0).map(({ server }) => server.close())
-    this.options.pending.close()
+    this.#options.pending.close()
     await Promise.all(closed)
   }
 
@@ -143,7 +145,7 @@ export class ClientListeners {
         this.#whenEmpty.delete(end)
         resolve()
       }
-      const stopTimer = this.options.host.clock.every(maxMs, end)
+      const stopTimer = this.#options.host.clock.every(maxMs, end)
       this.#whenEmpty.add(end)
     })
   }

@@ -29,27 +29,30 @@ interface ReloadedNode {
 
 /** Reads the configuration of a running node again, one reload at a time. */
 export class Reloads implements ConfigurationControl {
+  readonly #node: ReloadedNode
+  readonly #source: ConfigurationSource
   readonly #first: Config
+  readonly #log: Log
+  readonly #audit: Audit | undefined
   #current: Config
   #last: Promise<unknown> = Promise.resolve()
   /** A reload by signal that has not begun. Further signals need no other one until then. */
   #next: Promise<void> | undefined
 
-  constructor(
-    private readonly node: ReloadedNode,
-    private readonly source: ConfigurationSource,
-    config: Config,
-    private readonly log: Log,
-    private readonly audit: Audit | undefined,
-  ) {
+  constructor(node: ReloadedNode, source: ConfigurationSource, config: Config, log: Log, audit: Audit | undefined) {
+    this.#node = node
+    this.#source = source
     this.#first = this.#current = config
+    this.#log = log
+    this.#audit = audit
   }
 
   /** Those that are in effect: a setting that needs a restart has its value of the start. */
   settings(): readonly Setting[] {
-    const current = this.source.settings(this.#current, true)
-    const pending = new Set(this.source.restartKeys(this.#first, this.#current))
-    const kept = pending.size === 0 ? [] : this.source.settings(this.#first, true).filter(({ key }) => pending.has(key))
+    const current = this.#source.settings(this.#current, true)
+    const pending = new Set(this.#source.restartKeys(this.#first, this.#current))
+    const kept =
+      pending.size === 0 ? [] : this.#source.settings(this.#first, true).filter(({ key }) => pending.has(key))
     return [...current.filter(({ key }) => !pending.has(key)), ...kept].map(withoutSecret)
   }
 
@@ -72,22 +75,22 @@ export class Reloads implements ConfigurationControl {
 
   /** @param reportOf called before the change */
   async #apply<Report>(by: ReloadEvent['by'], reportOf: (next: Config) => Promise<Report>): Promise<Report> {
-    const log = this.log
+    const log = this.#log
     const event = { event: 'reload', party: {}, by } as const
     const file = this.#current.file?.name
     try {
       const next = await this.#read()
       const report = await reportOf(next)
-      await this.node.reload(next)
-      const settings = this.source.restartKeys(this.#first, next)
+      await this.#node.reload(next)
+      const settings = this.#source.restartKeys(this.#first, next)
       if (settings.length > 0) log.warn({ settings }, 'settings have changed; that takes effect at the next start')
-      this.audit?.write({
+      this.#audit?.write({
         ...event,
         target: { file, sections: changedSections(this.#current, next) },
         outcome: 'done',
       })
       this.#current = next
-      this.source.applied(next)
+      this.#source.applied(next)
       log.info({}, 'the configuration was reloaded')
       return report
     } catch (fault) {
@@ -95,7 +98,7 @@ export class Reloads implements ConfigurationControl {
       const problems = isConfig ? firstProblems(fault.problems) : [(fault as Error).message]
       const why = 'the new configuration is invalid; the previous one remains in use'
       log.error({ problems, count: isConfig ? fault.problems.length : 1 }, why)
-      this.audit?.write({ ...event, target: { file }, outcome: 'failed', why: problems.join('; ') })
+      this.#audit?.write({ ...event, target: { file }, outcome: 'failed', why: problems.join('; ') })
       throw invalid(why, problems)
     }
   }
@@ -110,13 +113,13 @@ export class Reloads implements ConfigurationControl {
   }
 
   #read(): Promise<Config> {
-    return this.source.read({ config: this.#current, open: this.#first.listeners })
+    return this.#source.read({ config: this.#current, open: this.#first.listeners })
   }
 
   async #reportOf(next: Config): Promise<ReloadReport> {
-    const { disconnected, clients, subscriptions } = await this.node.effectsOf(next)
+    const { disconnected, clients, subscriptions } = await this.#node.effectsOf(next)
     const [first, current, then] = [this.#first, this.#current, next].map((config) =>
-      this.source.settings(config, false),
+      this.#source.settings(config, false),
     )
     return {
       changes: changesOf(current!, then!).filter(({ key }) => !needsRestart(key)),

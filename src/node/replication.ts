@@ -25,6 +25,8 @@ export type StartStandIn = (config: Config, standIn: StandIn) => Promise<StandIn
 export class Replication {
   readonly disk: Disk
   readonly storeId: number
+  readonly #folder: MarkedFolder<LogBranch>
+  #config: Config
   #failover: Failover | undefined = undefined
   readonly #running = new Map<string, StandInNode>()
   readonly #ends = new Set<Promise<void>>()
@@ -34,11 +36,13 @@ export class Replication {
   private constructor(
     readonly replicator: Replicator,
     readonly database: PostgresDatabase,
-    private readonly folder: MarkedFolder<LogBranch>,
-    private config: Config,
+    folder: MarkedFolder<LogBranch>,
+    config: Config,
   ) {
     this.disk = replicator.disk
     this.storeId = folder.storeId
+    this.#folder = folder
+    this.#config = config
   }
 
   /** Claims the copy of the node, and restores the folder from it if necessary. @throws ReplicaError */
@@ -89,8 +93,8 @@ export class Replication {
   }
 
   async reload(next: Config): Promise<void> {
-    const { data, store, cluster, replica } = this.config
-    this.config = { ...next, data, store, cluster, replica }
+    const { data, store, cluster, replica } = this.#config
+    this.#config = { ...next, data, store, cluster, replica }
     for (const [node, running] of this.#running) await running.reload(this.#configOf(node))
   }
 
@@ -104,7 +108,7 @@ export class Replication {
   /** Call it after the store is closed. */
   async close(): Promise<void> {
     await new Promise<void>((resolve) => this.replicator.stop(resolve))
-    await Promise.all([this.database.close(), this.folder.close()])
+    await Promise.all([this.database.close(), this.#folder.close()])
   }
 
   /** @returns why it has ended */
@@ -116,7 +120,7 @@ export class Replication {
       const fault = await Promise.race([node.failed, node.left, this.#stopped])
       await node.close()
       if (fault instanceof DivergedError) {
-        const directory = keepStandInFolder(this.config.data, standIn.node)
+        const directory = keepStandInFolder(this.#config.data, standIn.node)
         log.error({ node: standIn.node, directory }, 'a stand-in has ended with messages that the replica lacks')
       }
       return fault?.message ?? 'it was stopped'
@@ -127,9 +131,9 @@ export class Replication {
   }
 
   #configOf(node: string): Config {
-    const { data, cluster, replica } = this.config
+    const { data, cluster, replica } = this.#config
     return {
-      ...this.config,
+      ...this.#config,
       ...{ listeners: [], admin: undefined, audit: undefined, tracing: undefined },
       data: standInFolder(data, node),
       cluster: { ...cluster!, node },

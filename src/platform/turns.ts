@@ -12,13 +12,16 @@ const acceptMs = { least: 4, most: 50 }
  * While connections are left, accepting gets as much time as the work before it has taken.
  */
 export class Turns {
+  readonly #now: () => number
   /** The work that waits; undefined: no connections are being accepted. */
   #delayed: (() => void)[] | undefined = undefined
   #hasAccepted = false
   /** When accepting last ended although connections may have been left; Infinity: none were. */
   #interruptedMs = Infinity
 
-  constructor(private readonly now: () => number) {}
+  constructor(now: () => number) {
+    this.#now = now
+  }
 
   atEnd(run: () => void): void {
     setImmediate(this.#runOrDelay, run)
@@ -30,7 +33,7 @@ export class Turns {
     if (this.#delayed) return
     this.#delayed = []
     setImmediate(() => {
-      const nowMs = this.now()
+      const nowMs = this.#now()
       this.#acceptUntil(nowMs + Math.min(Math.max(acceptMs.least, nowMs - this.#interruptedMs), acceptMs.most))
     })
   }
@@ -41,7 +44,7 @@ export class Turns {
   }
 
   #acceptUntil(endMs: number): void {
-    const [nowMs, hasAccepted] = [this.now(), this.#hasAccepted]
+    const [nowMs, hasAccepted] = [this.#now(), this.#hasAccepted]
     this.#hasAccepted = false
     if (hasAccepted && nowMs < endMs) return void setImmediate(() => this.#acceptUntil(endMs))
     this.#interruptedMs = hasAccepted ? nowMs : Infinity

@@ -17,6 +17,9 @@ export class DelayedStream implements ByteStream {
   readonly remote: string
   readonly protocol: string
   readonly openedMs: number | undefined
+  readonly #stream: ByteStream
+  readonly #clock: Clock
+  readonly #delays: Delays
   readonly #frames: FrameDecoder
   readonly #acks: DelayLine
   readonly #others: DelayLine
@@ -26,14 +29,13 @@ export class DelayedStream implements ByteStream {
   readonly #lost = new Set<number>()
   #destroyed = false
 
-  constructor(
-    private readonly stream: ByteStream,
-    private readonly clock: Clock,
-    private readonly delays: Delays,
-  ) {
+  constructor(stream: ByteStream, clock: Clock, delays: Delays) {
     this.remote = stream.remote
     this.protocol = stream.protocol ?? 'tcp'
     this.openedMs = stream.openedMs
+    this.#stream = stream
+    this.#clock = clock
+    this.#delays = delays
     this.#acks = new DelayLine(clock)
     this.#others = new DelayLine(clock)
     this.#frames = new FrameDecoder({
@@ -47,11 +49,11 @@ export class DelayedStream implements ByteStream {
   }
 
   get certificate(): PeerCertificate | undefined {
-    return this.stream.certificate
+    return this.#stream.certificate
   }
 
   identified(): void {
-    this.stream.identified?.()
+    this.#stream.identified?.()
   }
 
   write(bytes: Bytes, written: () => void): void {
@@ -59,8 +61,8 @@ export class DelayedStream implements ByteStream {
     this.#frames.receive(Uint8Array.from(bytes))
     const immediate = this.#immediate
     this.#immediate = []
-    if (immediate.length === 0) this.clock.endOfTurn(written)
-    else this.stream.write(Buffer.concat(immediate), written)
+    if (immediate.length === 0) this.#clock.endOfTurn(written)
+    else this.#stream.write(Buffer.concat(immediate), written)
   }
 
   /** Does not send the next acknowledgement with this packet id. */
@@ -69,24 +71,24 @@ export class DelayedStream implements ByteStream {
   }
 
   #send(packet: Bytes, isAck: boolean): void {
-    const { delayMs, ackDelayMs } = this.delays
+    const { delayMs, ackDelayMs } = this.#delays
     const line = isAck ? this.#acks : this.#others
     const ms = delayMs + (isAck ? ackDelayMs : 0)
     if (ms === 0 && line.isEmpty) this.#immediate.push(packet)
     else
       line.add(ms, () => {
-        if (!this.#destroyed) this.stream.write(packet, () => {})
+        if (!this.#destroyed) this.#stream.write(packet, () => {})
       })
   }
 
   pause(paused: boolean): void {
-    this.stream.pause(paused)
+    this.#stream.pause(paused)
   }
 
   end(): void {
     const end = (): void => {
       this.#destroyed = true
-      this.stream.end()
+      this.#stream.end()
     }
     if (this.#others.isEmpty) end()
     else this.#others.add(0, end)
@@ -94,7 +96,7 @@ export class DelayedStream implements ByteStream {
 
   destroy(): void {
     this.#destroyed = true
-    this.stream.destroy()
+    this.#stream.destroy()
   }
 }
 
@@ -102,22 +104,25 @@ const resolutionMs = 5
 
 /** Runs functions later, in order. */
 class DelayLine {
+  readonly #clock: Clock
   readonly #waiting: { readonly dueMs: number; readonly run: () => void }[] = []
   #stop: (() => void) | undefined
 
-  constructor(private readonly clock: Clock) {}
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
 
   get isEmpty(): boolean {
     return this.#waiting.length === 0
   }
 
   add(delayMs: number, run: () => void): void {
-    this.#waiting.push({ dueMs: this.clock.now() + delayMs, run })
-    this.#stop ??= this.clock.every(resolutionMs, () => this.#runDue())
+    this.#waiting.push({ dueMs: this.#clock.now() + delayMs, run })
+    this.#stop ??= this.#clock.every(resolutionMs, () => this.#runDue())
   }
 
   #runDue(): void {
-    while (this.#waiting.length > 0 && this.#waiting[0]!.dueMs <= this.clock.now()) this.#waiting.shift()!.run()
+    while (this.#waiting.length > 0 && this.#waiting[0]!.dueMs <= this.#clock.now()) this.#waiting.shift()!.run()
     if (this.#waiting.length > 0) return
     this.#stop?.()
     this.#stop = undefined

@@ -5,9 +5,12 @@ type DiskCallback = (fault: DiskFault | undefined) => void
 /** A disk in memory, which a restarted broker finds as it was. */
 export class MemoryDisk implements Disk {
   readonly #files = new Map<string, MemoryFile>()
+  readonly #later: (run: () => void) => void
 
   /** @param later schedules the callbacks of asynchronous calls */
-  constructor(private readonly later: (run: () => void) => void) {}
+  constructor(later: (run: () => void) => void) {
+    this.#later = later
+  }
 
   list(folder: string): string[] {
     const prefix = folder === '' ? '' : `${folder}/`
@@ -23,7 +26,7 @@ export class MemoryDisk implements Disk {
   open(name: string, create: boolean): DiskFile {
     const known = this.#files.get(name)
     if (create === (known !== undefined)) throw faultOf(create ? 'EEXIST' : 'ENOENT', name)
-    const file = known ?? new MemoryFile(this.later)
+    const file = known ?? new MemoryFile(this.#later)
     this.#files.set(name, file)
     return file
   }
@@ -40,7 +43,7 @@ export class MemoryDisk implements Disk {
   }
 
   syncFolder(_folder: string, done: DiskCallback): void {
-    this.later(() => done(undefined))
+    this.#later(() => done(undefined))
   }
 
   freeBytes(): number {
@@ -51,8 +54,11 @@ export class MemoryDisk implements Disk {
 class MemoryFile implements DiskFile {
   size = 0
   #buffer = Buffer.alloc(4096)
+  readonly #later: (run: () => void) => void
 
-  constructor(private readonly later: (run: () => void) => void) {}
+  constructor(later: (run: () => void) => void) {
+    this.#later = later
+  }
 
   write(pieces: readonly Uint8Array[], position: number, done: DiskCallback): void {
     const end = pieces.reduce((at, { length }) => at + length, position)
@@ -67,15 +73,15 @@ class MemoryFile implements DiskFile {
       at += piece.length
     }
     this.size = Math.max(this.size, end)
-    this.later(() => done(undefined))
+    this.#later(() => done(undefined))
   }
 
   sync(done: DiskCallback): void {
-    this.later(() => done(undefined))
+    this.#later(() => done(undefined))
   }
 
   read(into: Uint8Array, position: number, done: (fault: DiskFault | undefined, count: number) => void): void {
-    this.later(() => done(undefined, this.readNow(into, position)))
+    this.#later(() => done(undefined, this.readNow(into, position)))
   }
 
   readNow(into: Uint8Array, position: number): number {

@@ -17,15 +17,18 @@ const loopTakeovers = 3
 
 /** Alarms for connected clients. */
 export class ClientAlarms {
+  readonly #parts: BrokerParts
   readonly #stalled = new Set<Session>()
   #search: Iterator<Client, undefined> | undefined = undefined
 
-  constructor(private readonly parts: BrokerParts) {}
+  constructor(parts: BrokerParts) {
+    this.#parts = parts
+  }
 
   *problems(): Generator<AlarmCause> {
     yield* this.#stalledClients()
     yield* this.#takeoverLoops()
-    const { full } = this.parts.sessions.backpressure
+    const { full } = this.#parts.sessions.backpressure
     if (full > 0)
       yield {
         alarm: 'slow-clients',
@@ -39,7 +42,7 @@ export class ClientAlarms {
     this.#continueSearch()
     for (const session of this.#stalled) {
       const names = clientNames(session.clientId)
-      const seconds = unacknowledgedSeconds(session, this.parts.sessions.seconds)
+      const seconds = unacknowledgedSeconds(session, this.#parts.sessions.seconds)
       const inFlight = counted(session.outbox!.unacked, 'message')
       yield {
         ...{ alarm: 'stalled', names },
@@ -50,7 +53,7 @@ export class ClientAlarms {
   }
 
   #continueSearch(): void {
-    const search = (this.#search ??= this.parts.watchdogs.keys())
+    const search = (this.#search ??= this.#parts.watchdogs.keys())
     for (let step = 0; step < searchStep && this.#stalled.size <= maxPerKind + 1; step++) {
       const client = search.next().value
       if (client === undefined) return (this.#search = undefined)
@@ -60,14 +63,14 @@ export class ClientAlarms {
 
   #isStalled(session: Session): boolean {
     if (session.connection === undefined) return false
-    if (unacknowledgedSeconds(session, this.parts.sessions.seconds) < stalledSeconds) return false
+    if (unacknowledgedSeconds(session, this.#parts.sessions.seconds) < stalledSeconds) return false
     for (const filter of session.subscriptions.keys()) if (withTimeLimit.test(filter)) return false
     return true
   }
 
   /** Client ids that several clients use at the same time. */
   *#takeoverLoops(): Generator<AlarmCause> {
-    const { events, clock } = this.parts
+    const { events, clock } = this.#parts
     const sinceMs = clock.wall() - loopMs
     const byClient = new Map<string, { count: number; last: BrokerEvent }>()
     for (const last of events.read({ type: 'taken-over', limit: 1000 }).events) {

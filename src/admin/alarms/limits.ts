@@ -12,6 +12,7 @@ const limitRemedy = 'raise the limit in the configuration and reload, or remove 
 
 /** Alarms for the limits that clients share. */
 export class LimitAlarms {
+  readonly #broker: Broker
   readonly #increases = new Increases()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
@@ -19,10 +20,12 @@ export class LimitAlarms {
     remedy: limitRemedy,
   }))
 
-  constructor(private readonly broker: Broker) {}
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
 
   *problems(nowMs: number): Generator<AlarmCause> {
-    const { sessions, ledger } = this.broker.parts
+    const { sessions, ledger } = this.#broker.parts
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
       const { key, used, limit } = quota
@@ -52,7 +55,7 @@ export class LimitAlarms {
 
   #diskFilling(percent: number): AlarmCause {
     let largest = { address: '', bytes: -1 }
-    for (const { source } of this.broker.sources.hosted.values()) if (source.bytes > largest.bytes) largest = source
+    for (const { source } of this.#broker.sources.hosted.values()) if (source.bytes > largest.bytes) largest = source
     const { address: source, bytes } = largest
     const size = `${(bytes / 2 ** 20).toFixed(1)} MiB`
     return {

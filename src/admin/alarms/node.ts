@@ -11,12 +11,15 @@ export const graceMs = 10_000
 
 /** Alarms for the disk, the memory, the replica and the other nodes. */
 export class NodeAlarms {
+  readonly #node: Pick<WatchedNode, 'broker' | 'replica'>
   readonly #withoutLink = new Lasting(graceMs)
 
-  constructor(private readonly node: Pick<WatchedNode, 'broker' | 'replica'>) {}
+  constructor(node: Pick<WatchedNode, 'broker' | 'replica'>) {
+    this.#node = node
+  }
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    const { broker, replica } = this.node
+    const { broker, replica } = this.#node
     const { store, memory } = broker.parts
     if (store.full && !store.replica?.refuses)
       yield {

@@ -16,17 +16,20 @@ interface Tally {
 /** Counts events by what they concern, in bounded memory. */
 export class RecentEvents {
   readonly #tallies = new Map<string, Tally>()
+  readonly #describeOthers: Describe
   #others: Tally | undefined = undefined
 
   /** @param describeOthers for the events that find no room */
-  constructor(private readonly describeOthers: Describe) {}
+  constructor(describeOthers: Describe) {
+    this.#describeOthers = describeOthers
+  }
 
   /** Counts events of a known key, or of any key if there is no room. False: the caller must call `begin`. */
   repeat(key: string, count: number): boolean {
     const tally = this.#tallies.get(key)
     if (tally !== undefined) tally.count += count
     else if (this.#tallies.size < maxPerKind) return false
-    else (this.#others ??= tallyOf(0, this.describeOthers)).count += count
+    else (this.#others ??= tallyOf(0, this.#describeOthers)).count += count
     return true
   }
 
@@ -71,13 +74,16 @@ export class Increases {
 
 /** Passes on problems that have lasted for some time, so that a start or a reconnect raises no alarm. */
 export class Lasting {
+  readonly #ms: number
   #sinceMs = new Map<string, number>()
 
-  constructor(private readonly ms: number) {}
+  constructor(ms: number) {
+    this.#ms = ms
+  }
 
   /** @param keys of all problems that exist now */
   of(keys: readonly string[], nowMs: number): ReadonlySet<string> {
     this.#sinceMs = new Map(keys.map((key) => [key, this.#sinceMs.get(key) ?? nowMs]))
-    return new Set(keys.filter((key) => nowMs - this.#sinceMs.get(key)! >= this.ms))
+    return new Set(keys.filter((key) => nowMs - this.#sinceMs.get(key)! >= this.#ms))
   }
 }

@@ -17,6 +17,7 @@ const retentionRemedy =
 
 /** Alarms for queues, streams and their consumers. */
 export class SourceAlarms {
+  readonly #sources: Sources
   readonly #increases = new Increases()
   readonly #withoutNode = new Lasting(graceMs)
   readonly #overtaken = new RecentEvents((count) => ({
@@ -25,10 +26,12 @@ export class SourceAlarms {
     remedy: retentionRemedy,
   }))
 
-  constructor(private readonly sources: Sources) {}
+  constructor(sources: Sources) {
+    this.#sources = sources
+  }
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    for (const { source, isFull } of this.sources.hosted.values()) {
+    for (const { source, isFull } of this.#sources.hosted.values()) {
       if (isFull) yield full(source)
       if (source instanceof WorkQueue && hasOverdue(source.dispatcher))
         yield* stalled(source.dispatcher, source.address, undefined)
@@ -54,7 +57,7 @@ export class SourceAlarms {
   }
 
   *#configuredWithoutNode(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    const { configured, hosted, directory } = this.sources
+    const { configured, hosted, directory } = this.#sources
     const running = new Set(nodes.filter((one) => isRunning(one)).map(({ node }) => node))
     const missing = [...configured.keys()].filter(
       (address) => !hosted.has(address) && !running.has(directory.nodesOf(address)[0] ?? ''),

@@ -4,13 +4,15 @@ import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
 
 /** Serves the files of the dashboard from a fixed list: the path of a request never reaches the file system. */
 export class DashboardFiles {
+  readonly #read: () => ReadonlyMap<string, PageFile>
+  readonly #listeners: () => readonly string[]
   #files: ReadonlyMap<string, PageFile> | undefined
 
   /** @param listeners URLs of the listeners for MQTT clients */
-  constructor(
-    private readonly read: () => ReadonlyMap<string, PageFile>,
-    private readonly listeners: () => readonly string[],
-  ) {}
+  constructor(read: () => ReadonlyMap<string, PageFile>, listeners: () => readonly string[]) {
+    this.#read = read
+    this.#listeners = listeners
+  }
 
   /** For a request with a checked Host header. Undefined: it is not for a file. */
   answer({ method, target, header }: HttpRequest): HttpAnswer | undefined {
@@ -18,12 +20,12 @@ export class DashboardFiles {
     // A node whose dashboard nobody opens does not keep the files in memory.
     const mayBeFile = path === '/' || (path.includes('.') && !path.startsWith(apiPrefix))
     if (!mayBeFile || (method !== 'GET' && method !== 'HEAD')) return undefined
-    const file = (this.#files ??= this.read()).get(path)
+    const file = (this.#files ??= this.#read()).get(path)
     if (file === undefined) return undefined
     const headers = {
       ...securityHeaders,
       'content-type': file.type,
-      'content-security-policy': policyOf(webSocketUrls(this.listeners(), header('host'))),
+      'content-security-policy': policyOf(webSocketUrls(this.#listeners(), header('host'))),
       // The names of assets contain a hash of their content.
       'cache-control': path.startsWith('/assets/') ? 'max-age=31536000, immutable' : 'no-store',
     }

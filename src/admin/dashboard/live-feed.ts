@@ -19,6 +19,7 @@ export const maxViewers = 16
 
 /** Sends the samples of all nodes to all viewers once per second. Without viewers it does nothing. */
 export class LiveFeed {
+  readonly #parts: FeedParts
   readonly #viewers = new Map<EventStream, () => boolean>()
   /** Nodes with an open request. They get no other one, and later events do not wait for them. */
   readonly #asked = new Set<string>()
@@ -26,7 +27,9 @@ export class LiveFeed {
   #latest: string | undefined
   #stopTimer: (() => void) | undefined
 
-  constructor(private readonly parts: FeedParts) {}
+  constructor(parts: FeedParts) {
+    this.#parts = parts
+  }
 
   get isFull(): boolean {
     return this.#viewers.size >= maxViewers
@@ -38,7 +41,7 @@ export class LiveFeed {
     viewer.onClose(() => this.#remove(viewer))
     if (this.#latest !== undefined) viewer.send(this.#latest)
     if (this.#stopTimer) return
-    this.#stopTimer = this.parts.clock.every(1000, () => void this.#tick())
+    this.#stopTimer = this.#parts.clock.every(1000, () => void this.#tick())
     void this.#tick()
   }
 
@@ -66,7 +69,7 @@ export class LiveFeed {
     this.endLoggedOut()
     if (this.#round) this.#send(this.#round)
     if (this.#viewers.size === 0) return
-    const nodes = this.parts.nodes()
+    const nodes = this.#parts.nodes()
     const round: Round = (this.#round = new Map(nodes.map((node) => [node, undefined])))
     await Promise.all(nodes.filter((node) => !this.#asked.has(node)).map((node) => this.#ask(node, round)))
     if (this.#round === round) this.#send(round)
@@ -74,13 +77,13 @@ export class LiveFeed {
 
   async #ask(node: string, round: Round): Promise<void> {
     this.#asked.add(node)
-    round.set(node, await this.parts.sampleOf(node).catch(() => undefined))
+    round.set(node, await this.#parts.sampleOf(node).catch(() => undefined))
     this.#asked.delete(node)
   }
 
   #send(round: Round): void {
     this.#round = undefined
-    const at = timeText(this.parts.clock.wall())
+    const at = timeText(this.#parts.clock.wall())
     const nodes = [...round].flatMap(([node, sample]) => (sample ? [withMessagesOut(node, sample, round)] : []))
     const unreachable = [...round.keys()].filter((node) => round.get(node) === undefined)
     const text = (this.#latest = JSON.stringify({ at, nodes, ...(unreachable.length > 0 && { unreachable }) }))

@@ -22,15 +22,18 @@ const idleMs = 5000
 
 /** The figures of this node since the previous sample. It reads counters, and visits no session. */
 export class LiveSampler {
+  readonly #node: ScrapedNode & { readonly version: string }
   #meter = new ProcessMeter()
   #latest: { readonly totals: Totals; readonly sample: LiveSample } | undefined
   #stopTimer: (() => void) | undefined
 
-  constructor(private readonly node: ScrapedNode & { readonly version: string }) {}
+  constructor(node: ScrapedNode & { readonly version: string }) {
+    this.#node = node
+  }
 
   read(): LiveSample {
     if (this.#latest && this.#ageMs < sharedMs) return this.#latest.sample
-    this.#stopTimer ??= this.node.broker.parts.clock.every(idleMs, () => {
+    this.#stopTimer ??= this.#node.broker.parts.clock.every(idleMs, () => {
       if (this.#ageMs >= idleMs) this.stop()
     })
     const totals = this.#totals()
@@ -42,15 +45,15 @@ export class LiveSampler {
     this.#stopTimer?.()
     this.#meter.close()
     this.#meter = new ProcessMeter()
-    this.#stopTimer = this.#latest = this.node.broker.forwardedFrom = undefined
+    this.#stopTimer = this.#latest = this.#node.broker.forwardedFrom = undefined
   }
 
   get #ageMs(): number {
-    return this.node.broker.parts.now() - (this.#latest?.totals.traffic.atMs ?? -Infinity)
+    return this.#node.broker.parts.now() - (this.#latest?.totals.traffic.atMs ?? -Infinity)
   }
 
   #totals(): Totals {
-    const { broker, measured } = this.node
+    const { broker, measured } = this.#node
     const latency = measured.store?.().commitLatency
     return {
       traffic: broker.rates.totals(),
@@ -61,13 +64,13 @@ export class LiveSampler {
   }
 
   #sample(before: Totals, now: Totals): LiveSample {
-    const { broker, control } = this.node
+    const { broker, control } = this.#node
     const { state, nodes } = control.status()
     const { activeSeconds, delayP99Seconds, delayMaxSeconds, residentBytes } = now.process
     // The first sample has the message rates of the last minute, and 0 for the other rates.
     const seconds = (now.traffic.atMs - before.traffic.atMs) / 1000 || Infinity
     return {
-      ...overviewOf(this.node),
+      ...overviewOf(this.#node),
       ...(before !== now && { rates: ratesBetween(before.traffic, now.traffic) }),
       ...{ state, residentBytes, connections: broker.connections, queuedBytes: broker.sessions.queued.bytes },
       ...(now.commits && { commits: commitsBetween(before.commits!, now.commits, seconds) }),

@@ -22,18 +22,20 @@ const maxCredentials = 64
 /** Secrets that expire. When there are too many, the oldest one is revoked. */
 class CredentialSet {
   readonly #all = new Set<Credential>()
+  readonly #host: CredentialHost
+  readonly #lifetimeMs: number
 
-  constructor(
-    private readonly host: CredentialHost,
-    private readonly lifetimeMs: number,
-  ) {}
+  constructor(host: CredentialHost, lifetimeMs: number) {
+    this.#host = host
+    this.#lifetimeMs = lifetimeMs
+  }
 
   create(scope: Scope): Credential {
-    const { clock, random } = this.host
+    const { clock, random } = this.#host
     const others = [...this.#all].filter((other) => other.scope === scope)
     if (others.length >= maxCredentials) this.revoke(others[0]!)
     const secret = Buffer.from(random.bytes(24)).toString('base64url')
-    const credential = { secret, scope, expiresMs: clock.wall() + this.lifetimeMs }
+    const credential = { secret, scope, expiresMs: clock.wall() + this.#lifetimeMs }
     this.#all.add(credential)
     return credential
   }
@@ -43,7 +45,7 @@ class CredentialSet {
   }
 
   isValid(credential: Credential): boolean {
-    return this.#all.has(credential) && this.host.clock.wall() < credential.expiresMs
+    return this.#all.has(credential) && this.#host.clock.wall() < credential.expiresMs
   }
 
   revoke(credential: Credential): void {

@@ -11,16 +11,19 @@ const windowMs = 60_000
  * would be one value among hundreds, and no percentile would show it.
  */
 export class LoopDelays {
+  readonly #clock: Pick<Clock, 'now' | 'every'>
   readonly #delaysMs = new Float64Array(windowMs / periodMs)
   #next = 0
   #dueMs = Infinity
   #stopTimer = (): void => {}
 
-  constructor(private readonly clock: Pick<Clock, 'now' | 'every'>) {}
+  constructor(clock: Pick<Clock, 'now' | 'every'>) {
+    this.#clock = clock
+  }
 
   start(): void {
-    this.#dueMs = this.clock.now() + periodMs
-    this.#stopTimer = this.clock.every(periodMs, () => this.#measure())
+    this.#dueMs = this.#clock.now() + periodMs
+    this.#stopTimer = this.#clock.every(periodMs, () => this.#measure())
   }
 
   stop(): void {
@@ -29,7 +32,7 @@ export class LoopDelays {
 
   read(): Pick<ProcessFigures, 'delayP99Seconds' | 'delayMaxSeconds'> {
     // After a stall, a request can be handled before the timer.
-    if (this.clock.now() >= this.#dueMs + periodMs) this.#measure()
+    if (this.#clock.now() >= this.#dueMs + periodMs) this.#measure()
     const sorted = this.#delaysMs.toSorted()
     return {
       delayP99Seconds: sorted[Math.floor(sorted.length * 0.99)]! / 1000,
@@ -38,7 +41,7 @@ export class LoopDelays {
   }
 
   #measure(): void {
-    const nowMs = this.clock.now()
+    const nowMs = this.#clock.now()
     const { length } = this.#delaysMs
     const lateMs = Math.max(0, nowMs - this.#dueMs)
     const periods = Math.min(length, 1 + Math.floor(lateMs / periodMs))

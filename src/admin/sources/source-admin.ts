@@ -14,11 +14,15 @@ import { detailsOf, summaryOf } from './figures.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class SourceAdmin<Kind extends Source = Source> {
+  readonly #node: string
+
   constructor(
     readonly kind: Kind['definition']['kind'],
     readonly broker: Broker,
-    private readonly node: string,
-  ) {}
+    node: string,
+  ) {
+    this.#node = node
+  }
 
   addressOf(name: string): string {
     return `$${this.kind}/${name}`
@@ -35,7 +39,7 @@ export class SourceAdmin<Kind extends Source = Source> {
   nodesToDeclare(name: string, named: string | undefined): string[] {
     const { parts, sources } = this.broker
     this.#refuseConfigured(name)
-    if (parts.cluster.alone) return [this.node]
+    if (parts.cluster.alone) return [this.#node]
     const nodes = this.#knownNodes(name)
     const last = named ?? nodes.at(-1) ?? sources.creatorOf(this.addressOf(name))
     return [...nodes.filter((node) => node !== last), last]
@@ -44,14 +48,14 @@ export class SourceAdmin<Kind extends Source = Source> {
   list(request: PageRequest): Page<SourceSummary> {
     const order = {
       value: ({ source }: HostedSource) => source.address,
-      id: ({ source }: HostedSource) => `${source.address} ${this.node}`,
+      id: ({ source }: HostedSource) => `${source.address} ${this.#node}`,
       where: ({ source }: HostedSource) => source.definition.kind === this.kind,
     }
-    return selectPage(this.broker.sources.hosted.values(), request, order, (hosted) => summaryOf(hosted, this.node))
+    return selectPage(this.broker.sources.hosted.values(), request, order, (hosted) => summaryOf(hosted, this.#node))
   }
 
   show(name: string): SourceDetails {
-    return detailsOf(this.#hosted(name), this.node)
+    return detailsOf(this.#hosted(name), this.#node)
   }
 
   find(name: string): Kind {
@@ -63,7 +67,7 @@ export class SourceAdmin<Kind extends Source = Source> {
     this.#refuseFullDisk()
     const hosted = this.broker.sources.declare(this.addressOf(name), definition, 'api')
     await this.#effective(hosted)
-    return detailsOf(hosted, this.node)
+    return detailsOf(hosted, this.#node)
   }
 
   /** @returns the number of its messages */
@@ -111,7 +115,7 @@ export class SourceAdmin<Kind extends Source = Source> {
   /** Without a cluster, the directory has no name for this node. */
   #knownNodes(name: string): string[] {
     const nodes = this.broker.sources.directory.nodesOf(this.addressOf(name))
-    return nodes.map((node) => node || this.node).reverse()
+    return nodes.map((node) => node || this.#node).reverse()
   }
 
   #refuseConfigured(name: string): void {

@@ -24,25 +24,27 @@ export class Inbox {
   readonly closed: Promise<true>
   /** Retained messages that are being cleared. */
   readonly clearing = new Set<Promise<unknown>>()
+  readonly #flags: InboxFlags
   readonly #filtersOut: readonly string[]
+  readonly #print: Printer
+  readonly #stdout: OutputStream
   #left: number
   #isFinished = false
   #end!: () => void
 
-  constructor(
-    private readonly flags: InboxFlags,
-    private readonly print: Printer,
-    private readonly stdout: OutputStream,
-  ) {
+  constructor(flags: InboxFlags, print: Printer, stdout: OutputStream) {
+    this.#flags = flags
     this.#filtersOut = (flags.filterOut ?? []).map((text) => parseFilter(text).filter)
     this.#left = flags.count ?? Infinity
+    this.#print = print
+    this.#stdout = stdout
     this.full = new Promise((resolve) => (this.#end = resolve))
     this.closed = whenClosed(stdout)
   }
 
   readonly receive: Receive = (topic, packet, client) => {
     if (this.#isFinished) return false
-    const { stale, retainedOnly, removeRetained, randomFilter = 100 } = this.flags
+    const { stale, retainedOnly, removeRetained, randomFilter = 100 } = this.#flags
     if (retainedOnly && !packet.retain) {
       this.#finish()
       return false
@@ -51,9 +53,9 @@ export class Inbox {
     if (removeRetained && packet.retain) this.#track(client.publishAsync(topic, '', { qos: 1, retain: true }))
     if (packet.retain && !stale) return true
     if (Math.random() * 100 >= randomFilter) return true
-    const text = this.print({ topic, payload: Buffer.from(packet.payload as Buffer), packet, at: new Date() })
-    if (text.length === 0 || this.stdout.write(text)) return this.#shown()
-    return once(this.stdout, 'drain').then(() => this.#shown())
+    const text = this.#print({ topic, payload: Buffer.from(packet.payload as Buffer), packet, at: new Date() })
+    if (text.length === 0 || this.#stdout.write(text)) return this.#shown()
+    return once(this.#stdout, 'drain').then(() => this.#shown())
   }
 
   #shown(): true {

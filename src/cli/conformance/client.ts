@@ -14,17 +14,19 @@ const maxReceivedBytes = 1024 * 1024
 export class CheckClient {
   /** Set once the broker has accepted the connection. */
   connack: IConnackPacket | undefined
+  readonly #stream: Duplex
+  readonly #version: 4 | 5
+  readonly #timeoutMs: number
   readonly #received: Packet[] = []
   #isClosed = false
   #fault: Error | undefined
   #lastId = 0
   #wake: () => void = () => {}
 
-  constructor(
-    private readonly stream: Duplex,
-    private readonly version: 4 | 5,
-    private readonly timeoutMs: number,
-  ) {
+  constructor(stream: Duplex, version: 4 | 5, timeoutMs: number) {
+    this.#stream = stream
+    this.#version = version
+    this.#timeoutMs = timeoutMs
     const parser = mqttPacket.parser({ protocolVersion: version })
     parser.on('packet', (packet) => this.#received.push(packet))
     parser.on('error', (fault: Error) => stream.destroy(fault))
@@ -46,13 +48,15 @@ export class CheckClient {
   }
 
   send(packet: Packet | Buffer): void {
-    this.stream.write(Buffer.isBuffer(packet) ? packet : mqttPacket.generate(packet, { protocolVersion: this.version }))
+    this.#stream.write(
+      Buffer.isBuffer(packet) ? packet : mqttPacket.generate(packet, { protocolVersion: this.#version }),
+    )
   }
 
   /** Takes the oldest packet of this type. */
   async next<Type extends Packet['cmd']>(type: Type): Promise<PacketOf<Type>> {
     const find = (): number => this.#received.findIndex(({ cmd }) => cmd === type)
-    await this.#until(() => find() >= 0, this.timeoutMs)
+    await this.#until(() => find() >= 0, this.#timeoutMs)
     if (find() >= 0) return this.#received.splice(find(), 1)[0] as PacketOf<Type>
     throw new Error(`no ${type.toUpperCase()}${this.#isClosed ? `: ${causeOf(this.#fault)}` : ' in time'}`)
   }
@@ -90,27 +94,27 @@ export class CheckClient {
 
   /** Waits until the broker closes the connection. */
   async closed(extraMs = 0): Promise<void> {
-    await this.#until(() => false, this.timeoutMs + extraMs)
+    await this.#until(() => false, this.#timeoutMs + extraMs)
     if (!this.#isClosed) throw new Error('the connection stays open')
   }
 
   /** Sends DISCONNECT, and closes the connection. Never throws. */
   async disconnect(): Promise<void> {
-    if (this.connack && this.stream.writable) {
+    if (this.connack && this.#stream.writable) {
       this.send({ cmd: 'disconnect' })
-      this.stream.end()
-      await this.#until(() => false, this.timeoutMs)
+      this.#stream.end()
+      await this.#until(() => false, this.#timeoutMs)
     }
     this.drop()
   }
 
   /** Closes the connection without DISCONNECT. */
   drop(): void {
-    this.stream.destroy()
+    this.#stream.destroy()
   }
 
   #accepted(request: string, code: number): void {
-    if (code >= 0x80) throw new Error(`${request} was refused: ${reasonWords(code, this.version)}`)
+    if (code >= 0x80) throw new Error(`${request} was refused: ${reasonWords(code, this.#version)}`)
   }
 
   /** Also ends when the connection is closed or the time is over. */

@@ -15,14 +15,17 @@ export interface Line {
 
 /** A text file that is read in pieces, and can be read again. */
 export class LineFile {
+  /** The name in error messages. */
+  readonly name: string
+  readonly #path: string
+  readonly #io: Io
   #isGuessed = false
 
-  constructor(
-    /** The name in error messages. */
-    readonly name: string,
-    private readonly path: string,
-    private readonly io: Io,
-  ) {}
+  constructor(name: string, path: string, io: Io) {
+    this.name = name
+    this.#path = path
+    this.#io = io
+  }
 
   /** All lines that are not blank. @throws CliError */
   *lines(): Generator<Line, void, void> {
@@ -42,11 +45,11 @@ export class LineFile {
 
   *#pieces(): Generator<string, void, void> {
     const guessed = (): void => {
-      if (!this.#isGuessed) note(this.io, `${this.name} ${guessedText}`)
+      if (!this.#isGuessed) note(this.#io, `${this.name} ${guessedText}`)
       this.#isGuessed = true
     }
     try {
-      yield* readTextPieces(this.path, false, guessed)
+      yield* readTextPieces(this.#path, false, guessed)
     } catch (fault) {
       throw readError(this.name, fault)
     }

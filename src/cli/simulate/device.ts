@@ -17,6 +17,8 @@ export interface FleetContext {
 
 /** The MQTT client of one device. After a failure it is disconnected, and the next call connects again. */
 export class SimulatedDevice {
+  readonly #context: FleetContext
+  readonly #number: number
   #link: ClientLink | undefined
   /** The last published state. */
   #heating: boolean | undefined
@@ -24,17 +26,17 @@ export class SimulatedDevice {
   /** Rejects the current wait for the broker. */
   #fail: (fault: unknown) => void = () => {}
 
-  constructor(
-    private readonly context: FleetContext,
-    private readonly number: number,
-  ) {}
+  constructor(context: FleetContext, number: number) {
+    this.#context = context
+    this.#number = number
+  }
 
   /** Does nothing when it is connected. @throws CliError */
   async connect(): Promise<void> {
     if (this.#link) return
-    const { settings, flags, counts, io } = this.context
+    const { settings, flags, counts, io } = this.#context
     const will = { topic: this.#topic('status'), payload: 'offline', qos: 1, retain: true } as const
-    const options = { ...settings.options, clientId: `${flags.prefix}-${this.number}`, will }
+    const options = { ...settings.options, clientId: `${flags.prefix}-${this.#number}`, will }
     const link = (this.#link = new ClientLink({ ...settings, options }, io, undefined, false))
     link.lost.catch((fault: unknown) => this.#link === link && this.#fail(fault))
     await this.#wait(link.ready)
@@ -45,7 +47,7 @@ export class SimulatedDevice {
 
   /** @throws CliError */
   async report({ telemetry, heating, drops }: DeviceReading): Promise<void> {
-    const { flags, counts } = this.context
+    const { flags, counts } = this.#context
     await this.connect()
     await this.#publish('telemetry', JSON.stringify(telemetry), flags.qos)
     counts.readings++
@@ -62,7 +64,7 @@ export class SimulatedDevice {
   /** Removes the retained messages unless they are to be kept, and disconnects. @throws CliError */
   async finish(): Promise<void> {
     if (!this.#hasConnected) return
-    const { keep } = this.context.flags
+    const { keep } = this.#context.flags
     await this.connect()
     await this.#publish('status', keep ? 'offline' : '')
     if (!keep) await this.#publish('state', '')
@@ -76,7 +78,7 @@ export class SimulatedDevice {
   }
 
   #topic(name: string): string {
-    return `${this.context.flags.prefix}/${this.number}/${name}`
+    return `${this.#context.flags.prefix}/${this.#number}/${name}`
   }
 
   #publish(name: 'telemetry' | 'state' | 'status', payload: string, qos: QoS = 1): Promise<void> {
@@ -86,7 +88,7 @@ export class SimulatedDevice {
   }
 
   async #wait(answer: Promise<unknown>): Promise<void> {
-    const { timeout } = this.context.flags
+    const { timeout } = this.#context.flags
     const timer = setTimeout(() => this.#fail(new CliError(Exit.timeout, `no answer in ${timeout} s`)), timeout * 1000)
     try {
       await new Promise((resolve, reject) => void answer.then(resolve, (this.#fail = reject)))

@@ -32,16 +32,19 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
 
 class SimulatedFleet {
   stopReason: CliError | undefined
+  readonly #context: FleetContext
   readonly #notes = new Set<string>()
   /** Each ends the pause of one device. */
   readonly #pauses = new Set<() => void>()
 
-  constructor(private readonly context: FleetContext) {}
+  constructor(context: FleetContext) {
+    this.#context = context
+  }
 
   /** @throws CliError when the first device cannot connect, because the others would fail in the same way */
   async run(): Promise<void> {
-    const { devices: length, interval, seconds } = this.context.flags
-    const devices = Array.from({ length }, (_, at) => new SimulatedDevice(this.context, at + 1))
+    const { devices: length, interval, seconds } = this.#context.flags
+    const devices = Array.from({ length }, (_, at) => new SimulatedDevice(this.#context, at + 1))
     await devices[0]!.connect()
     const startMs = performance.now()
     const spacingMs = (Math.min(interval, seconds) * 1000) / length
@@ -54,7 +57,7 @@ class SimulatedFleet {
   }
 
   async #runDevice(device: SimulatedDevice, number: number, startMs: number): Promise<void> {
-    const { seed, seconds, interval, drop } = this.context.flags
+    const { seed, seconds, interval, drop } = this.#context.flags
     for (const reading of readingsOf(seed, number, Math.max(1, Math.floor(seconds / interval + 1e-6)), drop)) {
       if (!this.stopReason) await this.#pauseUntil(startMs + reading.telemetry.sequence * interval * 1000)
       if (this.stopReason) break
@@ -76,9 +79,9 @@ class SimulatedFleet {
   }
 
   #failed(message: string): void {
-    this.context.counts.failures++
+    this.#context.counts.failures++
     if (this.#notes.has(message) || this.#notes.size === maxNotes) return
     this.#notes.add(message)
-    note(this.context.io, message)
+    note(this.#context.io, message)
   }
 }

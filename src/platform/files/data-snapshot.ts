@@ -25,10 +25,13 @@ const maxAttempts = 1000
  * deleted, and that there is no newer one.
  */
 export class DataSnapshot {
+  readonly #root: string
   /** Kept between attempts, so that each further attempt is short. */
   readonly #descriptors = new Map<string, number>()
 
-  constructor(private readonly root: string) {}
+  constructor(root: string) {
+    this.#root = root
+  }
 
   /** Blocks. @returns undefined when the files changed during each attempt. @throws as `node:fs` does */
   take(): readonly SnapshotFile[] | undefined {
@@ -36,7 +39,7 @@ export class DataSnapshot {
       try {
         const names = this.#names()
         for (const name of names)
-          if (!this.#descriptors.has(name)) this.#descriptors.set(name, openSync(join(this.root, name), 'r'))
+          if (!this.#descriptors.has(name)) this.#descriptors.set(name, openSync(join(this.#root, name), 'r'))
         const files = names.map((name) => this.#measure(name))
         if (this.#names().join('\0') === names.join('\0')) return files
       } catch (fault) {
@@ -57,7 +60,7 @@ export class DataSnapshot {
 
   #names(): string[] {
     // Nothing in a segment is acknowledged before it has its final name.
-    return stateEntries.flatMap((entry) => filesBelow(this.root, entry)).filter((name) => name !== 'log/new')
+    return stateEntries.flatMap((entry) => filesBelow(this.#root, entry)).filter((name) => name !== 'log/new')
   }
 }
 

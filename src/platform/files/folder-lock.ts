@@ -15,10 +15,13 @@ import { isMissing, namesIn } from './file-system.ts'
  * the other. If both do, neither gets the lock.
  */
 export class FolderLock {
-  private constructor(
-    private readonly server: Server,
-    private readonly path: string,
-  ) {}
+  readonly #server: Server
+  readonly #path: string
+
+  private constructor(server: Server, path: string) {
+    this.#server = server
+    this.#path = path
+  }
 
   /**
    * @param folder for the sockets; created if it does not exist
@@ -53,8 +56,8 @@ export class FolderLock {
 
   /** Safe to call twice. */
   release(): void {
-    rmSync(this.path, { force: true })
-    this.server.close()
+    rmSync(this.#path, { force: true })
+    this.#server.close()
   }
 }
 

@@ -23,26 +23,29 @@ import { ifPresent } from './file-system.ts'
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
 export class NodeDisk implements Disk {
+  readonly #root: string
+  readonly #mode: 'r' | 'r+'
+
   /**
    * @param root an existing folder
    * @param mode for existing files; with 'r' their writes fail
    */
-  constructor(
-    private readonly root: string,
-    private readonly mode: 'r' | 'r+' = 'r+',
-  ) {}
+  constructor(root: string, mode: 'r' | 'r+' = 'r+') {
+    this.#root = root
+    this.#mode = mode
+  }
 
   list(folder: string): string[] {
-    const entries = ifPresent(() => readdirSync(join(this.root, folder), { withFileTypes: true })) ?? []
+    const entries = ifPresent(() => readdirSync(join(this.#root, folder), { withFileTypes: true })) ?? []
     return entries.flatMap((entry) => (entry.isFile() ? [entry.name] : [])).sort()
   }
 
   makeFolder(folder: string): void {
-    mkdirSync(join(this.root, folder), { recursive: true, mode: 0o700 })
+    mkdirSync(join(this.#root, folder), { recursive: true, mode: 0o700 })
   }
 
   open(name: string, create: boolean): DiskFile {
-    const descriptor = openSync(join(this.root, name), create ? 'wx+' : this.mode, 0o600)
+    const descriptor = openSync(join(this.#root, name), create ? 'wx+' : this.#mode, 0o600)
     try {
       return new NodeFile(descriptor, fstatSync(descriptor).size)
     } catch (error) {
@@ -52,45 +55,47 @@ export class NodeDisk implements Disk {
   }
 
   remove(name: string): void {
-    unlinkSync(join(this.root, name))
+    unlinkSync(join(this.#root, name))
   }
 
   rename(from: string, to: string): void {
-    renameSync(join(this.root, from), join(this.root, to))
+    renameSync(join(this.#root, from), join(this.#root, to))
   }
 
   syncFolder(folder: string, done: (fault: DiskFault | undefined) => void): void {
-    open(join(this.root, folder), 'r', (fault, descriptor) => {
+    open(join(this.#root, folder), 'r', (fault, descriptor) => {
       if (fault) return done(faultOf(fault))
       fsync(descriptor, (fault) => close(descriptor, (closing) => done(faultOf(fault ?? closing ?? null))))
     })
   }
 
   freeBytes(): number {
-    const { bavail, bsize } = statfsSync(this.root)
+    const { bavail, bsize } = statfsSync(this.#root)
     return bavail * bsize
   }
 
   volumeBytes(): number {
-    const { blocks, bsize } = statfsSync(this.root)
+    const { blocks, bsize } = statfsSync(this.#root)
     return blocks * bsize
   }
 }
 
 class NodeFile implements DiskFile {
+  size: number
+  readonly #descriptor: number
   /** System calls in progress. */
   #pending = 0
   #closed = false
 
-  constructor(
-    private readonly descriptor: number,
-    public size: number,
-  ) {}
+  constructor(descriptor: number, size: number) {
+    this.#descriptor = descriptor
+    this.size = size
+  }
 
   write(pieces: readonly Uint8Array[], position: number, done: (fault: DiskFault | undefined) => void): void {
     this.#begin()
     let left = pieces
-    const next = () => writev(this.descriptor, left, position, wrote)
+    const next = () => writev(this.#descriptor, left, position, wrote)
     // The system may write only a part: on an almost full disk, and above 2 GiB.
     const wrote = (fault: NodeJS.ErrnoException | null, count: number) => {
       if (!fault) {
@@ -107,7 +112,7 @@ class NodeFile implements DiskFile {
 
   sync(done: (fault: DiskFault | undefined) => void): void {
     this.#begin()
-    fdatasync(this.descriptor, (fault) => {
+    fdatasync(this.#descriptor, (fault) => {
       this.#end()
       done(faultOf(fault))
     })
@@ -116,7 +121,7 @@ class NodeFile implements DiskFile {
   read(into: Uint8Array, position: number, done: (fault: DiskFault | undefined, count: number) => void): void {
     this.#begin()
     let from = 0
-    const next = () => read(this.descriptor, into, from, into.length - from, position + from, got)
+    const next = () => read(this.#descriptor, into, from, into.length - from, position + from, got)
     const got = (fault: NodeJS.ErrnoException | null, count: number) => {
       if (!fault) {
         from += count
@@ -132,7 +137,7 @@ class NodeFile implements DiskFile {
     this.#assertOpen()
     let from = 0
     while (from < into.length) {
-      const count = readSync(this.descriptor, into, from, into.length - from, position + from)
+      const count = readSync(this.#descriptor, into, from, into.length - from, position + from)
       if (count === 0) break
       from += count
     }
@@ -141,8 +146,8 @@ class NodeFile implements DiskFile {
 
   truncate(size: number): void {
     this.#assertOpen()
-    ftruncateSync(this.descriptor, size)
-    fdatasyncSync(this.descriptor)
+    ftruncateSync(this.#descriptor, size)
+    fdatasyncSync(this.#descriptor)
     this.size = size
   }
 
@@ -164,7 +169,7 @@ class NodeFile implements DiskFile {
 
   // Asynchronous: closing a removed file frees its pages, which takes 10 ms for a log segment.
   #close(): void {
-    close(this.descriptor, () => undefined)
+    close(this.#descriptor, () => undefined)
   }
 
   #assertOpen(): void {

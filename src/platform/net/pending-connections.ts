@@ -74,6 +74,7 @@ export class PendingConnections {
     'not-accepted': 0,
   }
   limits: PendingConnectionLimits
+  readonly #options: PendingConnectionOptions
   readonly #throttle: LogThrottle
   /** Oldest first. */
   readonly #waiting = new Set<PendingConnection>()
@@ -81,13 +82,14 @@ export class PendingConnections {
   #bytes = 0
   #sockets = 0
 
-  constructor(private readonly options: PendingConnectionOptions) {
+  constructor(options: PendingConnectionOptions) {
+    this.#options = options
     this.limits = options.limits
     this.#throttle = new LogThrottle(options.clock)
   }
 
   get clock(): Clock {
-    return this.options.clock
+    return this.#options.clock
   }
 
   /** Memory that all pending connections use. */
@@ -115,7 +117,7 @@ export class PendingConnections {
 
   /** Counts an accepted socket, which may be refused at once. Call `closed` at its end. */
   track<S extends Closable>(socket: S, source: PeerAddress, bytes: number): PendingConnection<S> {
-    const { maxSockets } = this.options
+    const { maxSockets } = this.#options
     const connection = new PendingConnection(socket, source, bytes, this)
     if (++this.#sockets > maxSockets) {
       const why = `${maxSockets} connections are open, the most that the limit of open files allows`
@@ -136,20 +138,20 @@ export class PendingConnections {
   /** Like `closed`, for a connection that has sent CONNECT. @param address undefined: `admit` was not called */
   left(address: string | undefined, isProxied: boolean): void {
     this.#sockets--
-    if (address !== undefined) this.options.admission.close(address, isProxied)
+    if (address !== undefined) this.#options.admission.close(address, isProxied)
   }
 
   /** Counts and logs an error of `accept`, for example EMFILE. */
   notAccepted(err: Error & { readonly code?: string | undefined }, transport: string): void {
     this.refused['not-accepted']++
     this.#throttle.log(err.code ?? '', (more) =>
-      this.options.log.error({ err, transport, ...more }, 'a listener could not accept a connection'),
+      this.#options.log.error({ err, transport, ...more }, 'a listener could not accept a connection'),
     )
   }
 
   /** Applies the limits of the client's address, once it is known. @returns false when it is refused */
   admit(connection: PendingConnection): boolean {
-    const { admission, clock } = this.options
+    const { admission, clock } = this.#options
     const why = admission.open(connection.source.address, clock.now(), connection.isProxied)
     connection.admitted = why === undefined
     if (why !== undefined) this.refuse(connection, 'rate', why, admission.settings[why])
@@ -209,7 +211,7 @@ export class PendingConnections {
   /** Logs a warning; repeated ones for the same address are combined. */
   #warn({ remote, source }: PendingConnection, message: string, why: string, setting?: string): void {
     this.#throttle.log(`${message} ${source.address} ${why}`, (more) =>
-      this.options.log.warn({ remote, why, ...(setting !== undefined && { setting }), ...more }, message),
+      this.#options.log.warn({ remote, why, ...(setting !== undefined && { setting }), ...more }, message),
     )
   }
 
@@ -226,9 +228,9 @@ export class PendingConnections {
   /** Starts the deadline of a connection that the broker does not get at once. */
   startTimer(connection: PendingConnection, ms = this.limits.connectSeconds * 1000): void {
     const { connectSeconds } = this.limits
-    const dueMs = this.options.clock.now() + ms
+    const dueMs = this.#options.clock.now() + ms
     connection.timer = setTimeout(() => {
-      const lateMs = this.options.clock.now() - dueMs
+      const lateMs = this.#options.clock.now() - dueMs
       if (lateMs < minWaitMs) return this.refuse(connection, 'too-late', `no CONNECT within ${connectSeconds} s`)
       // The process was suspended, and received data may still be unread.
       connection.openedMs += lateMs + minWaitMs
@@ -240,12 +242,12 @@ export class PendingConnections {
     connection.stopTimer()
     if (!this.#waiting.delete(connection)) return
     this.#bytes -= connection.bytes
-    if (connection.admitted) this.options.admission.identified(connection.source.address, connection.isProxied)
+    if (connection.admitted) this.#options.admission.identified(connection.source.address, connection.isProxied)
   }
 
   /** Closes connections until the memory limit holds, or this one is closed. */
   #makeRoom(connection: PendingConnection): void {
-    const nowMs = this.options.clock.now()
+    const nowMs = this.#options.clock.now()
     const maxBytes = this.limits.bytesBeforeConnectTotal
     while (this.#bytes > maxBytes) {
       const [oldest] = this.#waiting
@@ -262,25 +264,28 @@ interface Closable {
 
 /** A connection that has not sent CONNECT. */
 export class PendingConnection<S extends Closable = Closable> {
+  readonly socket: S
   /** Time of accept, by the host's clock, moved forward by the time for which the process was suspended. */
   openedMs: number
+  /** Address of the client: of the socket, or as a trusted proxy has sent it. */
+  source: PeerAddress
   isProxied = false
   /** A trusted proxy sent no PROXY header, so the request must have X-Forwarded-For. */
   needsForwardedFor = false
   admitted = false
   refused = false
   failed = false
+  bytes: number
   sent = 0
   timer: NodeJS.Timeout | undefined = undefined
+  readonly #pending: PendingConnections
 
-  constructor(
-    readonly socket: S,
-    /** Address of the client: of the socket, or as a trusted proxy has sent it. */
-    public source: PeerAddress,
-    public bytes: number,
-    private readonly pending: PendingConnections,
-  ) {
+  constructor(socket: S, source: PeerAddress, bytes: number, pending: PendingConnections) {
+    this.socket = socket
+    this.source = source
     this.openedMs = pending.clock.now()
+    this.bytes = bytes
+    this.#pending = pending
   }
 
   /** Address and port, for logs and permission. */
@@ -311,13 +316,13 @@ export class PendingConnection<S extends Closable = Closable> {
 
   /** Counts bytes that were received before CONNECT. */
   count(bytes: number): void {
-    this.pending.countBytes(this, bytes)
+    this.#pending.countBytes(this, bytes)
   }
 
   /** CONNECT was received. */
   identified(): void {
     this.#stopCounting?.()
     this.#stopCounting = undefined
-    this.pending.identified(this)
+    this.#pending.identified(this)
   }
 }

@@ -45,6 +45,7 @@ const keepAlive = 'set tcp_keepalives_idle = 2; set tcp_keepalives_interval = 1;
 /** A group of connections that all lead to the same primary. */
 export class PostgresPrimary {
   readonly url: PostgresUrl
+  readonly #access: PostgresAccess
   readonly #connections: PrimaryConnection[] = []
   #identity: string | undefined = undefined
   /** No connection has failed since the last one was opened. */
@@ -52,15 +53,16 @@ export class PostgresPrimary {
 
   /** @param prepare runs on each new connection @throws PostgresUrlError */
   constructor(
-    private readonly access: PostgresAccess,
+    access: PostgresAccess,
     readonly clock: Clock,
     readonly prepare: SessionWork<void>,
   ) {
     this.url = parsePostgresUrl(access.url, process.env)
+    this.#access = access
   }
 
   get password(): string | undefined {
-    return this.access.readPassword?.() ?? this.access.password ?? this.url.password
+    return this.#access.readPassword?.() ?? this.#access.password ?? this.url.password
   }
 
   /** It connects at its first call. */
@@ -96,6 +98,7 @@ export class PostgresPrimary {
 
 /** Runs one call at a time. After any error, the next call looks for the primary again. */
 export class PrimaryConnection {
+  readonly #primary: PostgresPrimary
   /** Also those that are connecting. */
   readonly #clients = new Set<pg.Client>()
   #session: PrimarySession | undefined = undefined
@@ -105,7 +108,9 @@ export class PrimaryConnection {
   #connectMs = silenceMs.least
   #isClosed = false
 
-  constructor(private readonly primary: PostgresPrimary) {}
+  constructor(primary: PostgresPrimary) {
+    this.#primary = primary
+  }
 
   /** An error closes the connection, which rolls back. @param limitMs how long the server may be silent */
   run<T>(work: SessionWork<T>, limitMs?: number): Promise<T> {
@@ -129,7 +134,7 @@ export class PrimaryConnection {
 
   async #run<T>(work: SessionWork<T>, limitMs: number): Promise<T> {
     if (this.#isClosed) throw new Error('the connection to the database is closed')
-    const { clock } = this.primary
+    const { clock } = this.#primary
     const session = this.#session ?? (await this.#open())
     const startMs = clock.now()
     try {
@@ -143,16 +148,16 @@ export class PrimaryConnection {
     const session = await this.#findPrimary()
     const { client } = session
     this.#closeClients(client)
-    this.primary.adopt(session)
+    this.#primary.adopt(session)
     this.#session = session
     client.on('error', () => this.#session === session && this.#fail())
-    await this.#watch(client, this.primary.prepare(session), this.#connectMs)
+    await this.#watch(client, this.#primary.prepare(session), this.#connectMs)
     return session
   }
 
   /** Asks all servers at once, so that those that do not answer cost little time. */
   async #findPrimary(): Promise<PrimarySession> {
-    const { url, password, clock } = this.primary
+    const { url, password, clock } = this.#primary
     const found: PrimarySession[] = []
     const attempts = url.servers.map(async (server) => found.push(await this.#connect(server, password)))
     await Promise.any(attempts).catch((error: AggregateError) => {
@@ -162,7 +167,7 @@ export class PrimaryConnection {
       throw new Error(reasons.join('; '), { cause: error })
     })
     const first = found[0]!
-    if (this.primary.isKnown(first)) return first
+    if (this.#primary.isKnown(first)) return first
     let stop = (): void => {}
     const waited = new Promise<void>((resolve) => (stop = clock.every(secondPrimaryMs, resolve)))
     await Promise.race([Promise.allSettled(attempts), waited]).finally(stop)
@@ -172,7 +177,7 @@ export class PrimaryConnection {
   }
 
   async #connect(server: PostgresServer, password: string | undefined): Promise<PrimarySession> {
-    const { url, clock } = this.primary
+    const { url, clock } = this.#primary
     const { parameters } = url
     const seconds = Number(parameters.connect_timeout)
     // As in libpq, 0 means no limit, and 1 means 2.
@@ -205,7 +210,7 @@ export class PrimaryConnection {
       // Unlike the time, ticks do not count while this process is blocked.
       let ticks = 0
       let bytes = received()
-      stop = this.primary.clock.every(tickMs, () => {
+      stop = this.#primary.clock.every(tickMs, () => {
         ticks = received() === bytes ? ticks + 1 : 0
         bytes = received()
         if (ticks * tickMs >= limitMs) reject(new Error(`no answer within ${Math.round(limitMs / 1000)} s`))
@@ -222,7 +227,7 @@ export class PrimaryConnection {
   }
 
   #fail(): void {
-    if (this.#session) this.primary.distrust()
+    if (this.#session) this.#primary.distrust()
     this.#session = undefined
     this.#closeClients()
   }

@@ -32,6 +32,7 @@ export class ClientStream implements ByteStream, LayerEvents {
   arrival: Arrival | undefined = undefined
   /** Set when the stream is open. */
   remote = ''
+  readonly #owner: StreamOwner
   readonly #number = ++accepted
   #hasEnded = false
   /** Undefined until the handshakes are complete. */
@@ -40,10 +41,12 @@ export class ClientStream implements ByteStream, LayerEvents {
   /** What remains of `arrival`: whether the address has a connection limit, and which. */
   #admitted: 'direct' | 'proxied' | undefined = undefined
 
-  constructor(private readonly owner: StreamOwner) {}
+  constructor(owner: StreamOwner) {
+    this.#owner = owner
+  }
 
   get protocol(): string {
-    return this.owner.options.transport
+    return this.#owner.options.transport
   }
 
   get openedMs(): number | undefined {
@@ -99,17 +102,17 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.#certificate = certificate
     this.remote = pending.remote
     pending.stopTimer()
-    if (!pending.refused) this.#broker = this.owner.options.accept(this)
+    if (!pending.refused) this.#broker = this.#owner.options.accept(this)
   }
 
   failed(failure: 'bad-tls' | 'bad-web-socket', why: string): void {
-    if (this.arrival) this.owner.options.pending.failed(this.arrival.pending, failure, why)
+    if (this.arrival) this.#owner.options.pending.failed(this.arrival.pending, failure, why)
   }
 
   checkUpgrade(request: UpgradeRequest, answer: (answer: UpgradeAnswer) => void): void {
     const { arrival } = this
     if (arrival && !arrival.pending.refused)
-      answer(checkUpgrade(request, arrival.pending, arrival.settings, this.owner.options))
+      answer(checkUpgrade(request, arrival.pending, arrival.settings, this.#owner.options))
   }
 
   received(bytes: number): void {
@@ -124,13 +127,13 @@ export class ClientStream implements ByteStream, LayerEvents {
 
   ended(afterData: boolean): void {
     this.#hasEnded = true
-    this.owner.whenEnding(() => this.wire.end(), afterData)
+    this.#owner.whenEnding(() => this.wire.end(), afterData)
   }
 
   closed(fault?: Error): void {
     this.#hasEnded = true
     const { arrival, remote } = this
-    const { options } = this.owner
+    const { options } = this.#owner
     if (arrival) options.pending.closed(arrival.pending)
     else options.pending.left(this.#admitted && remote.slice(0, remote.lastIndexOf(':')), this.#admitted === 'proxied')
     this.arrival = undefined
@@ -138,6 +141,6 @@ export class ClientStream implements ByteStream, LayerEvents {
       this.#broker.closed(fault)
       options.closed(this)
     }
-    this.owner.closed()
+    this.#owner.closed()
   }
 }

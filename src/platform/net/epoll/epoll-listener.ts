@@ -25,7 +25,10 @@ const expectedDescriptors = 16_384
 export class EpollListener implements OpenListener, Watched, StreamOwner {
   readonly engine = 'epoll'
   readonly port: number
+  readonly options: ListenOptions
+  readonly #socket: ListeningSocket
   readonly #epoll: EpollEngine
+  readonly #openSsl: OpenSsl | undefined
   readonly #layers: Layers
   /** A descriptor that is given up to refuse connections when there is no other one; -1: none. */
   #spare: number
@@ -56,12 +59,15 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
 
   private constructor(
     calls: SystemCalls,
-    private readonly socket: ListeningSocket,
-    readonly options: ListenOptions,
-    private readonly openSsl: OpenSsl | undefined,
+    socket: ListeningSocket,
+    options: ListenOptions,
+    openSsl: OpenSsl | undefined,
     webSockets: WebSocketLayer | undefined,
   ) {
+    this.options = options
+    this.#openSsl = openSsl
     this.#current = this.#prepare(options.settings)
+    this.#socket = socket
     this.port = socket.port
     this.#epoll = new EpollEngine(calls, options.pending.clock)
     this.#layers = new Layers(this.#epoll, openSsl, webSockets)
@@ -77,7 +83,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   }
 
   #prepare(settings: ListenSettings): { settings: ListenSettings; layers: LayerSettings } {
-    const tls = this.openSsl && nativeContexts(this.openSsl, settings.tls!.settings)
+    const tls = this.#openSsl && nativeContexts(this.#openSsl, settings.tls!.settings)
     return { settings, layers: { tls, webSocketPath: isHttp(this.options) ? this.options.path : undefined } }
   }
 
@@ -85,7 +91,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     this.#isClosed = true
     clearTimeout(this.#retry)
     if (this.#spare >= 0) this.#epoll.calls.close(this.#spare)
-    this.#epoll.close(this.socket.fd)
+    this.#epoll.close(this.#socket.fd)
     return new Promise((resolve) => (this.#open === 0 ? resolve() : (this.#whenEmpty = resolve)))
   }
 
@@ -94,22 +100,22 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     for (let count = 0; count < acceptsPerTurn; count++) {
       const starting = this.options.threads.prepare(calls)
       if (starting) {
-        this.#epoll.watch(this.socket.fd, 0)
+        this.#epoll.watch(this.#socket.fd, 0)
         return void starting.then(this.#resume)
       }
-      const fd = this.socket.accept()
+      const fd = this.#socket.accept()
       if (fd >= 0) this.#accept(fd)
       else if (calls.errno() !== ECONNABORTED) return this.#notAccepted(calls.errno())
     }
   }
 
   readonly #resume = (): void => {
-    if (!this.#isClosed) this.#epoll.watch(this.socket.fd, Ready.read)
+    if (!this.#isClosed) this.#epoll.watch(this.#socket.fd, Ready.read)
   }
 
   #notAccepted(errno: number): void {
     if (errno === EAGAIN || errno === EINTR) return
-    const { fd } = this.socket
+    const { fd } = this.#socket
     this.options.pending.notAccepted(systemError('accept', errno), this.options.transport)
     if ((errno === EMFILE || errno === ENFILE) && this.#refuseOne()) return
     this.#epoll.watch(fd, 0)
@@ -120,7 +126,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   #refuseOne(): boolean {
     const { calls } = this.#epoll
     if (this.#spare >= 0) calls.close(this.#spare)
-    const fd = this.socket.accept()
+    const fd = this.#socket.accept()
     if (fd >= 0) calls.close(fd)
     this.#spare = calls.epollCreate(Flag.closeOnExec)
     return fd >= 0
@@ -132,13 +138,13 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     this.#open++
     threads.connections++
     const stream = new ClientStream(this)
-    const connection = pending.track(stream, this.socket.peer(), layers.tls ? tlsBytes : plainBytes)
+    const connection = pending.track(stream, this.#socket.peer(), layers.tls ? tlsBytes : plainBytes)
     stream.arrival = { pending: connection, settings, layers }
     const isProxy = settings.proxies.has(connection.source.address)
     if (connection.refused || (!isProxy && !pending.admit(connection))) return this.#drop(stream, fd)
     const thread = isProxy ? undefined : threads.next()
     if (isProxy || thread || layers.tls || layers.webSocketPath !== undefined) pending.startTimer(connection)
-    if (thread) return void (stream.wire = thread.open(fd, this.socket.fd, layers, stream, undefined))
+    if (thread) return void (stream.wire = thread.open(fd, this.#socket.fd, layers, stream, undefined))
     const socket = (stream.wire = new EpollSocket(this.#epoll, fd))
     if (!this.#epoll.add(fd, socket)) {
       pending.notAccepted(systemError('epoll_ctl', this.#epoll.calls.errno()), this.options.transport)
@@ -157,7 +163,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     const data = proxyHeaderReader(isHttp(this.options), (result, rest: Bytes) => {
       if (!pending.admitProxied(connection, result)) return
       const thread = this.#isClosed ? undefined : threads.next()
-      if (thread) stream.wire = thread.open(socket.release(), this.socket.fd, layers, stream, rest)
+      if (thread) stream.wire = thread.open(socket.release(), this.#socket.fd, layers, stream, rest)
       else this.#layers.start(socket, layers, stream, rest)
     })
     socket.events = { data, ended: () => socket.destroy(), closed: () => stream.closed() }

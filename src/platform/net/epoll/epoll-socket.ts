@@ -16,23 +16,25 @@ interface Unsent {
 /** A TCP connection of the engine. It has buffers only while its socket is full. */
 export class EpollSocket implements Wire, Watched {
   events: WireEvents = noEvents
+  readonly #engine: EpollEngine
+  /** -1: closed. */
+  #fd: number
   #unsent: Unsent[] | undefined = undefined
   #isPaused = false
   #hasPeerEnded = false
   /** Set by `end`. */
   #linger: NodeJS.Timeout | undefined = undefined
 
-  constructor(
-    private readonly engine: EpollEngine,
-    /** -1: closed. */
-    private fd: number,
-  ) {}
+  constructor(engine: EpollEngine, fd: number) {
+    this.#engine = engine
+    this.#fd = fd
+  }
 
   /** Ends without an event, and leaves the descriptor open for another thread. */
   release(): number {
-    const fd = this.fd
-    this.fd = -1
-    this.engine.release(fd)
+    const fd = this.#fd
+    this.#fd = -1
+    this.#engine.release(fd)
     return fd
   }
 
@@ -43,7 +45,7 @@ export class EpollSocket implements Wire, Watched {
   write(bytes: Bytes, written: () => void): void {
     const sent = this.tryWrite(bytes, bytes.length)
     if (this.#unsent !== undefined) this.#unsent.push({ bytes, written })
-    else if (sent === bytes.length || this.fd < 0 || this.#linger !== undefined) this.engine.confirm(written)
+    else if (sent === bytes.length || this.#fd < 0 || this.#linger !== undefined) this.#engine.confirm(written)
     else {
       this.#unsent = [{ bytes: bytes.subarray(sent), written }]
       this.#watch()
@@ -57,7 +59,7 @@ export class EpollSocket implements Wire, Watched {
   }
 
   end(): void {
-    if (this.fd < 0 || this.#linger !== undefined) return
+    if (this.#fd < 0 || this.#linger !== undefined) return
     if (this.#hasPeerEnded && this.#unsent === undefined) return this.destroy()
     // Keeps reading: unread bytes would cause a TCP reset, which could drop our last packet.
     if (this.#isPaused) this.pause(false)
@@ -66,13 +68,13 @@ export class EpollSocket implements Wire, Watched {
   }
 
   destroy(fault?: Error): void {
-    if (this.fd < 0) return
-    this.engine.close(this.fd)
-    this.fd = -1
+    if (this.#fd < 0) return
+    this.#engine.close(this.#fd)
+    this.#fd = -1
     clearTimeout(this.#linger)
-    for (const { written } of this.#unsent ?? []) this.engine.confirm(written)
+    for (const { written } of this.#unsent ?? []) this.#engine.confirm(written)
     this.#unsent = undefined
-    this.engine.whenEnding(() => this.events.closed(fault))
+    this.#engine.whenEnding(() => this.events.closed(fault))
   }
 
   ready(events: number): void {
@@ -88,10 +90,10 @@ export class EpollSocket implements Wire, Watched {
   }
 
   #read(): void {
-    const engine = this.engine
+    const engine = this.#engine
     const { calls } = engine
-    for (let reads = 0; reads < readsPerTurn && this.fd >= 0; reads++) {
-      const length = calls.recv(this.fd, engine.input, readBytes, 0)
+    for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
+      const length = calls.recv(this.#fd, engine.input, readBytes, 0)
       if (length === 0) return this.#peerEnded(reads > 0)
       if (length < 0) return this.#failed('read')
       this.events.data(engine.take(length))
@@ -108,8 +110,8 @@ export class EpollSocket implements Wire, Watched {
 
   /** @returns how many bytes the kernel has taken */
   #send(bytes: Bytes, length: number): number {
-    if (this.fd < 0) return 0
-    const sent = this.engine.calls.send(this.fd, bytes, length, 0)
+    if (this.#fd < 0) return 0
+    const sent = this.#engine.calls.send(this.#fd, bytes, length, 0)
     if (sent >= 0) return sent
     this.#failed('write')
     return 0
@@ -119,7 +121,7 @@ export class EpollSocket implements Wire, Watched {
     for (let first = this.#unsent?.[0]; first !== undefined; first = this.#unsent?.[0]) {
       const sent = this.#send(first.bytes, first.bytes.length)
       if (sent < first.bytes.length) return void (first.bytes = first.bytes.subarray(sent))
-      this.engine.confirm(this.#unsent!.shift()!.written)
+      this.#engine.confirm(this.#unsent!.shift()!.written)
     }
     this.#unsent = undefined
     this.#watch()
@@ -129,17 +131,17 @@ export class EpollSocket implements Wire, Watched {
   #allSent(): void {
     if (this.#linger === undefined) return
     if (this.#hasPeerEnded) this.destroy()
-    else this.engine.calls.shutdown(this.fd, shutDownWriting)
+    else this.#engine.calls.shutdown(this.#fd, shutDownWriting)
   }
 
   /** After EAGAIN and EINTR the engine reports the socket again. */
   #failed(syscall: string): void {
-    const errno = this.engine.calls.errno()
+    const errno = this.#engine.calls.errno()
     if (errno !== EAGAIN && errno !== EINTR) this.destroy(systemError(syscall, errno))
   }
 
   #watch(): void {
     const reads = this.#isPaused || this.#hasPeerEnded ? 0 : Ready.read
-    if (this.fd >= 0) this.engine.watch(this.fd, reads | (this.#unsent === undefined ? 0 : Ready.write))
+    if (this.#fd >= 0) this.#engine.watch(this.#fd, reads | (this.#unsent === undefined ? 0 : Ready.write))
   }
 }

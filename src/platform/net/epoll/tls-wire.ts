@@ -36,6 +36,8 @@ const encrypted = Buffer.allocUnsafeSlow(readBytes + recordBytes)
  * method leaves both empty before it calls another layer. An idle connection has no buffers.
  */
 export class TlsWire implements Wire, WireEvents {
+  readonly #service: TlsService
+  readonly #socket: EpollSocket
   /** Undefined: freed. */
   #connection: Pointer | undefined
   /** The layer above, or the core until the handshake is complete. */
@@ -48,12 +50,14 @@ export class TlsWire implements Wire, WireEvents {
 
   /** @param above starts the layer above after the handshake, and returns its events */
   constructor(
-    private readonly service: TlsService,
-    private readonly socket: EpollSocket,
+    service: TlsService,
+    socket: EpollSocket,
     contexts: NativeContexts,
     events: LayerEvents,
     above: Handshake['above'],
   ) {
+    this.#service = service
+    this.#socket = socket
     this.#events = events
     this.#handshake = { contexts, events, above, chunks: [], isPaused: false }
     this.#connection = service.ssl.accept(contexts.main, contexts.hosts.size > 0)
@@ -64,8 +68,8 @@ export class TlsWire implements Wire, WireEvents {
   data(chunk: Bytes): void {
     const handshake = this.#handshake
     if (!handshake) return this.#receive(chunk)
-    if (handshake.chunks.push(chunk) === 1) this.service.handshakes.add(() => this.#step(handshake))
-    else this.socket.pause((handshake.isPaused = true))
+    if (handshake.chunks.push(chunk) === 1) this.#service.handshakes.add(() => this.#step(handshake))
+    else this.#socket.pause((handshake.isPaused = true))
   }
 
   ended(): void {
@@ -82,14 +86,14 @@ export class TlsWire implements Wire, WireEvents {
   }
 
   #step(handshake: Handshake): void {
-    if (handshake.isPaused) this.socket.pause((handshake.isPaused = false))
+    if (handshake.isPaused) this.#socket.pause((handshake.isPaused = false))
     for (const chunk of handshake.chunks.splice(0)) this.#receive(chunk)
   }
 
   #receive(chunk: Bytes): void {
     const connection = this.#connection
     if (!connection) return
-    const { ssl } = this.service
+    const { ssl } = this.#service
     const handshake = this.#handshake
     if (handshake) ssl.chooseContext = (host) => forHost(handshake.contexts.hosts, host)
     ssl.clearErrors()
@@ -118,12 +122,12 @@ export class TlsWire implements Wire, WireEvents {
   /** @param why undefined: the peer has closed TLS in order */
   #over(why: string | undefined): void {
     if (!this.#handshake && why === undefined) return this.#events.ended(true)
-    const reason = verifyError(this.service.ssl, this.#connection!) ?? why ?? 'socket hang up'
+    const reason = verifyError(this.#service.ssl, this.#connection!) ?? why ?? 'socket hang up'
     this.#handshake?.events.failed('bad-tls', reason)
     this.#free()
     // A peer whose handshake has failed should get the alert, which a reset could drop.
-    if (this.#handshake) this.socket.end()
-    else this.socket.destroy(new Error(`TLS: ${reason}`))
+    if (this.#handshake) this.#socket.end()
+    else this.#socket.destroy(new Error(`TLS: ${reason}`))
   }
 
   // ── To the socket ──
@@ -137,49 +141,49 @@ export class TlsWire implements Wire, WireEvents {
   write(bytes: Bytes, written: () => void): void {
     if (this.#unsent > 0 && this.#connection) return void (this.#waiting ??= []).push({ bytes, written })
     this.#encrypt(bytes, bytes.length)
-    this.service.engine.confirm(written)
+    this.#service.engine.confirm(written)
   }
 
   pause(paused: boolean): void {
-    this.socket.pause(paused)
+    this.#socket.pause(paused)
   }
 
   end(): void {
     if (!this.#connection) return
     for (const { bytes } of this.#waiting ?? []) this.#encrypt(bytes, bytes.length)
-    if (this.#connection && this.service.ssl.shutdown(this.#connection) < 0) takeError(this.service.ssl)
+    if (this.#connection && this.#service.ssl.shutdown(this.#connection) < 0) takeError(this.#service.ssl)
     this.#flush()
     this.#free()
-    this.socket.end()
+    this.#socket.end()
   }
 
   destroy(): void {
     // A handshake keeps its state, so that `closed` reports it as failed.
     if (!this.#handshake) this.#free()
-    this.socket.destroy()
+    this.#socket.destroy()
   }
 
   #encrypt(bytes: Bytes, length: number): void {
     if (!this.#connection || length === 0) return
-    const { ssl } = this.service
+    const { ssl } = this.#service
     const hasFailed = ssl.write(this.#connection, bytes, length) <= 0
     this.#flush()
     if (hasFailed) this.#over(takeError(ssl) ?? 'cannot encrypt')
   }
 
   #flush(): void {
-    const { ssl } = this.service
+    const { ssl } = this.#service
     for (let length = encrypted.length; length === encrypted.length;) {
       length = ssl.bioRead(ssl.output, encrypted, encrypted.length)
       if (length <= 0) return
-      const sent = this.socket.tryWrite(encrypted, length)
+      const sent = this.#socket.tryWrite(encrypted, length)
       if (sent < length) this.#writeLater(chunkOf(encrypted, sent, length))
     }
   }
 
   #writeLater(bytes: Bytes): void {
     this.#unsent++
-    this.socket.write(bytes, () => {
+    this.#socket.write(bytes, () => {
       this.#unsent--
       while (this.#unsent === 0 && this.#waiting) {
         const next = this.#waiting.shift()
@@ -190,9 +194,9 @@ export class TlsWire implements Wire, WireEvents {
   }
 
   #free(): void {
-    if (this.#connection) this.service.ssl.free(this.#connection)
+    if (this.#connection) this.#service.ssl.free(this.#connection)
     this.#connection = undefined
-    for (const { written } of this.#waiting ?? []) this.service.engine.confirm(written)
+    for (const { written } of this.#waiting ?? []) this.#service.engine.confirm(written)
     this.#waiting = undefined
   }
 }

@@ -33,25 +33,27 @@ export class WebSocketLayer {
 
 /** A wire as a stream of Node.js. */
 class WireSocket extends Duplex {
+  readonly events: LayerEvents
+  readonly #below: Wire
+  readonly #certificate: Bytes | undefined
   #webSocket: WebSocket | undefined = undefined
   #isPaused = false
   #isIdentified = false
   #isWireClosed = false
   #destroyed: (() => void) | undefined = undefined
 
-  constructor(
-    private readonly below: Wire,
-    private readonly certificate: Bytes | undefined,
-    readonly events: LayerEvents,
-  ) {
+  constructor(below: Wire, certificate: Bytes | undefined, events: LayerEvents) {
     super()
+    this.#below = below
+    this.#certificate = certificate
+    this.events = events
     // After the upgrade the WebSocket reports the end, when it has delivered its last messages.
     this.once('close', () => this.#webSocket ?? events.closed())
   }
 
   readonly wireEvents: WireEvents = {
     data: (chunk) => {
-      if (!this.push(chunk) && !this.#isPaused) this.below.pause((this.#isPaused = true))
+      if (!this.push(chunk) && !this.#isPaused) this.#below.pause((this.#isPaused = true))
       // After the event, so that the bytes of an accepted CONNECT do not count.
       if (this.#webSocket && !this.#isIdentified) this.events.received(chunk.length)
     },
@@ -68,27 +70,27 @@ class WireSocket extends Duplex {
     const identified = (): void => void (this.#isIdentified = true)
     const stream = new WebSocketStream(webSocket, this, { remote: '', openedMs: 0, identified })
     stream.feed(this.events)
-    this.events.opened(stream, this.certificate)
+    this.events.opened(stream, this.#certificate)
   }
 
   override _read(): void {
-    if (this.#isPaused) this.below.pause((this.#isPaused = false))
+    if (this.#isPaused) this.#below.pause((this.#isPaused = false))
   }
 
   /** `ws` writes the header and the payload of a frame together. */
   override _writev(chunks: { chunk: Buffer }[], written: () => void): void {
     const bytes = chunks.length === 1 ? chunks[0]!.chunk : Buffer.concat(chunks.map(({ chunk }) => chunk))
-    this.below.write(bytes, written)
+    this.#below.write(bytes, written)
   }
 
   override _final(done: () => void): void {
-    this.below.end()
+    this.#below.end()
     done()
   }
 
   override _destroy(fault: Error | null, done: (fault: Error | null) => void): void {
     if (this.#isWireClosed) return done(fault)
     this.#destroyed = () => done(fault)
-    this.below.destroy()
+    this.#below.destroy()
   }
 }

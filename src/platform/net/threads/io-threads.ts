@@ -23,6 +23,7 @@ const connectionsOfCore = 64
 export class IoThreads {
   /** Open connections of all listeners of the epoll engine. */
   connections = 0
+  readonly #options: IoThreadsOptions
   readonly #threads = new Set<IoThread>()
   readonly #exits = new Set<Promise<void>>()
   #engine: EpollEngine | undefined = undefined
@@ -30,7 +31,8 @@ export class IoThreads {
   #wanted: number | undefined
   #starting: Promise<void> | undefined = undefined
 
-  constructor(private readonly options: IoThreadsOptions) {
+  constructor(options: IoThreadsOptions) {
+    this.#options = options
     this.#wanted = options.threads === 'auto' ? undefined : options.threads
   }
 
@@ -51,7 +53,7 @@ export class IoThreads {
       if (!failure) return
       this.#wanted = this.#threads.size
       const fields = { err: failure.reason as unknown, threads: this.#wanted }
-      this.options.log.error(fields, 'an I/O thread could not start; the broker continues with fewer')
+      this.#options.log.error(fields, 'an I/O thread could not start; the broker continues with fewer')
     }))
   }
 
@@ -72,11 +74,11 @@ export class IoThreads {
   }
 
   get #areNeeded(): boolean {
-    return this.options.threads !== 'auto' || this.connections >= connectionsOfCore
+    return this.#options.threads !== 'auto' || this.connections >= connectionsOfCore
   }
 
   async #start(calls: SystemCalls): Promise<void> {
-    const { clock, log, hasTls, hasWebSockets, script = builtScript } = this.options
+    const { clock, log, hasTls, hasWebSockets, script = builtScript } = this.#options
     const flags = Flag.nonBlocking | Flag.closeOnExec
     const descriptors = [calls.eventFd(0, flags), calls.eventFd(0, flags), calls.epollCreate(Flag.closeOnExec)] as const
     const [toCore, toThread] = [direction(descriptors[0]), direction(descriptors[1])]
