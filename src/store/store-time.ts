@@ -21,13 +21,10 @@ const driftMs = 1000
 export class StoreTime {
   /** The store's time minus the monotonic clock. */
   offsetMs = 0
-  readonly #clock: Clock
   /** The last recorded value of `aheadMs`. */
   #writtenMs = 0
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
+  constructor(private readonly clock: Clock) {}
 
   /**
    * Continues the time of a store after a stop. If the wall clock is behind the last recorded time, the downtime is
@@ -37,18 +34,18 @@ export class StoreTime {
    * @param aheadMs the last recorded lead of the wall clock
    */
   resume(lastMs: number, aheadMs: number): void {
-    const wallMs = this.#clock.wall()
+    const wallMs = this.clock.wall()
     const wasCorrected = aheadMs < -wrongClockMs && wallMs >= lastMs
     this.#writtenMs = aheadMs
-    this.offsetMs = Math.max(lastMs, wasCorrected ? wallMs : wallMs - aheadMs) - this.#clock.now()
+    this.offsetMs = Math.max(lastMs, wasCorrected ? wallMs : wallMs - aheadMs) - this.clock.now()
   }
 
   now(): number {
-    return this.#clock.now() + this.offsetMs
+    return this.clock.now() + this.offsetMs
   }
 
   get aheadMs(): number {
-    return this.#clock.wall() - this.now()
+    return this.clock.wall() - this.now()
   }
 
   /** The wall clock was set since the last record of its lead. */

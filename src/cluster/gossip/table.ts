@@ -111,17 +111,14 @@ export class RecentChanges {
   /** Contains the versions in (since, until]. */
   since = 0
   until = 0
-  readonly #capacity: number
   #keys: string[] = []
   #values: number[] = []
 
-  constructor(capacity: number) {
-    this.#capacity = capacity
-  }
+  constructor(private readonly capacity: number) {}
 
   push(key: string, value: number): void {
     if (this.until - this.since === this.#keys.length) {
-      if (this.#keys.length < this.#capacity) this.#grow()
+      if (this.#keys.length < this.capacity) this.#grow()
       else this.since++
     }
     const at = this.until++ % this.#keys.length
@@ -145,7 +142,7 @@ export class RecentChanges {
   }
 
   #grow(): void {
-    const length = Math.min(this.#capacity, Math.max(4, this.#keys.length * 2))
+    const length = Math.min(this.capacity, Math.max(4, this.#keys.length * 2))
     const keys = new Array<string>(length).fill('')
     const values = new Array<number>(length).fill(0)
     for (let version = this.since + 1; version <= this.until; version++) {

@@ -46,7 +46,6 @@ const noAccusers: readonly NodeId[] = []
 
 /** The newest known state of one node. */
 export class MemberRecord {
-  readonly node: NodeId
   address = ''
   incarnation = 0
   refutation = 0
@@ -62,9 +61,7 @@ export class MemberRecord {
   hash = 0
   deadHash = 0
 
-  constructor(node: NodeId) {
-    this.node = node
-  }
+  constructor(readonly node: NodeId) {}
 
   get isAlive(): boolean {
     return this.status === 'alive' || this.status === 'suspect'

@@ -4,15 +4,11 @@ import { type Client, holdWhileConnected } from '../client.ts'
 
 /** Calls the hooks of the host program, with a time limit. */
 export class HookRunner {
-  readonly #wheel: TimingWheel
-  readonly #now: () => number
-  readonly #limits: { readonly hookSeconds: number }
-
-  constructor(wheel: TimingWheel, now: () => number, limits: { readonly hookSeconds: number }) {
-    this.#wheel = wheel
-    this.#now = now
-    this.#limits = limits
-  }
+  constructor(
+    private readonly wheel: TimingWheel,
+    private readonly now: () => number,
+    private readonly limits: { readonly hookSeconds: number },
+  ) {}
 
   /** Holds the client until the hook answers. `then` is not called when the client has disconnected meanwhile. */
   run<T>(client: Client, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
@@ -25,7 +21,7 @@ export class HookRunner {
   }
 
   readonly #delay = (run: () => void): (() => void) => {
-    const timer = this.#wheel.at(this.#now() + this.#limits.hookSeconds * 1000, run)
+    const timer = this.wheel.at(this.now() + this.limits.hookSeconds * 1000, run)
     return () => timer.discard()
   }
 }
