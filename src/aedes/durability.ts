@@ -15,12 +15,14 @@ export class NotOpenError extends Error {
 
 /** Promises that resolve when records of the store are durable. */
 export class DurabilityPromises {
+  readonly #store: DiskStore
   /** Rejects each promise that is pending. */
   readonly #pending = new Set<(why: Error) => void>()
   /** Why nothing will become durable any more. */
   #ended: Error | undefined = undefined
 
-  constructor(private readonly store: DiskStore) {
+  constructor(store: DiskStore) {
+    this.#store = store
     store.onFailure((fault: DiskFault) => this.end(new NotOpenError('the disk has failed', { cause: fault })))
   }
 
@@ -34,10 +36,10 @@ export class DurabilityPromises {
    * @throws NotOpenError when the store closes or fails before
    */
   until(lsn: Lsn): Promise<void> {
-    if (lsn !== 0 && lsn >= this.store.durable && this.#ended) return Promise.reject(this.#ended)
+    if (lsn !== 0 && lsn >= this.#store.durable && this.#ended) return Promise.reject(this.#ended)
     return new Promise((resolve, reject) => {
       this.#pending.add(reject)
-      this.store.whenDurable(lsn, () => {
+      this.#store.whenDurable(lsn, () => {
         this.#pending.delete(reject)
         resolve()
       })
@@ -47,7 +49,7 @@ export class DurabilityPromises {
   /** @throws NotOpenError, DiskFullError when nothing new can be stored */
   assertRoom(): void {
     if (this.#ended) throw this.#ended
-    if (this.store.full) throw new DiskFullError('the disk is full')
+    if (this.#store.full) throw new DiskFullError('the disk is full')
   }
 
   /** Rejects all pending promises and all later ones. */

@@ -24,21 +24,23 @@ export class NoSuchPacketError extends Error {
  * message is stored before the message is sent, so that the client recognizes it after a restart.
  */
 export class AedesOutgoing {
+  readonly #store: Store
+  readonly #sessions: AedesSessions
+  readonly #topics: TopicTable
   /** The packet ids of QoS 2 messages, by `idKey`. */
   readonly #ids: Table<number>
 
-  constructor(
-    private readonly store: Store,
-    private readonly sessions: AedesSessions,
-    private readonly topics: TopicTable,
-  ) {
+  constructor(store: Store, sessions: AedesSessions, topics: TopicTable) {
+    this.#store = store
+    this.#sessions = sessions
+    this.#topics = topics
     this.#ids = store.table('aedes-packet-ids', numberCodec)
   }
 
   /** Assigns the stored packet ids to their messages, and deletes those of messages that are gone. */
   restore(): void {
     const unused = new Set(this.#ids.keys())
-    for (const [, session] of this.sessions.clients())
+    for (const [, session] of this.#sessions.clients())
       for (const item of session.queue.items()) {
         const key = idKey(session, item.seq)
         if (unused.delete(key)) session.queue.assign(item, this.#ids.get(key)!)
@@ -56,21 +58,21 @@ export class AedesOutgoing {
    */
   settleAcknowledged(session: AedesSession): void {
     const done = [...session.queue.items()].filter((item) => isReleased(item) && item.messageId === undefined)
-    for (const item of done) this.sessions.settle(session, item)
+    for (const item of done) this.#sessions.settle(session, item)
   }
 
   /** Writes one record for all clients, and returns its lsn. @throws MqttError when the topic is not valid */
   enqueue(clientIds: ReadonlySet<string>, packet: AedesPacket): Lsn {
     if (clientIds.size === 0) return 0
-    const message = messageOf(queuedPacket(packet), false, this.topics)
-    const sessions = [...clientIds].map((clientId) => this.sessions.getOrCreate(clientId))
-    const at = this.store.next
+    const message = messageOf(queuedPacket(packet), false, this.#topics)
+    const sessions = [...clientIds].map((clientId) => this.#sessions.getOrCreate(clientId))
+    const at = this.#store.next
     for (const { queue, number } of sessions) {
       const item = queue.push(at, entryOf(message))
       queue.identify(item, identityOf(packet))
-      this.store.recipient(message, number, item.seq, flagsOf(message), undefined, undefined)
+      this.#store.recipient(message, number, item.seq, flagsOf(message), undefined, undefined)
     }
-    return this.store.endMessage(message)
+    return this.#store.endMessage(message)
   }
 
   /**
@@ -79,7 +81,7 @@ export class AedesOutgoing {
    * @throws NoSuchPacketError
    */
   async update(clientId: string, packet: AedesPacket | AedesPubrel): Promise<Lsn> {
-    const session = this.sessions.get(clientId)
+    const session = this.#sessions.get(clientId)
     if (session === undefined) throw new NoSuchPacketError()
     if (packet.cmd === 'pubrel') return this.#release(session, packet.messageId)
     const item = await this.#find(session, identityOf(packet as AedesPacket))
@@ -90,7 +92,7 @@ export class AedesOutgoing {
 
   /** Settles a packet, and returns it or its PUBREL. */
   async clear(clientId: string, packet: AedesPacket | AedesPubrel): Promise<AedesPacket | AedesPubrel | undefined> {
-    const session = this.sessions.get(clientId)
+    const session = this.#sessions.get(clientId)
     if (session === undefined) return undefined
     const { queue } = session
     const { messageId } = packet
@@ -99,15 +101,15 @@ export class AedesOutgoing {
     if (item === undefined) return undefined
     queue.beginRemoval(item)
     const cleared = await this.#packet(session, item)
-    this.sessions.settle(session, item)
+    this.#sessions.settle(session, item)
     this.#ids.delete(idKey(session, item.seq))
-    this.sessions.endIfEmpty(session)
+    this.#sessions.endIfEmpty(session)
     return cleared
   }
 
   /** All messages that a client's queue has at the time of the call, in order. */
   async *packets(clientId: string): AsyncGenerator<AedesPacket | AedesPubrel, void, void> {
-    const session = this.sessions.get(clientId)
+    const session = this.#sessions.get(clientId)
     if (session === undefined) return
     const { queue } = session
     const end = queue.next
@@ -117,7 +119,7 @@ export class AedesOutgoing {
       const packet = await this.#packet(session, item)
       if (item.isEnding || queue.get(seq) !== item) continue
       if (packet) yield packet
-      else this.sessions.settle(session, item)
+      else this.#sessions.settle(session, item)
     }
   }
 
@@ -147,7 +149,7 @@ export class AedesOutgoing {
     if (item === undefined) throw new NoSuchPacketError()
     if (!isReleased(item)) {
       item.entry = (item.entry & ~Entry.stateBits) | Entry.released
-      session.lastChange = this.store.pubrec(session.number, item.seq)
+      session.lastChange = this.#store.pubrec(session.number, item.seq)
     }
     return session.lastChange
   }
@@ -155,7 +157,7 @@ export class AedesOutgoing {
   /** The packet to send for an item; undefined: it is damaged. */
   async #packet(session: AedesSession, item: AedesQueueItem): Promise<AedesPacket | AedesPubrel | undefined> {
     if (isReleased(item)) return { cmd: 'pubrel', messageId: item.messageId! }
-    const packet = await readPacket(this.store, session, item)
+    const packet = await readPacket(this.#store, session, item)
     if (packet === undefined) return undefined
     if (!item.isEnding) session.queue.identify(item, identityOf(packet))
     packet.messageId = item.messageId

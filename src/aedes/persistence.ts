@@ -49,13 +49,16 @@ const maxTicks = 500
  * disk has failed or the persistence is not open. For callbacks, wrap it in the CallBackPersistence of that package.
  */
 export class AedesPersistence {
+  readonly #open: (topics: TopicTable) => Promise<OpenedStore>
   #broker: AedesBroker | undefined = undefined
   #opened: OpenState | undefined = undefined
   #isSetUp = false
   #isDestroyed = false
   #calls = 0
 
-  constructor(private readonly open: (topics: TopicTable) => Promise<OpenedStore>) {}
+  constructor(open: (topics: TopicTable) => Promise<OpenedStore>) {
+    this.#open = open
+  }
 
   get broker(): AedesBroker | undefined {
     return this.#broker
@@ -67,7 +70,7 @@ export class AedesPersistence {
     this.#isSetUp = true
     this.#broker = broker
     const topics = new TopicTable()
-    const { clock, store, recovered, close } = await this.open(topics)
+    const { clock, store, recovered, close } = await this.#open(topics)
     this.#opened = {
       clock,
       store,

@@ -32,14 +32,16 @@ const unshared = { online: false, room: 0, mayReceive: (): false => false } as c
 
 /** The subscriptions of all clients. Only those above QoS 0 are found by topic. */
 export class AedesSubscriptions {
+  readonly #store: Store
+  readonly #sessions: AedesSessions
+  readonly #topics: TopicTable
   readonly #tree = new SubscriptionTree<AedesSubscriber>()
   readonly #byClient = new Map<string, Map<string, AedesSubscriber>>()
 
-  constructor(
-    private readonly store: Store,
-    private readonly sessions: AedesSessions,
-    private readonly topics: TopicTable,
-  ) {
+  constructor(store: Store, sessions: AedesSessions, topics: TopicTable) {
+    this.#store = store
+    this.#sessions = sessions
+    this.#topics = topics
     for (const [clientId, { subscriptions }] of sessions.clients())
       for (const [topic, packed] of subscriptions) this.#insert(clientId, topic, unpackGrant(packed))
   }
@@ -48,38 +50,38 @@ export class AedesSubscriptions {
   add(clientId: string, subscriptions: readonly AedesSubscription[]): Lsn {
     for (const { topic } of subscriptions) parseFilter(topic)
     if (subscriptions.length === 0) return 0
-    const session = this.sessions.getOrCreate(clientId)
+    const session = this.#sessions.getOrCreate(clientId)
     for (const { topic, qos, rap, nl, subscriptionIdentifier = 0 } of subscriptions) {
       const grant = { qos, noLocal: !!nl, retainAsPublished: !!rap, subscriptionId: subscriptionIdentifier }
       const packed = packGrant(grant)
       // For each filter of a SUBSCRIBE packet, Aedes passes all of them.
       if (session.subscriptions.get(topic) === packed) continue
       session.subscriptions.set(topic, packed)
-      session.lastChange = this.store.subscribed(session.number, topic, packed)
+      session.lastChange = this.#store.subscribed(session.number, topic, packed)
       this.#insert(clientId, topic, grant)
     }
     return session.lastChange
   }
 
   remove(clientId: string, topics: Iterable<string>): Lsn {
-    const session = this.sessions.get(clientId)
+    const session = this.#sessions.get(clientId)
     if (session === undefined) return 0
     for (const topic of topics) {
       if (!session.subscriptions.delete(topic)) continue
-      session.lastChange = this.store.unsubscribed(session.number, topic)
+      session.lastChange = this.#store.unsubscribed(session.number, topic)
       this.#remove(clientId, topic)
     }
-    this.sessions.endIfEmpty(session)
+    this.#sessions.endIfEmpty(session)
     return session.lastChange
   }
 
   clean(clientId: string): Lsn {
-    return this.remove(clientId, [...(this.sessions.get(clientId)?.subscriptions.keys() ?? [])])
+    return this.remove(clientId, [...(this.#sessions.get(clientId)?.subscriptions.keys() ?? [])])
   }
 
   ofClient(clientId: string): AedesSubscription[] {
     const found = []
-    for (const [topic, packed] of this.sessions.get(clientId)?.subscriptions ?? []) {
+    for (const [topic, packed] of this.#sessions.get(clientId)?.subscriptions ?? []) {
       const grant = unpackGrant(packed)
       const { subscriptionId } = grant
       found.push({
@@ -94,7 +96,7 @@ export class AedesSubscriptions {
   matching(topic: string): (AedesSubscription & { readonly clientId: string })[] {
     // The topic is from a client and may not be valid. An error here would end the whole broker.
     if (!isTopicName(topic)) return []
-    const { deliveries } = this.#tree.match(this.topics.named(topic))
+    const { deliveries } = this.#tree.match(this.#topics.named(topic))
     const found = deliveries.map(({ subscriber: { clientId, topic, grant } }) => ({
       clientId,
       topic,
@@ -106,12 +108,12 @@ export class AedesSubscriptions {
 
   /** Clients that have subscribed to exactly this filter, with any QoS. */
   *clientsOf(filter: string): Generator<string, void, void> {
-    for (const [clientId, { subscriptions }] of this.sessions.clients()) if (subscriptions.has(filter)) yield clientId
+    for (const [clientId, { subscriptions }] of this.#sessions.clients()) if (subscriptions.has(filter)) yield clientId
   }
 
   count(): { subsCount: number; clientsCount: number } {
     let clientsCount = 0
-    for (const [, { subscriptions }] of this.sessions.clients()) if (subscriptions.size > 0) clientsCount++
+    for (const [, { subscriptions }] of this.#sessions.clients()) if (subscriptions.size > 0) clientsCount++
     return { subsCount: this.#tree.size, clientsCount }
   }
 

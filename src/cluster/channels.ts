@@ -15,33 +15,37 @@ import { FrameType } from './transport/wire.ts'
  */
 export class Channels implements ClusterModule {
   readonly family = 0x70
+  readonly #peers: Peers
+  readonly #table: SubscriptionTable
+  readonly #nodes: KnownNodes
+  readonly #forwarding: Forwarding
   readonly #open = new Map<number, { readonly listener: ChannelListener; readonly capable: Set<NodeId> }>()
 
-  constructor(
-    private readonly peers: Peers,
-    private readonly table: SubscriptionTable,
-    private readonly nodes: KnownNodes,
-    private readonly forwarding: Forwarding,
-  ) {}
+  constructor(peers: Peers, table: SubscriptionTable, nodes: KnownNodes, forwarding: Forwarding) {
+    this.#peers = peers
+    this.#table = table
+    this.#nodes = nodes
+    this.#forwarding = forwarding
+  }
 
   /** Call it before the cluster is restored. */
   open(kind: ChannelKind, listener: ChannelListener): Channel {
     const prefix = KeyKind.channel + kind
     const capable = new Set<NodeId>()
     this.#open.set(kind, { listener, capable })
-    this.table.set(prefix, 1)
+    this.#table.set(prefix, 1)
     return {
-      self: this.peers.self,
-      nodes: () => [...this.nodes.reachable()].filter((node) => capable.has(node)),
+      self: this.#peers.self,
+      nodes: () => [...this.#nodes.reachable()].filter((node) => capable.has(node)),
       reachesAll: () => this.#reachesAll(),
       whenForwarded: (then) => this.#whenForwarded(then),
-      announce: (key, value) => this.table.set(prefix + key, value),
+      announce: (key, value) => this.#table.set(prefix + key, value),
       send: (node, write) => {
-        const writer = this.peers.begin(node, FrameType.channel)
+        const writer = this.#peers.begin(node, FrameType.channel)
         if (writer === undefined) return false
         writer.u8(kind)
         write(writer)
-        this.peers.end()
+        this.#peers.end()
         return true
       },
     }
@@ -67,16 +71,16 @@ export class Channels implements ClusterModule {
   }
 
   #reachesAll(): boolean {
-    const reachable = new Set([this.peers.self, ...this.nodes.reachable()])
-    return [...this.nodes.all()].every((node) => reachable.has(node))
+    const reachable = new Set([this.#peers.self, ...this.#nodes.reachable()])
+    return [...this.#nodes.all()].every((node) => reachable.has(node))
   }
 
   #whenForwarded(then: () => void): void {
-    const nodes = [...this.nodes.reachable()]
+    const nodes = [...this.#nodes.reachable()]
     let left = nodes.length
     if (left === 0) then()
     for (const node of nodes)
-      this.forwarding.fence(node, 'sent', (isFenced) => {
+      this.#forwarding.fence(node, 'sent', (isFenced) => {
         if (isFenced && --left === 0) then()
       })
   }

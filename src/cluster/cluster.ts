@@ -75,6 +75,7 @@ export class ClusterNode implements Cluster {
   readonly requests: NodeRequests
   broker!: BrokerSide
   retained!: RetainedReplication
+  readonly #options: ClusterOptions
   readonly #settings: ClusterSettings
   /** Filled by `setBroker`. */
   readonly #modules: ClusterModule[] = []
@@ -86,8 +87,9 @@ export class ClusterNode implements Cluster {
   #drain: Drain | undefined = undefined
   #stopTicking = () => {}
 
-  constructor(private readonly options: ClusterOptions) {
+  constructor(options: ClusterOptions) {
     const { node, host, store, recovered, settings = defaultClusterSettings } = options
+    this.#options = options
     this.#settings = settings
     this.node = node
     const tables = (this.#storedTables = clusterTables(store))
@@ -120,7 +122,7 @@ export class ClusterNode implements Cluster {
 
   /** Dials the other nodes. Call it after the broker was restored. */
   start(): void {
-    const { host, join } = this.options
+    const { host, join } = this.#options
     this.#readiness.start()
     this.retained.start()
     for (const address of join) this.links.join(address)
@@ -159,7 +161,7 @@ export class ClusterNode implements Cluster {
     this.#drain = new Drain(
       {
         sessions: this.broker.sessions,
-        now: () => this.options.host.clock.now(),
+        now: () => this.#options.host.clock.now(),
         targets: () => nodes.drainTargets(),
         addressOf: (node) => nodes.clientAddress(node),
         disconnect: (session, reference) => session.connection?.close(Reason.serverMoved, drainingText, reference),
@@ -201,7 +203,7 @@ export class ClusterNode implements Cluster {
 
   /** This node first, then the others by name. */
   status(): NodeStatus[] {
-    return statusOf(this, this.options.address)
+    return statusOf(this, this.#options.address)
   }
 
   /** Nodes that can answer now. */
@@ -212,7 +214,7 @@ export class ClusterNode implements Cluster {
   // ── the broker's port ──────────────────────────────────────────────────────────────────────────────────────────
 
   setBroker(broker: BrokerSide): void {
-    const { host, store, topics } = this.options
+    const { host, store, topics } = this.#options
     this.broker = this.forwarding.broker = broker
     this.retained = new RetainedReplication({
       self: this.node,
@@ -268,7 +270,7 @@ export class ClusterNode implements Cluster {
 
   /** Until a failover, a node that has not heard of a session would give its client an empty one. */
   sessionBarrier(): RemoteAckCounter | undefined {
-    const { store } = this.options
+    const { store } = this.#options
     if (store.replica === undefined || this.#settings.absentOwner !== 'wait') return undefined
     const wait = new RemoteAckCounter()
     wait.hold()
@@ -316,7 +318,7 @@ export class ClusterNode implements Cluster {
   // ── creating the modules ───────────────────────────────────────────────────────────────────────────────────────
 
   #createLinks(): Links {
-    const { node, address, clusterId, host, net, limits } = this.options
+    const { node, address, clusterId, host, net, limits } = this.#options
     return new Links({
       self: node,
       incarnation: this.incarnation,
@@ -331,13 +333,13 @@ export class ClusterNode implements Cluster {
   }
 
   #createMembership(): Membership {
-    const { node, address, host } = this.options
+    const { node, address, host } = this.#options
     const { clock, random } = host
     return new Membership({ self: node, incarnation: this.incarnation, address, clock, random, peers: this.links })
   }
 
   #createGossip(): Gossip {
-    const { node, clusterId, clientAddress, host } = this.options
+    const { node, clusterId, clientAddress, host } = this.#options
     const { clock, random } = host
     const { incarnation, links: peers } = this
     const gossip = new Gossip({ self: node, incarnation, clock, random, peers, key: clusterId })
@@ -348,7 +350,7 @@ export class ClusterNode implements Cluster {
   }
 
   #createForwarding(): Forwarding {
-    const { node, host, store, topics } = this.options
+    const { node, host, store, topics } = this.#options
     const { random } = host
     const { links, membership, incarnation } = this
     return new Forwarding({
@@ -367,7 +369,7 @@ export class ClusterNode implements Cluster {
   }
 
   #createHandover(): Handover {
-    const { node, clusterId, host, store, topics } = this.options
+    const { node, clusterId, host, store, topics } = this.#options
     const { gossip, forwarding, nodes } = this
     return new Handover({
       peers: this.links,
@@ -429,21 +431,21 @@ export class ClusterNode implements Cluster {
     } catch (fault) {
       // The limits of the other node allow this filter. No topic that is allowed here can match it.
       if (!(fault instanceof MqttError)) throw fault
-      this.options.host.log.warn({ node, key, fault: fault.message }, 'ignored an invalid filter of another node')
+      this.#options.host.log.warn({ node, key, fault: fault.message }, 'ignored an invalid filter of another node')
     }
   }
 
   #evicted(node: NodeId, incarnation: number): void {
     if (node !== this.node) this.#forget(node, incarnation)
     else
-      this.options.host.log.error({ node }, 'this node was evicted from the cluster: restart it to join as a new node')
+      this.#options.host.log.error({ node }, 'this node was evicted from the cluster: restart it to join as a new node')
   }
 
   /** Discards everything that is kept for or known of a node that will not return. */
   #forget(node: NodeId, incarnation = 0): { messages: number; bytes: number } {
     const discarded = this.forwarding.evict(node)
     const { messages } = discarded
-    if (messages > 0) this.options.host.log.warn({ node, messages }, 'discarded the queue for a removed node')
+    if (messages > 0) this.#options.host.log.warn({ node, messages }, 'discarded the queue for a removed node')
     this.#missedMoves.forget(node)
     this.links.forget(node)
     this.gossip.forget(node, incarnation)
@@ -475,7 +477,7 @@ export class ClusterNode implements Cluster {
 
   /** The other nodes forget this one when it leaves, so nothing that has ended here may come back after a crash. */
   #whenAllDurable(then: () => void): void {
-    const { store } = this.options
+    const { store } = this.#options
     const commit = (next: () => void) => store.whenDurable(store.sync(), next)
     // The end of a session is written with the next commit or with the one after it.
     commit(() => commit(then))

@@ -54,7 +54,10 @@ const sessionsPerTick = 2000
  *   settle       waits for the last messages from other nodes; if nothing is left afterwards, the drain is done
  */
 export class Drain {
+  readonly #parts: DrainParts
+  readonly #then: (drained: DrainProgress) => void
   readonly #movedBefore: number
+  readonly #clientsPerSecond: number
   /** Clients that may be disconnected now. Fractions are kept. */
   #allowance = 1
   #tickMs: number
@@ -71,11 +74,10 @@ export class Drain {
   #isOver = false
 
   /** @param then called once, when the drain is done or cannot continue */
-  constructor(
-    private readonly parts: DrainParts,
-    private readonly clientsPerSecond: number,
-    private readonly then: (drained: DrainProgress) => void,
-  ) {
+  constructor(parts: DrainParts, clientsPerSecond: number, then: (drained: DrainProgress) => void) {
+    this.#parts = parts
+    this.#then = then
+    this.#clientsPerSecond = clientsPerSecond
     this.#tickMs = this.#progressMs = parts.now()
     this.#movedBefore = parts.transfers().left
     this.#clients = [...parts.sessions.values()].filter(({ online }) => online).values()
@@ -84,14 +86,14 @@ export class Drain {
 
   /** The address for the next client that is refused or disconnected. */
   nextAddress(): string | undefined {
-    const { targets, addressOf } = this.parts
+    const { targets, addressOf } = this.#parts
     const addresses = targets().flatMap((node) => addressOf(node) ?? [])
     return addresses[this.#turn++ % addresses.length]
   }
 
   tick(): void {
     if (this.#isOver) return
-    const { now, sessions, backlogs, transfers } = this.parts
+    const { now, sessions, backlogs, transfers } = this.#parts
     const nowMs = now()
     this.#disconnectClients(nowMs)
     this.#handOverSessions(nowMs)
@@ -108,13 +110,13 @@ export class Drain {
   end(done = false): void {
     if (this.#isOver) return
     this.#isOver = true
-    const { transfers, sessions, backlogs } = this.parts
+    const { transfers, sessions, backlogs } = this.#parts
     const waiting = backlogs().flatMap(({ node, messages }) => (messages > 0 ? [{ node, messages }] : []))
-    this.then({ done, moved: transfers().left - this.#movedBefore, remaining: sessions.size, waiting })
+    this.#then({ done, moved: transfers().left - this.#movedBefore, remaining: sessions.size, waiting })
   }
 
   #disconnectClients(nowMs: number): void {
-    const rate = this.clientsPerSecond
+    const rate = this.#clientsPerSecond
     this.#allowance = Math.min(Math.max(1, rate), this.#allowance + ((nowMs - this.#tickMs) / 1000) * rate)
     this.#tickMs = nowMs
     while (this.#allowance >= 1) {
@@ -124,12 +126,12 @@ export class Drain {
       if (!next.value.online) continue
       this.#allowance--
       this.#disconnectedMs.set(next.value, nowMs)
-      this.parts.disconnect(next.value, this.nextAddress())
+      this.#parts.disconnect(next.value, this.nextAddress())
     }
   }
 
   #handOverSessions(nowMs: number): void {
-    const { handOver, transfers, targets, sessions } = this.parts
+    const { handOver, transfers, targets, sessions } = this.#parts
     const nodes = targets()
     if (nodes.length === 0) return
     let room = maxTransfers - transfers().leaving
@@ -156,9 +158,9 @@ export class Drain {
 
   #settle(): void {
     this.#isSettling = true
-    this.parts.settle((settled) => {
+    this.#parts.settle((settled) => {
       this.#isSettling = false
-      const { sessions, backlogs } = this.parts
+      const { sessions, backlogs } = this.#parts
       // The last messages may have been for sessions that have moved. Then they are in queues again.
       if (settled && sessions.size === 0 && backlogs().every(({ messages }) => messages === 0)) this.end(true)
     })

@@ -10,31 +10,35 @@ const currentTicks = 10
 
 /** The other nodes, as links, membership, gossip and the tables in the store know them. */
 export class KnownNodes {
+  readonly #links: Links
+  readonly #membership: Membership
+  readonly #gossip: Gossip
+  readonly #persistedTables: PersistedTables
   readonly #clientAddresses = new Map<NodeId, string>()
   readonly #reachableTicks = new Map<NodeId, number>()
 
-  constructor(
-    private readonly links: Links,
-    private readonly membership: Membership,
-    private readonly gossip: Gossip,
-    private readonly persistedTables: PersistedTables,
-  ) {}
+  constructor(links: Links, membership: Membership, gossip: Gossip, persistedTables: PersistedTables) {
+    this.#links = links
+    this.#membership = membership
+    this.#gossip = gossip
+    this.#persistedTables = persistedTables
+  }
 
   /** All nodes of the cluster, reachable or not. */
   *all(): Iterable<NodeId> {
     const seen = new Set<NodeId>()
-    for (const { node, state } of this.membership.all()) {
+    for (const { node, state } of this.#membership.all()) {
       seen.add(node)
       if (state !== 'left') yield node
     }
-    for (const node of this.persistedTables.nodes()) if (!seen.has(node)) yield node
+    for (const node of this.#persistedTables.nodes()) if (!seen.has(node)) yield node
   }
 
   /** Nodes that have a link and are not known to be dead: they can answer now. */
   *reachable(): Iterable<NodeId> {
-    for (const node of this.links.linked()) {
-      if (this.membership.isEvicted(node)) continue
-      const state = this.membership.state(node)
+    for (const node of this.#links.linked()) {
+      if (this.#membership.isEvicted(node)) continue
+      const state = this.#membership.state(node)
       if (state === undefined || state === 'alive' || state === 'suspect') yield node
     }
   }
@@ -45,7 +49,7 @@ export class KnownNodes {
   }
 
   isDraining(node: NodeId): boolean {
-    return this.gossip.replica(node)?.get(nodeStateKey) === NodeState.draining
+    return this.#gossip.replica(node)?.get(nodeStateKey) === NodeState.draining
   }
 
   /** Where clients of the node connect; undefined if it has not published an address. */
@@ -61,7 +65,7 @@ export class KnownNodes {
 
   /** Has gossip received the whole table of the node since our start? */
   hasTable(node: NodeId): boolean {
-    const table = this.gossip.replica(node)
+    const table = this.#gossip.replica(node)
     return table !== undefined && table.incarnation > 0 && table.isComplete
   }
 
@@ -86,8 +90,8 @@ export class KnownNodes {
   /** The value of a key in each table: from gossip, or from the store for a node that was not reached since our start. */
   *valuesOf(key: string): Iterable<readonly [NodeId, number]> {
     for (const node of this.all()) {
-      const table = this.gossip.replica(node)
-      yield [node, table !== undefined && table.incarnation > 0 ? table.get(key) : this.persistedTables.get(node, key)]
+      const table = this.#gossip.replica(node)
+      yield [node, table !== undefined && table.incarnation > 0 ? table.get(key) : this.#persistedTables.get(node, key)]
     }
   }
 }

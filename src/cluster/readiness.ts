@@ -22,12 +22,15 @@ export interface ReadinessParts {
 
 /** Delays clients after a start until the subscriptions of the other nodes are known. */
 export class Readiness {
+  readonly #parts: ReadinessParts
   #startedMs = Infinity
   #stableTicks = 0
   /** Undefined: ready. */
   #callbacks: (() => void)[] | undefined = []
 
-  constructor(private readonly parts: ReadinessParts) {}
+  constructor(parts: ReadinessParts) {
+    this.#parts = parts
+  }
 
   get isReady(): boolean {
     return this.#callbacks === undefined
@@ -40,22 +43,22 @@ export class Readiness {
   }
 
   start(): void {
-    this.#startedMs = this.parts.clock.now()
+    this.#startedMs = this.#parts.clock.now()
   }
 
   tick(): void {
     if (!this.#callbacks) return
-    const waitedMs = this.parts.clock.now() - this.#startedMs
+    const waitedMs = this.#parts.clock.now() - this.#startedMs
     this.#stableTicks = this.#knowsSubscriptions() ? this.#stableTicks + 1 : 0
     if (waitedMs < maxWaitMs && this.#stableTicks < stableTicks) return
-    this.parts.log.debug({ afterMs: waitedMs }, 'the subscriptions of the other nodes are known')
+    this.#parts.log.debug({ afterMs: waitedMs }, 'the subscriptions of the other nodes are known')
     const callbacks = this.#callbacks
     this.#callbacks = undefined
     for (const then of callbacks) then()
   }
 
   #knowsSubscriptions(): boolean {
-    const { links, membership, nodes, persistedTables, joins } = this.parts
+    const { links, membership, nodes, persistedTables, joins } = this.#parts
     const linked = [...links.linked()]
     return (
       (linked.length > 0 || !joins) &&

@@ -30,15 +30,17 @@ interface PendingRequest {
  */
 export class NodeRequests implements ClusterModule {
   readonly family = 0x60
+  readonly #peers: Peers
+  readonly #clock: Clock
   readonly #open = new Map<number, PendingRequest>()
   #number = 0
   #stopTicking: (() => void) | undefined = undefined
   #answer: ((request: Bytes, from: NodeId) => Promise<Bytes>) | undefined = undefined
 
-  constructor(
-    private readonly peers: Peers,
-    private readonly clock: Clock,
-  ) {}
+  constructor(peers: Peers, clock: Clock) {
+    this.#peers = peers
+    this.#clock = clock
+  }
 
   /** Sets the function that answers other nodes. It never rejects. Until then they get no answer. */
   serve(answer: (request: Bytes, from: NodeId) => Promise<Bytes>): void {
@@ -48,14 +50,14 @@ export class NodeRequests implements ClusterModule {
   /** @param slow there is no time limit, as long as the link is up. Rejects with a NoAnswerError. */
   ask(node: NodeId, request: Bytes, slow = false): Promise<Bytes> {
     return new Promise((resolve, reject) => {
-      const writer = this.peers.begin(node, FrameType.request)
+      const writer = this.#peers.begin(node, FrameType.request)
       if (writer === undefined) return reject(new NoAnswerError(node))
       const number = ++this.#number
       writer.varint(number)
       writer.block(request, 0, request.length)
-      this.peers.end()
-      this.#open.set(number, { node, dueMs: slow ? Infinity : this.clock.now() + answerMs, resolve, reject })
-      this.#stopTicking ??= this.clock.every(tickMs, () => this.#expire())
+      this.#peers.end()
+      this.#open.set(number, { node, dueMs: slow ? Infinity : this.#clock.now() + answerMs, resolve, reject })
+      this.#stopTicking ??= this.#clock.every(tickMs, () => this.#expire())
     })
   }
 
@@ -79,11 +81,11 @@ export class NodeRequests implements ClusterModule {
   }
 
   #send(to: NodeId, number: number, answer: Bytes): void {
-    const writer = this.peers.begin(to, FrameType.answer)
+    const writer = this.#peers.begin(to, FrameType.answer)
     if (writer === undefined) return
     writer.varint(number)
     writer.block(answer, 0, answer.length)
-    this.peers.end()
+    this.#peers.end()
   }
 
   #take(number: number, node: NodeId): PendingRequest | undefined {
@@ -98,7 +100,7 @@ export class NodeRequests implements ClusterModule {
   }
 
   #expire(): void {
-    const nowMs = this.clock.now()
+    const nowMs = this.#clock.now()
     for (const [number, { node, dueMs }] of this.#open)
       if (dueMs <= nowMs) this.#take(number, node)?.reject(new NoAnswerError(node))
   }

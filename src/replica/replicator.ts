@@ -86,6 +86,7 @@ const behindBytes = 32 * 1024 * 1024
  * A failed commit is repeated unchanged. The first copy and the catching up after an outage are just larger snapshots.
  */
 export class Replicator implements StoreReplica {
+  readonly #context: ReplicaContext
   readonly #owner: CopyOwner
   readonly #history: readonly LogBranch[]
   /** It was published since the last claim. */
@@ -123,11 +124,12 @@ export class Replicator implements StoreReplica {
 
   /** @param claimed undefined: the database was not reachable */
   constructor(
-    private readonly context: ReplicaContext,
+    context: ReplicaContext,
     readonly disk: WatchedDisk,
     { history, ...owner }: CopyWriter,
     claimed: ClaimedCopy | undefined,
   ) {
+    this.#context = context
     this.#owner = owner
     this.#snapshots = new Snapshots(disk)
     this.#history = history
@@ -141,7 +143,7 @@ export class Replicator implements StoreReplica {
   }
 
   get refuses(): boolean {
-    return this.#isUnreachable && this.context.settings.whenUnreachable === 'reject'
+    return this.#isUnreachable && this.#context.settings.whenUnreachable === 'reject'
   }
 
   get behind(): boolean {
@@ -163,7 +165,7 @@ export class Replicator implements StoreReplica {
     this.#isRunning = true
     this.disk.changed = () => this.#wake()
     this.disk.appending = () => this.#due()?.(undefined)
-    const stopTicking = this.context.host.clock.every(tickMs, () => this.#tick())
+    const stopTicking = this.#context.host.clock.every(tickMs, () => this.#tick())
     run(this.#replicate(), (fault) => {
       stopTicking()
       this.#isRunning = false
@@ -218,7 +220,7 @@ export class Replicator implements StoreReplica {
   }
 
   #recordAcknowledged(): void {
-    this.context.folder.acknowledge(Math.min(this.copied, this.#store.log.durable))
+    this.#context.folder.acknowledge(Math.min(this.copied, this.#store.log.durable))
   }
 
   *#copySnapshot(): Procedure<void> {
@@ -253,7 +255,7 @@ export class Replicator implements StoreReplica {
 
   /** False: the copy is not as this process has left it. */
   *#commit(change: Omit<CopyChange, 'leaseMs'>): Procedure<boolean> {
-    const { database, node, host } = this.context
+    const { database, node, host } = this.#context
     const position = this.#position!
     const { holder } = this.#owner
     const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.#leaseMs, ...change }
@@ -277,7 +279,7 @@ export class Replicator implements StoreReplica {
 
   /** Claims the copy again after the database has lost commits. @throws ReplicaError when another process has it */
   *#claim(): Procedure<void> {
-    const { database, node, host } = this.context
+    const { database, node, host } = this.#context
     const found = yield* this.#ask<Copy | undefined>((done) => database.read(node, done))
     if (found && found.holder !== this.#owner.holder) this.#checkEarlier(found, this.#epoch ?? Infinity)
     const claim = { ...this.#owner, node, epoch: found?.epoch ?? 0, leaseMs: this.#leaseMs, resumes: true }
@@ -296,8 +298,8 @@ export class Replicator implements StoreReplica {
     if (relation === 'contained' && copy.epoch < epoch) return
     this.#isFenced = true
     const by = copy.standIn === undefined ? 'another process' : `node ${copy.standIn}`
-    const text = `${by} has taken over the replica of "${this.context.node}"`
-    const isAhead = relation === 'contained' && (this.context.folder.acknowledged ?? 0) > logEndOf(copy.files)
+    const text = `${by} has taken over the replica of "${this.#context.node}"`
+    const isAhead = relation === 'contained' && (this.#context.folder.acknowledged ?? 0) > logEndOf(copy.files)
     if (relation !== 'diverged' && !isAhead) throw new ReplicaError(text)
     throw new DivergedError(`${text}, which lacks messages that were acknowledged here`)
   }
@@ -309,7 +311,7 @@ export class Replicator implements StoreReplica {
     if (copy.storeId !== storeId) return 'diverged'
     // A copy without a history has nothing of this process.
     const logEnd = copy.history ? this.disk.logEnd : history.at(-1)!.from
-    return relationOf(copy, { folder, history, logEnd, acknowledged: this.context.folder.acknowledged })
+    return relationOf(copy, { folder, history, logEnd, acknowledged: this.#context.folder.acknowledged })
   }
 
   #continue(copy: Copy, isIdentical: boolean): void {
@@ -322,7 +324,7 @@ export class Replicator implements StoreReplica {
 
   /** Repeats a call until the database answers, or the replicator is stopped. */
   *#ask<T>(start: (done: Done<T>) => void): Procedure<T> {
-    for (; ; yield* pause(this.context.host.clock, retryMs))
+    for (; ; yield* pause(this.#context.host.clock, retryMs))
       try {
         return yield* call(start)
       } catch (fault) {
@@ -352,19 +354,19 @@ export class Replicator implements StoreReplica {
 
   #wake(): void {
     const resume = this.#due()
-    if (resume) this.context.host.clock.endOfTurn(() => resume(undefined))
+    if (resume) this.#context.host.clock.endOfTurn(() => resume(undefined))
   }
 
   #reached(): void {
     this.#silentTicks = 0
     if (!this.#isUnreachable) return
     this.#isUnreachable = false
-    this.context.host.log.info({ node: this.context.node }, 'the replica is reachable again')
+    this.#context.host.log.info({ node: this.#context.node }, 'the replica is reachable again')
     this.#store.progress()
   }
 
   #tick(): void {
-    const { settings, host, node } = this.context
+    const { settings, host, node } = this.#context
     this.#wake()
     this.#releaseLog()
     this.#recordAcknowledged()

@@ -18,6 +18,7 @@ interface MissingRange {
  * start can read them. The bytes come from the files, so an unreachable database costs no memory.
  */
 export class Snapshots {
+  readonly #disk: WatchedDisk
   /** The files that have chunks in the database, by id. Undefined: not published yet. */
   #known = new Map<string, CopyFile | undefined>()
   #files = new Map<string, CopyFile>()
@@ -32,12 +33,14 @@ export class Snapshots {
   #idPrefix = ''
   #ids = 0
 
-  constructor(private readonly disk: WatchedDisk) {}
+  constructor(disk: WatchedDisk) {
+    this.#disk = disk
+  }
 
   /** Bytes that the copy lacks now. */
   get missingBytes(): number {
     let bytes = this.#missing.reduce((sum, { from, to }) => sum + to - from, 0)
-    for (const { size, copied } of this.disk.files.values()) bytes += size - copied
+    for (const { size, copied } of this.#disk.files.values()) bytes += size - copied
     return bytes
   }
 
@@ -53,7 +56,7 @@ export class Snapshots {
 
   /** False: a file was rewritten since the snapshot, which must not be published. */
   get isValid(): boolean {
-    return this.#rewrites === this.disk.rewrites
+    return this.#rewrites === this.#disk.rewrites
   }
 
   /**
@@ -65,7 +68,7 @@ export class Snapshots {
     this.#idPrefix = `${epoch}-${commit}`
     this.#known = new Map(files.map((file) => [file.id, file]))
     for (const { id, name, size } of files) {
-      const file = this.disk.files.get(name)
+      const file = this.#disk.files.get(name)
       const same = Math.min(size, file?.size ?? 0, isIdentical ? size : synced - (firstLsnOf(name) ?? synced))
       if (same > 0) Object.assign(file!, { id, copied: same })
     }
@@ -74,22 +77,22 @@ export class Snapshots {
   /** The next snapshot replaces all files of the copy. */
   forget(): void {
     this.#missing = []
-    for (const file of this.disk.files.values()) Object.assign(file, { id: undefined, copied: 0 })
+    for (const file of this.#disk.files.values()) Object.assign(file, { id: undefined, copied: 0 })
   }
 
   /** Takes a snapshot. It includes what was not read of the previous one. */
   take(): void {
     for (const { file, from } of this.#missing.splice(0)) file.copied = Math.min(file.copied, from)
-    this.#rewrites = this.disk.rewrites
+    this.#rewrites = this.#disk.rewrites
     this.#files = new Map()
     this.close((file) => file.copied === file.size)
-    for (const [name, file] of this.disk.files) {
+    for (const [name, file] of this.#disk.files) {
       const { size, copied } = file
       const id = (file.id ??= `${this.#idPrefix}-${++this.#ids}`)
       this.#files.set(id, { id, name, size })
       if (!this.#known.has(id)) this.#known.set(id, undefined)
       if (copied === size) continue
-      if (!this.#open.has(file)) this.#open.set(file, this.disk.local.open(name, false))
+      if (!this.#open.has(file)) this.#open.set(file, this.#disk.local.open(name, false))
       this.#missing.push({ file, from: copied, to: size })
       file.copied = size
     }

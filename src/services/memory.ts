@@ -68,15 +68,16 @@ export class MemoryGuard {
   /** Disconnected and refused clients. */
   disconnected = 0
   refused = 0
+  readonly #parts: MemoryParts
+  #limitBytes: number
   #slowed: Client[] = []
   #loggedStep = 0
   #quietSinceMs = -Infinity
   #collectAtMs = -Infinity
 
-  constructor(
-    private limitBytes: number,
-    private readonly parts: MemoryParts,
-  ) {
+  constructor(limitBytes: number, parts: MemoryParts) {
+    this.#limitBytes = limitBytes
+    this.#parts = parts
     this.setLimit(limitBytes)
   }
 
@@ -91,14 +92,14 @@ export class MemoryGuard {
   }
 
   setLimit(limitBytes: number): void {
-    this.limitBytes = limitBytes
-    this.parts.turn.maxPartialBytes = limitBytes * unfinishedShare
+    this.#limitBytes = limitBytes
+    this.#parts.turn.maxPartialBytes = limitBytes * unfinishedShare
   }
 
   /** Refuses a new client with 0x89: it may try again. */
   refuse(client: Client): void {
     this.refused++
-    this.parts.ledger.refusal(Reason.serverBusy)
+    this.#parts.ledger.refusal(Reason.serverBusy)
     client.close(Reason.serverBusy, 'the broker is short of memory')
   }
 
@@ -109,14 +110,14 @@ export class MemoryGuard {
   }
 
   tick(): void {
-    const { gauge } = this.parts
+    const { gauge } = this.#parts
     if (gauge === undefined) return
     let share = this.#share(gauge)
     if (share >= stepShares[1]) {
       const collected = this.#collect(gauge)
       if (collected) share = this.#share(gauge)
       this.#enter(stepOf(share, this.step))
-      if (this.step === 4 && collected) this.#disconnectLargest((share - stepShares[3]) * this.limitBytes)
+      if (this.step === 4 && collected) this.#disconnectLargest((share - stepShares[3]) * this.#limitBytes)
     } else if (this.step > 0) this.#enter(stepOf(share, this.step))
     const count = this.slowsPublishers ? Math.ceil(this.#slowed.length / ticksPerPacket) : this.#slowed.length
     if (count > 0) for (const client of this.#slowed.splice(0, count)) client.release()
@@ -125,22 +126,22 @@ export class MemoryGuard {
   /** The used share of the limit, or of V8's heap limit if that is larger: both would end the process. */
   #share(gauge: MemoryGauge): number {
     const { residentBytes, usefulBytes, heapShare } = gauge.read()
-    const resident = residentBytes / this.limitBytes
-    const useful = usefulBytes / this.limitBytes + slackShare
+    const resident = residentBytes / this.#limitBytes
+    const useful = usefulBytes / this.#limitBytes + slackShare
     return Math.max(heapShare, resident >= criticalShare ? resident : Math.min(resident, useful))
   }
 
   #collect(gauge: MemoryGauge): boolean {
-    const beganMs = this.parts.now()
+    const beganMs = this.#parts.now()
     if (beganMs < this.#collectAtMs) return false
     gauge.collect()
-    const endedMs = this.parts.now()
+    const endedMs = this.#parts.now()
     this.#collectAtMs = endedMs + Math.max(250, (endedMs - beganMs) / collectingShare)
     return true
   }
 
   #enter(step: number): void {
-    const { log, turn, now, held } = this.parts
+    const { log, turn, now, held } = this.#parts
     if (step === this.step) return
     for (let reached = this.step + 1; reached <= step; reached++) this.reached[reached]!++
     const before = this.step
@@ -153,13 +154,13 @@ export class MemoryGuard {
     if (before === 0 && now() - this.#quietSinceMs > quietMs) this.#loggedStep = 0
     if (step <= this.#loggedStep) return
     this.#loggedStep = step
-    this.parts.events.limitReached(`memory.limitBytes: ${stepTexts[step]!}`)
-    log.warn({ limitBytes: this.limitBytes, ...held() }, stepTexts[step]!)
+    this.#parts.events.limitReached(`memory.limitBytes: ${stepTexts[step]!}`)
+    log.warn({ limitBytes: this.#limitBytes, ...held() }, stepTexts[step]!)
   }
 
   /** Disconnects the clients that need the most memory, until they have freed `bytes`. */
   #disconnectLargest(bytes: number): void {
-    const { clients, ledger } = this.parts
+    const { clients, ledger } = this.#parts
     const holders: { readonly client: Client; readonly heldBytes: number }[] = []
     for (const client of clients())
       if (client.heldBytes >= minDisconnectBytes) holders.push({ client, heldBytes: client.heldBytes })

@@ -10,11 +10,14 @@ const runsPerTurn = 64
 
 /** Runs the work of queues and streams at the end of turns, in rotation, so that clients do not wait for it. */
 export class Tasks {
+  readonly #clock: Clock
   readonly #waiting = new Set<() => void>()
   #isScheduled = false
   #isStopped = false
 
-  constructor(private readonly clock: Clock) {}
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
 
   /** @returns a function that schedules `run`. Further calls before the run have no effect */
   create(run: () => void): () => void {
@@ -38,17 +41,17 @@ export class Tasks {
   #schedule(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.clock.endOfTurn(this.#run)
+    this.#clock.endOfTurn(this.#run)
   }
 
   readonly #run = (): void => {
     if (this.#isStopped) return
-    const endMs = this.clock.now() + turnMs
+    const endMs = this.#clock.now() + turnMs
     let runs = 0
     for (const task of this.#waiting) {
       this.#waiting.delete(task)
       task()
-      if (++runs >= runsPerTurn || this.clock.now() >= endMs) break
+      if (++runs >= runsPerTurn || this.#clock.now() >= endMs) break
     }
     this.#isScheduled = false
     if (this.#waiting.size > 0) this.#schedule()

@@ -43,6 +43,7 @@ const largeBytes = 4096
 export class SegmentCompaction {
   /** Since the start of the broker. */
   copiedBytes = 0
+  readonly #context: CompactionContext
   readonly #message = new MessageReader()
   readonly #recipients = new RecipientWriter()
   /** Segments that are being compacted. */
@@ -63,7 +64,9 @@ export class SegmentCompaction {
   #stopClock: (() => void) | undefined = undefined
   #running = false
 
-  constructor(private readonly context: CompactionContext) {}
+  constructor(context: CompactionContext) {
+    this.#context = context
+  }
 
   get running(): boolean {
     return this.#running
@@ -72,7 +75,7 @@ export class SegmentCompaction {
   /** Estimate of the log's bytes that are still needed. */
   liveBytes(): number {
     let live = 0
-    for (const segment of this.context.log.segments())
+    for (const segment of this.#context.log.segments())
       live += (segment.end - segment.first) * this.#neededShare(segment)
     return live
   }
@@ -89,7 +92,7 @@ export class SegmentCompaction {
    */
   startIfWorthwhile(before: Lsn, low: boolean): void {
     if (this.#running) return
-    const { log, segmentBytes } = this.context
+    const { log, segmentBytes } = this.#context
     const all = log.segments()
     const bytes = all.reduce((sum, { first, end }) => sum + end - first, 0)
     if (bytes <= this.liveBytes() * spareFactor + (low ? 0 : spareSegments * segmentBytes)) return
@@ -113,13 +116,13 @@ export class SegmentCompaction {
   /** Share of the segment's recipients that still need their message, from 0 to 1. */
   #neededShare({ first, end, neededRecords, countedRecords }: SegmentInfo): number {
     if (neededRecords === 0) return 0
-    const byCount = neededRecords / (countedRecords + this.context.recipientsWritten(first))
+    const byCount = neededRecords / (countedRecords + this.#context.recipientsWritten(first))
     return Math.min(1, Math.max(byCount, (neededRecords * (this.#measured.get(first) ?? 0)) / (end - first)))
   }
 
   /** Leaves out the segments of which more bytes are needed than their recipients suggest. */
   #skipLarge(): void {
-    const existing = new Set(this.context.log.segments().map(({ first }) => first))
+    const existing = new Set(this.#context.log.segments().map(({ first }) => first))
     for (const first of this.#measured.keys()) if (!existing.has(first)) this.#measured.delete(first)
     const large = this.#needed.filter(({ lsn, bytes }, at, all) => bytes >= largeBytes && lsn !== all[at - 1]?.lsn)
     if (large.length === 0) return
@@ -132,19 +135,19 @@ export class SegmentCompaction {
   }
 
   #findInTurns(references: Generator<void, void, void>): void {
-    this.context.clock.endOfTurn(() => {
+    this.#context.clock.endOfTurn(() => {
       if (!this.#running) return
       if (references.next().done !== true) return this.#findInTurns(references)
       this.#needed.sort((a, b) => a.lsn - b.lsn)
       this.#skipLarge()
       this.#next = this.#allowedBytes = 0
-      this.#stopClock = this.context.clock.every(refillMs, () => this.#addAllowance())
+      this.#stopClock = this.#context.clock.every(refillMs, () => this.#addAllowance())
     })
   }
 
   /** Fills `#needed`. */
   *#findNeeded(): Generator<void, void, void> {
-    const { dirtySessions, source } = this.context
+    const { dirtySessions, source } = this.#context
     let examined = 0
     for (const { number } of dirtySessions.byNumber.values()) {
       examined++
@@ -171,14 +174,14 @@ export class SegmentCompaction {
   }
 
   #addAllowance(): void {
-    const { bytesPerSecond, log } = this.context
+    const { bytesPerSecond, log } = this.#context
     this.#allowedBytes = Math.min(this.#allowedBytes + (bytesPerSecond * refillMs) / 1000, bytesPerSecond)
     // New records have priority, and a full disk must not be filled further.
     if (!this.#fetching && !log.behind && !log.full) this.#copy()
   }
 
   #copy(): void {
-    const { log } = this.context
+    const { log } = this.#context
     while (this.#running && this.#next < this.#needed.length) {
       if (this.#allowedBytes <= 0) return
       const { lsn } = this.#needed[this.#next]!
@@ -188,12 +191,12 @@ export class SegmentCompaction {
     if (!this.#running) return
     this.stop()
     this.#needed = []
-    this.context.compactionFinished()
+    this.#context.compactionFinished()
   }
 
   #fetch(lsn: Lsn): void {
     this.#fetching = true
-    this.context.log.fetch(lsn, (found) => {
+    this.#context.log.fetch(lsn, (found) => {
       this.#fetching = false
       if (!this.#running) return
       if (!found) this.#skipDamaged(lsn)
@@ -210,7 +213,7 @@ export class SegmentCompaction {
 
   /** Copies the message at `lsn`, with all recipients that still need it. */
   #copyOne(lsn: Lsn): void {
-    const { log } = this.context
+    const { log } = this.#context
     const { type, bytes, start, end } = log.found
     if (type !== RecordType.message && type !== RecordType.moved) return this.#skipDamaged(lsn)
     const message = this.#message.over(bytes, start, end)
@@ -236,14 +239,14 @@ export class SegmentCompaction {
     const from = this.#next
     while (this.#needed[this.#next]?.lsn === lsn) this.#next++
     return this.#needed.slice(from, this.#next).filter(({ session, seq }) => {
-      const queue = this.context.source.session(session)?.queue
+      const queue = this.#context.source.session(session)?.queue
       if (queue === undefined || seq < queue.head || seq >= queue.next) return false
       return queue.lsnOf(seq) === lsn && isAlive(queue.entryOf(seq))
     })
   }
 
   #relocate(recipients: readonly NeededMessage[], from: Lsn, to: Lsn): void {
-    const { log, source, dirtySessions } = this.context
+    const { log, source, dirtySessions } = this.#context
     for (const { session, seq } of recipients) {
       log.hold(to)
       log.free(from)

@@ -6,22 +6,25 @@ export class DiskSpace {
   freeBytes = Infinity
   /** Less than the reserve is free. */
   isLow = false
+  readonly #disk: Disk
+  readonly #log: Log
+  readonly #reserveBytes: number
   /** Lsn at the last update. */
   #updatedAt: Lsn = 0
 
-  constructor(
-    private readonly disk: Disk,
-    private readonly log: Log,
-    private readonly reserveBytes: number,
-  ) {}
+  constructor(disk: Disk, log: Log, reserveBytes: number) {
+    this.#disk = disk
+    this.#log = log
+    this.#reserveBytes = reserveBytes
+  }
 
   get spareBytes(): number {
-    return Math.max(0, this.freeBytes - this.reserveBytes)
+    return Math.max(0, this.freeBytes - this.#reserveBytes)
   }
 
   /** The log has grown so much since the last update that the disk may be full. */
   isOutdated(next: Lsn): boolean {
-    return next - this.#updatedAt > this.reserveBytes / 4
+    return next - this.#updatedAt > this.#reserveBytes / 4
   }
 
   /**
@@ -32,13 +35,13 @@ export class DiskSpace {
   update(next: Lsn, written: Lsn): boolean {
     this.#updatedAt = next
     try {
-      this.freeBytes = this.disk.freeBytes() - (next - written)
+      this.freeBytes = this.#disk.freeBytes() - (next - written)
     } catch (fault) {
-      this.log.warn({ fault: String(fault) }, 'the free space of the disk cannot be read')
+      this.#log.warn({ fault: String(fault) }, 'the free space of the disk cannot be read')
       return false
     }
     const wasLow = this.isLow
-    this.isLow = this.freeBytes < this.reserveBytes
+    this.isLow = this.freeBytes < this.#reserveBytes
     return this.isLow !== wasLow
   }
 }

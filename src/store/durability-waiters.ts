@@ -9,12 +9,15 @@ const awaitedLevels = ['os', 'fsync', 'replicated'] as const
 
 /** Callbacks of `Store.whenDurable`. Those that wait for the same durability run in the order in which they were added. */
 export class DurabilityWaiters {
+  readonly #store: Pick<Store, 'reached'>
   readonly #waiters: Record<(typeof awaitedLevels)[number], LsnWaiter[]> = { os: [], fsync: [], replicated: [] }
 
-  constructor(private readonly store: Pick<Store, 'reached'>) {}
+  constructor(store: Pick<Store, 'reached'>) {
+    this.#store = store
+  }
 
   add(lsn: Lsn, run: () => void, durability: Durability): void {
-    if (lsn === 0 || durability === 'memory' || lsn < this.store.reached(durability)) run()
+    if (lsn === 0 || durability === 'memory' || lsn < this.#store.reached(durability)) run()
     else this.#waiters[durability].push({ lsn, run })
   }
 
@@ -22,7 +25,7 @@ export class DurabilityWaiters {
   release(): void {
     for (const level of awaitedLevels) {
       const waiters = this.#waiters[level]
-      if (waiters.length > 0) runBelow(waiters, this.store.reached(level))
+      if (waiters.length > 0) runBelow(waiters, this.#store.reached(level))
     }
   }
 }

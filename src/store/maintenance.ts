@@ -54,6 +54,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   readonly frameBytes: number
   source: StateSource = noState
   readonly #options: DiskStoreOptions
+  readonly #events: MaintenanceEvents
   readonly #time: StoreTime
   readonly #checkpointBytes: number
   readonly #checkpoint: Checkpoint
@@ -85,9 +86,10 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   constructor(
     options: DiskStoreOptions & StoreSizes,
     { log, indexEnd, replay, dirtySessions, time }: Omit<RecoveredStore, 'recovered'>,
-    private readonly events: MaintenanceEvents,
+    events: MaintenanceEvents,
   ) {
     this.#options = options
+    this.#events = events
     this.clock = options.clock
     this.log = log
     this.dirtySessions = dirtySessions
@@ -172,7 +174,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#failed = true
     this.#compaction.stop()
     this.#checkpointEnded?.()
-    this.events.failed(fault)
+    this.#events.failed(fault)
   }
 
   /**
@@ -290,7 +292,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   }
 
   #checkSpace(): void {
-    if (this.space.update(this.next, this.log.written)) this.events.spaceChanged()
+    if (this.space.update(this.next, this.log.written)) this.#events.spaceChanged()
   }
 
   #removeSegments(): void {

@@ -21,10 +21,13 @@ const driftMs = 1000
 export class StoreTime {
   /** The store's time minus the monotonic clock. */
   offsetMs = 0
+  readonly #clock: Clock
   /** The last recorded value of `aheadMs`. */
   #writtenMs = 0
 
-  constructor(private readonly clock: Clock) {}
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
 
   /**
    * Continues the time of a store after a stop. If the wall clock is behind the last recorded time, the downtime is
@@ -34,18 +37,18 @@ export class StoreTime {
    * @param aheadMs the last recorded lead of the wall clock
    */
   resume(lastMs: number, aheadMs: number): void {
-    const wallMs = this.clock.wall()
+    const wallMs = this.#clock.wall()
     const wasCorrected = aheadMs < -wrongClockMs && wallMs >= lastMs
     this.#writtenMs = aheadMs
-    this.offsetMs = Math.max(lastMs, wasCorrected ? wallMs : wallMs - aheadMs) - this.clock.now()
+    this.offsetMs = Math.max(lastMs, wasCorrected ? wallMs : wallMs - aheadMs) - this.#clock.now()
   }
 
   now(): number {
-    return this.clock.now() + this.offsetMs
+    return this.#clock.now() + this.offsetMs
   }
 
   get aheadMs(): number {
-    return this.clock.wall() - this.now()
+    return this.#clock.wall() - this.now()
   }
 
   /** The wall clock was set since the last record of its lead. */

@@ -99,6 +99,7 @@ const maxWaitingLogIns = 10_000
  *   AUTH after CONNACK: the same exchange once more, for the same user; then the permissions are renewed
  */
 export class ClientAuthentication {
+  readonly #parts: AuthenticationParts
   readonly #exchanges = new Map<Client, AuthExchange>()
   readonly #backoff = new Backoff()
   readonly #passwords: PasswordQueue
@@ -107,14 +108,15 @@ export class ClientAuthentication {
   #waiting = 0
   #wasRequired: boolean
 
-  constructor(private readonly parts: AuthenticationParts) {
+  constructor(parts: AuthenticationParts) {
+    this.#parts = parts
     this.#passwords = new PasswordQueue(parts, this.#backoff)
     this.#wasRequired = this.isRequired
   }
 
   /** Clients must log in. */
   get isRequired(): boolean {
-    return this.parts.access.logIns !== undefined
+    return this.#parts.access.logIns !== undefined
   }
 
   /** Every user name is verified, so a session can belong to a user. */
@@ -155,13 +157,13 @@ export class ClientAuthentication {
   /** Hundreds of log-ins can arrive in one turn, and each takes as long as a closed connection. */
   #whenPaced(client: Client, then: () => void): void {
     const ask = (release: () => void): void => {
-      if (!this.parts.pace.endMustWait({ release })) release()
+      if (!this.#parts.pace.endMustWait({ release })) release()
     }
     holdWhileConnected<void>(client, ask, then)
   }
 
   #askChain(client: Client, credentials: Credentials, then: () => void): void {
-    const { access } = this.parts
+    const { access } = this.#parts
     const { logIns } = access
     if (!logIns) return then()
     holdUntilAnswered<LogIn>(
@@ -185,16 +187,16 @@ export class ClientAuthentication {
     // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
     if (!this.#hostAuthenticates() || client.state === 'connected')
       this.#backoff.succeeded(addressOf(client), username ?? '')
-    this.parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
+    this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
     if (client.state === 'closed') return
     client.username = identity.user
-    if (identity.tenant !== undefined) client.topicPrefix = this.parts.tenants.get(identity.tenant).topicPrefix
-    this.parts.identities.set(client, identity, username ?? '')
+    if (identity.tenant !== undefined) client.topicPrefix = this.#parts.tenants.get(identity.tenant).topicPrefix
+    this.#parts.identities.set(client, identity, username ?? '')
     then()
   }
 
   #tenantRefusal({ tenant }: Identity): string | undefined {
-    return tenant === undefined ? undefined : this.parts.tenants.refusal(tenant)
+    return tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant)
   }
 
   // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -215,7 +217,7 @@ export class ClientAuthentication {
     else if (exchange) this.#askExchange(client, { method, data, step: 'continue' }, exchange)
     else
       this.#beginExchange(client, { method, data, step: 'reauthenticate' }, undefined, (answer) => {
-        client.session!.rights = this.parts.permissions.of(client)
+        client.session!.rights = this.#parts.permissions.of(client)
         client.authenticate(Reason.success, answer)
       })
   }
@@ -226,7 +228,7 @@ export class ClientAuthentication {
     packet: ConnectPacket | undefined,
     then: (data: Uint8Array | undefined) => void,
   ): void {
-    const { access, hooks } = this.parts
+    const { access, hooks } = this.#parts
     const { logIns } = access
     const begin = step.method === scramMethod ? logIns?.scram : undefined
     // Where clients must log in, the host program alone cannot accept them.
@@ -254,7 +256,7 @@ export class ClientAuthentication {
 
   /** Checks client-final. */
   #scramFinal(client: Client, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
-    const { access, identities } = this.parts
+    const { access, identities } = this.#parts
     const { user } = scram.exchange
     const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
     if (scram.sources !== access.logIns) return deny({ denied: 'SCRAM: the users were reloaded meanwhile', busy: true })
@@ -272,7 +274,7 @@ export class ClientAuthentication {
 
   /** Leaves the step to the hook `exchange` of the host program. */
   #askExchange(client: Client, step: ExchangeStep, exchange: AuthExchange): void {
-    const { hooks, hookRunner } = this.parts
+    const { hooks, hookRunner } = this.#parts
     hookRunner.run<ExchangeAnswer>(
       client,
       () => hooks.exchange!(clientInfo(client), step),
@@ -293,7 +295,7 @@ export class ClientAuthentication {
   // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
 
   #hostAuthenticates(): boolean {
-    return this.parts.hooks.authenticate !== undefined
+    return this.#parts.hooks.authenticate !== undefined
   }
 
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
@@ -303,7 +305,7 @@ export class ClientAuthentication {
     data: Uint8Array | undefined,
     then: (data: Uint8Array | undefined) => void,
   ): void {
-    const { hooks, hookRunner } = this.parts
+    const { hooks, hookRunner } = this.#parts
     if (!hooks.authenticate) return then(data)
     const hook = () => hooks.authenticate!(clientInfo(client), password)
     this.#backOffForHost(client, () =>
@@ -317,10 +319,10 @@ export class ClientAuthentication {
 
   /** @param user the verified name; `client` still has the one of CONNECT */
   #acceptedByHost(client: Client, user: string | undefined): void {
-    const logIn = this.parts.identities.get(client)
+    const logIn = this.#parts.identities.get(client)
     this.#backoff.succeeded(addressOf(client), logIn ? logIn.backoffUser : (client.username ?? ''))
     // The log-in of a client that the configuration knows is in the audit log already.
-    if (!logIn) this.parts.audit.loggedIn(client, 'host-program', user ?? client.username)
+    if (!logIn) this.#parts.audit.loggedIn(client, 'host-program', user ?? client.username)
   }
 
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
@@ -328,7 +330,7 @@ export class ClientAuthentication {
     const isLate = denied instanceof HookTimeoutError
     const fault = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
     const busy = fault.reason === Reason.serverBusy || fault.reason === Reason.serverUnavailable
-    const backoffUser = this.parts.identities.get(client)?.backoffUser
+    const backoffUser = this.#parts.identities.get(client)?.backoffUser
     this.#recordDenial(client, client.username, { denied: fault.message, busy, by: 'host-program' }, backoffUser)
     client.fail(fault)
   }
@@ -354,20 +356,20 @@ export class ClientAuthentication {
     { denied, busy, by }: LogInDenial,
     backoffUser = username ?? '',
   ): void {
-    if (!busy) this.#backoff.failed(addressOf(client), backoffUser, this.parts.clock.now())
+    if (!busy) this.#backoff.failed(addressOf(client), backoffUser, this.#parts.clock.now())
     this.#denied[busy ? 'busy' : (by ?? 'nobody')]++
-    this.parts.audit.logInDenied(client, by, username, denied)
+    this.#parts.audit.logInDenied(client, by, username, denied)
   }
 
   /** A client that the configuration has authenticated has waited already. */
   #backOffForHost(client: Client, then: () => void): void {
-    if (this.parts.identities.get(client)) then()
+    if (this.#parts.identities.get(client)) then()
     else this.#backOff(client, client.username ?? '', then)
   }
 
   /** Delays the attempt if earlier ones from this address as this user have failed. */
   #backOff(client: Client, user: string, then: () => void): void {
-    const { clock, watchdogs } = this.parts
+    const { clock, watchdogs } = this.#parts
     const address = addressOf(client)
     const waitMs = this.#backoff.attempt(address, user, clock.now())
     if (waitMs === 0) return then()
@@ -390,7 +392,7 @@ export class ClientAuthentication {
 
   /** Calls `then` after `waitMs`, or when the client disconnects before. */
   #wait(client: Client, waitMs: number, then: (end: 'due' | 'disconnected') => void): void {
-    const { wheel, clock } = this.parts
+    const { wheel, clock } = this.#parts
     const finish = (end: 'due' | 'disconnected') => {
       this.#waiting--
       client.endedWhileHeld = undefined
@@ -415,7 +417,7 @@ export class ClientAuthentication {
     const isNewlyRequired = this.isRequired && !this.#wasRequired
     this.#wasRequired = this.isRequired
     return [...clients].filter((client) => {
-      const logIn = this.parts.identities.get(client)
+      const logIn = this.#parts.identities.get(client)
       if (!logIn) return isNewlyRequired && lacksLogIn(client)
       const identity = judge(logIn.identity)
       if (!identity || this.#tenantRefusal(identity) !== undefined) return true
@@ -428,7 +430,7 @@ export class ClientAuthentication {
   forget(client: Client): void {
     this.#exchanges.delete(client)
     this.#passwords.forget(client)
-    this.parts.identities.delete(client)
+    this.#parts.identities.delete(client)
   }
 }
 

@@ -49,10 +49,12 @@ interface HandshakeParts {
  *                       authentication.ts     wills.ts         tenant limits, cluster    takeover
  */
 export class ConnectHandshake {
+  readonly #parts: HandshakeParts
   readonly #takeoverLoops: TakeoverLoops
   readonly #refusalLog: LogThrottle
 
-  constructor(private readonly parts: HandshakeParts) {
+  constructor(parts: HandshakeParts) {
+    this.#parts = parts
     parts.sessions.quotas.verifiesUsers = () => parts.authentication.verifiesUsers
     this.#refusalLog = new LogThrottle(parts.host.clock)
     this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
@@ -60,7 +62,7 @@ export class ConnectHandshake {
 
   /** Each step either refuses the client or continues with the next step, at once or when an answer has come. */
   connect(client: Client, packet: ConnectPacket): void {
-    const { authentication, host, limits } = this.parts
+    const { authentication, host, limits } = this.#parts
     const refusal = clientIdRefusal(packet, limits)
     if (refusal) return client.fail(refusal)
     if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
@@ -79,7 +81,7 @@ export class ConnectHandshake {
     if (!will) return then(undefined)
     const { topicPrefix } = client
     const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
-    this.parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
+    this.#parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
   }
 
   // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────
@@ -89,7 +91,7 @@ export class ConnectHandshake {
    * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
    */
   #catchUp(client: Client, then: () => void): void {
-    const holderOf = (): Client | undefined => this.parts.sessions.get(this.#sessionIdOf(client))?.connection
+    const holderOf = (): Client | undefined => this.#parts.sessions.get(this.#sessionIdOf(client))?.connection
     const holder = holderOf()
     if (holder === undefined) return then()
     const caughtUp = (): void => {
@@ -107,7 +109,7 @@ export class ConnectHandshake {
 
   /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
   #locateSession(client: Client, clean: boolean, then: (epoch: number) => void): void {
-    const { authentication, cluster } = this.parts
+    const { authentication, cluster } = this.#parts
     const clientId = this.#sessionIdOf(client)
     if (this.#refuses(client, clientId)) return
     if (cluster.alone) return then(0)
@@ -127,26 +129,26 @@ export class ConnectHandshake {
     const { refused, why, serverReference } = refusal
     const fields = { client: client.clientId, remote: client.remote, reason: reasonName(refused) }
     // All clients of a failed node try again and again.
-    this.#refusalLog.log(`${why} ${client.clientId}`, (more) => this.parts.host.log.warn({ ...fields, ...more }, why))
+    this.#refusalLog.log(`${why} ${client.clientId}`, (more) => this.#parts.host.log.warn({ ...fields, ...more }, why))
     client.close(refused, why, serverReference)
   }
 
   /** Client ids are separate for each tenant, and for each user if so configured. */
   #sessionIdOf({ clientId, username, topicPrefix }: Client): string {
-    return sessionKey(topicPrefix?.tenant, this.parts.access.logIns?.separate ? username : undefined, clientId)
+    return sessionKey(topicPrefix?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
   }
 
   #refuses(client: Client, sessionId: string): boolean {
     const refusal = this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
     if (!refusal) return false
-    this.parts.audit.refused(client, 'connect', '', refusal.message)
+    this.#parts.audit.refused(client, 'connect', '', refusal.message)
     client.fail(refusal)
     return true
   }
 
   /** The session of another user can be neither resumed nor ended, even while its client is offline. */
   #foreignSession(client: Client, sessionId: string): MqttError | undefined {
-    const { sessions, host } = this.parts
+    const { sessions, host } = this.#parts
     const session = sessions.get(sessionId)
     if (!session || !this.#isForeign(client, session)) return undefined
     // It may have expired since the last tick.
@@ -161,14 +163,14 @@ export class ConnectHandshake {
 
   /** A session that began without a user name belongs to every user. */
   #isForeign(client: Client, session: Session | undefined): boolean {
-    const { verifiesUsers } = this.parts.authentication
+    const { verifiesUsers } = this.#parts.authentication
     return verifiesUsers && session?.username !== undefined && session.username !== client.username
   }
 
   /** A takeover needs no further connection, and a resumed session no further session. */
   #tenantLimit(client: Client, sessionId: string): MqttError | undefined {
     if (client.topicPrefix === undefined) return undefined
-    const { sessions, tenants } = this.parts
+    const { sessions, tenants } = this.#parts
     const tenant = tenants.get(client.topicPrefix.tenant)
     const session = sessions.get(sessionId)
     const { limits } = tenant
@@ -185,7 +187,7 @@ export class ConnectHandshake {
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
 
   #openSession(client: Client, packet: ConnectPacket, authenticationData: Uint8Array | undefined, epoch: number): void {
-    const { limits, sessions, store, gate, cluster } = this.parts
+    const { limits, sessions, store, gate, cluster } = this.#parts
     const sessionId = this.#sessionIdOf(client)
     // Checked again: another client may have connected with this client id while answers were awaited.
     if (this.#refuses(client, sessionId)) return
@@ -200,7 +202,7 @@ export class ConnectHandshake {
     const noRoom = sessions.refuseSession(sessionId, client.username, packet.will)
     if (noRoom !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noRoom))
     if (holder) {
-      this.parts.events.takenOver(holder, client.remote)
+      this.#parts.events.takenOver(holder, client.remote)
       this.#takeoverLoops.takenOver(holder, client)
     }
     const { session, present, ended } = sessions.open(sessionId, packet.clean, expirySeconds)
@@ -222,7 +224,7 @@ export class ConnectHandshake {
 
   /** Gives the session to the client. @returns the position of its record in the store */
   #assign(session: Session, client: Client, packet: ConnectPacket, present: boolean): Lsn {
-    const { limits, permissions, throttle, sessions, cluster } = this.parts
+    const { limits, permissions, throttle, sessions, cluster } = this.#parts
     session.will = packet.will
     session.username = client.username
     session.rights = permissions.of(client)
@@ -235,7 +237,7 @@ export class ConnectHandshake {
   }
 
   #reportConnected(client: Client, present: boolean): void {
-    const { host, events, packetTrace } = this.parts
+    const { host, events, packetTrace } = this.#parts
     const { clientId: id, remote, version } = client
     host.log.debug({ client: id, remote, version, present }, 'connected')
     events.connected(client)
@@ -243,13 +245,13 @@ export class ConnectHandshake {
   }
 
   #accept(client: Client, present: boolean, properties: ConnackProperties, receiveMaximum: number): void {
-    const { watchdogs, host } = this.parts
+    const { watchdogs, host } = this.#parts
     client.accept(present, properties)
     // The connection is closed if CONNACK is larger than the client accepts.
     if (client.state !== 'connected') return
     watchdogs.get(client)?.connectAccepted(host.clock.now())
     client.session!.attach(client, receiveMaximum)
-    if (present) this.parts.consuming.resume(client)
+    if (present) this.#parts.consuming.resume(client)
   }
 }
 
@@ -312,16 +314,18 @@ const loopTakeovers = 3
  * on, a line with both addresses is logged, at most once a minute.
  */
 class TakeoverLoops {
+  readonly #clock: Clock
+  readonly #log: Log
   /** By the client that has the client id now. */
   readonly #series = new WeakMap<Client, TakeoverSeries>()
 
-  constructor(
-    private readonly clock: Clock,
-    private readonly log: Log,
-  ) {}
+  constructor(clock: Clock, log: Log) {
+    this.#clock = clock
+    this.#log = log
+  }
 
   takenOver(before: Client, after: Client): void {
-    const nowMs = this.clock.now()
+    const nowMs = this.#clock.now()
     const known = this.#series.get(before)
     const series = known && nowMs - known.lastMs < loopMs ? known : { count: 0, lastMs: nowMs, loggedMs: -Infinity }
     series.count++
@@ -329,7 +333,7 @@ class TakeoverLoops {
     this.#series.set(after, series)
     if (series.count < loopTakeovers || nowMs - series.loggedMs < loopMs) return
     series.loggedMs = nowMs
-    this.log.warn(
+    this.#log.warn(
       { client: after.clientId, remote: after.remote, other: before.remote, times: series.count },
       'two clients use the same client id and disconnect each other: give one of them another id',
     )

@@ -54,6 +54,8 @@ const maxUnchecked = 100_000
  * All share `limits.bytesBeforeConnectTotal`. At that limit the address with the most log-ins loses one.
  */
 export class PasswordQueue {
+  readonly #parts: PasswordQueueParts
+  readonly #backoff: Backoff
   readonly #throttle: LogThrottle
   readonly #timer = new Timer((nowMs) => this.#review(nowMs))
   readonly #waiters = new Map<Client, Waiter>()
@@ -69,10 +71,9 @@ export class PasswordQueue {
   #checks = 0
   #isScheduled = false
 
-  constructor(
-    private readonly parts: PasswordQueueParts,
-    private readonly backoff: Backoff,
-  ) {
+  constructor(parts: PasswordQueueParts, backoff: Backoff) {
+    this.#parts = parts
+    this.#backoff = backoff
     this.#throttle = new LogThrottle(parts.clock)
   }
 
@@ -106,7 +107,7 @@ export class PasswordQueue {
 
   #add(attempt: PasswordAttempt, begin: () => void, refuse: (fault: Error) => void): void {
     const { client, address, user } = attempt
-    const { clock, limits, wheel } = this.parts
+    const { clock, limits, wheel } = this.#parts
     this.#unchecked.add(pairOf(attempt))
     if (this.#unchecked.size > maxUnchecked) this.#unchecked.delete(first(this.#unchecked))
     if (hasLeft(client)) return refuse(clientLeft)
@@ -117,7 +118,7 @@ export class PasswordQueue {
       this.#refuse(first(this.#longest), queueFull)
     }
     const nowMs = clock.now()
-    const failures = this.backoff.failures(address, user)
+    const failures = this.#backoff.failures(address, user)
     const waiter = { attempt, failures, begin, refuse, bytes, excusedUntilMs: nowMs }
     this.#bytes += bytes
     this.#waiters.set(client, waiter)
@@ -149,7 +150,7 @@ export class PasswordQueue {
   #schedule(): void {
     if (this.#isScheduled || this.#waiters.size === 0 || this.#checks >= checksAtOnce) return
     this.#isScheduled = true
-    this.parts.clock.endOfTurn(this.#serve)
+    this.#parts.clock.endOfTurn(this.#serve)
   }
 
   readonly #serve = (): void => {
@@ -161,7 +162,7 @@ export class PasswordQueue {
       this.#lines.set(address, line)
       this.#remove(waiter)
       // Otherwise thousands of guesses could be sent before the first one fails and the back-off begins.
-      if (this.backoff.failures(address, waiter.attempt.user) > waiter.failures) waiter.refuse(failedMeanwhile)
+      if (this.#backoff.failures(address, waiter.attempt.user) > waiter.failures) waiter.refuse(failedMeanwhile)
       else waiter.begin()
     }
     this.#schedule()
@@ -169,7 +170,7 @@ export class PasswordQueue {
 
   /** Counts the bytes that the clients have sent meanwhile, and keeps their connections open. */
   #review(nowMs: number): void {
-    const { host, limits, wheel } = this.parts
+    const { host, limits, wheel } = this.#parts
     for (const waiter of this.#waiters.values()) {
       const more = bytesOf(waiter.attempt) - waiter.bytes
       waiter.bytes += more
@@ -189,7 +190,7 @@ export class PasswordQueue {
   /** Until after the next review, which may be late. */
   #excuse(waiter: Waiter, nowMs: number): void {
     const untilMs = nowMs + 2 * reviewMs
-    this.parts.watchdogs.get(waiter.attempt.client)?.extendConnectTime(untilMs - waiter.excusedUntilMs)
+    this.#parts.watchdogs.get(waiter.attempt.client)?.extendConnectTime(untilMs - waiter.excusedUntilMs)
     waiter.excusedUntilMs = untilMs
   }
 }

@@ -20,18 +20,21 @@ interface WillParts {
 
 /** A will is checked when a client leaves it, and again when it is published: the permissions may have changed. */
 export class Wills {
-  constructor(
-    private readonly parts: WillParts,
-    private readonly steps: Pick<PublishSteps, 'admission' | 'refusals'>,
-  ) {}
+  readonly #parts: WillParts
+  readonly #steps: Pick<PublishSteps, 'admission' | 'refusals'>
+
+  constructor(parts: WillParts, steps: Pick<PublishSteps, 'admission' | 'refusals'>) {
+    this.#parts = parts
+    this.#steps = steps
+  }
 
   /** A client leaves a will in its CONNECT. `then` gets the reason if it may not. */
   authorize(client: Client, will: WillPacket, then: (denied: MqttError | undefined) => void): void {
     const message = this.#messageOf(will, undefined)
-    this.#check(this.steps.admission.publishers.connected(client), message, (result) => {
+    this.#check(this.#steps.admission.publishers.connected(client), message, (result) => {
       if (!(result instanceof MqttError)) return then(undefined)
       if (result.reason !== Reason.topicNameInvalid)
-        this.parts.audit.refused(client, 'will', message.topic.shown, result.message)
+        this.#parts.audit.refused(client, 'will', message.topic.shown, result.message)
       then(result)
     })
   }
@@ -39,11 +42,11 @@ export class Wills {
   /** The client of the session has disconnected without a normal DISCONNECT, and the delay of its will is over. */
   publish(session: Session, will: WillPacket): void {
     const message = this.#messageOf(will, session).keep()
-    this.#check(this.steps.admission.publishers.offline(session), message, (result) => {
+    this.#check(this.#steps.admission.publishers.offline(session), message, (result) => {
       const refusal = result instanceof MqttError ? result : this.#submit(session, message, result)
       if (refusal === undefined) return
       if (session.tenant) session.tenant.refused++
-      this.steps.refusals.refuseLater(
+      this.#steps.refusals.refuseLater(
         'will',
         { client: session.clientId, username: session.username },
         message,
@@ -53,15 +56,15 @@ export class Wills {
   }
 
   #check(publisher: MessagePublisher, message: Message, then: (result: Address | MqttError) => void): void {
-    const { admission } = this.steps
+    const { admission } = this.#steps
     const address = admission.address('will', message.topic)
     if (address instanceof MqttError) then(address)
     else admission.authorize('will', publisher, address, message, (denied) => then(denied ?? address))
   }
 
   #submit(session: Session, message: Message, { kind, topic }: Address): MqttError | undefined {
-    const { admission } = this.steps
-    this.parts.observer.willPublished?.(message, clientIdOf(session.clientId))
+    const { admission } = this.#steps
+    this.#parts.observer.willPublished?.(message, clientIdOf(session.clientId))
     return admission.submit(
       'will',
       message,
@@ -70,7 +73,7 @@ export class Wills {
   }
 
   #messageOf(will: WillPacket, session: Session | undefined): Message {
-    const { topics, now } = this.parts
+    const { topics, now } = this.#parts
     const { topic, payload, qos, retain, properties, expirySeconds } = will
     const expiresAtMs = expirySeconds < 0 ? Infinity : now() + expirySeconds * 1000
     return new Message(topics.named(topic), qos, retain, payload, 0, payload.length, properties, expiresAtMs, session)

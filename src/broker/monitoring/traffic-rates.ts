@@ -25,10 +25,12 @@ const samples = 12
 
 /** The traffic of the last minute. */
 export class TrafficRates {
+  readonly #parts: TrafficParts
   /** Totals at earlier times, oldest first. */
   readonly #samples: TrafficTotals[]
 
-  constructor(private readonly parts: TrafficParts) {
+  constructor(parts: TrafficParts) {
+    this.#parts = parts
     this.#samples = [this.totals()]
   }
 
@@ -43,8 +45,8 @@ export class TrafficRates {
   }
 
   totals(): TrafficTotals {
-    const { messagesIn, messagesOut, bytesIn, bytesOut } = totalTraffic(this.parts)
-    return { atMs: this.parts.now(), messagesIn, messagesOut, bytesIn, bytesOut }
+    const { messagesIn, messagesOut, bytesIn, bytesOut } = totalTraffic(this.#parts)
+    return { atMs: this.#parts.now(), messagesIn, messagesOut, bytesIn, bytesOut }
   }
 }
 

@@ -48,6 +48,7 @@ const renewalMs = 5000
 export class Failover {
   /** The nodes for which this one runs a stand-in. */
   readonly standIns = new Map<NodeId, { cluster: ClusterNode | undefined; isDraining: boolean }>()
+  readonly #parts: FailoverParts
   /** When each node may be taken over; for others `#unseenMs`. */
   readonly #earliestMs = new Map<NodeId, number>()
   readonly #unseenMs: number
@@ -57,8 +58,9 @@ export class Failover {
   #isAsking = false
   #isStopped = false
 
-  constructor(private readonly parts: FailoverParts) {
+  constructor(parts: FailoverParts) {
     const { clock } = parts.host
+    this.#parts = parts
     this.#unseenMs = clock.now() + startMs
     this.#stopTicking = clock.every(tickMs, () => this.#tick())
     this.#tick()
@@ -70,7 +72,7 @@ export class Failover {
   }
 
   #tick(): void {
-    const { cluster } = this.parts
+    const { cluster } = this.#parts
     for (const node of cluster.reachable()) this.#earliestMs.set(node, 0)
     for (const standIn of this.standIns.values())
       standIn.isDraining ||= standIn.cluster?.drain(1, ({ done }) => (standIn.isDraining = done)) === true
@@ -80,7 +82,7 @@ export class Failover {
   }
 
   #checkLeases(): void {
-    const { cluster, database, host } = this.parts
+    const { cluster, database, host } = this.#parts
     const askedMs = host.clock.now()
     this.#isAsking = true
     database.list((_fault, copies = []) => {
@@ -97,7 +99,7 @@ export class Failover {
   }
 
   #failed(): NodeId[] {
-    const { cluster, host, tunnels } = this.parts
+    const { cluster, host, tunnels } = this.#parts
     if (this.#isStopped || cluster.draining || !tunnels.reachAll) return []
     const nowMs = host.clock.now()
     return [...cluster.nodes.all()].filter(
@@ -110,11 +112,11 @@ export class Failover {
   }
 
   #takeOver({ node, address }: CopyState): void {
-    const { host, tunnels, cluster, address: own } = this.parts
+    const { host, tunnels, cluster, address: own } = this.#parts
     const standIn = { cluster: undefined as ClusterNode | undefined, isDraining: false }
     this.standIns.set(node, standIn)
     this.#renewLease()
-    this.parts.startStandIn({
+    this.#parts.startStandIn({
       node,
       address: [...cluster.membership.all()].find((member) => member.node === node)?.address ?? address,
       join: [own],
@@ -136,6 +138,6 @@ export class Failover {
   /** A stand-in blocks this process while it reads its store. With a short lease, the next node would take over both, and block, too. */
   #renewLease(): void {
     const isStarting = [...this.standIns.values()].some(({ cluster }) => cluster === undefined)
-    this.parts.replicator.renewLease(isStarting ? leaseMs.starting : leaseMs.serving)
+    this.#parts.replicator.renewLease(isStarting ? leaseMs.starting : leaseMs.serving)
   }
 }

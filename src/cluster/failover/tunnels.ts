@@ -13,16 +13,17 @@ const noBytes = new Uint8Array(0)
  * certificate, and no private key has to leave its machine.
  */
 export class Tunnels {
+  readonly #cluster: ClusterNode
+  readonly #clock: Clock
   readonly #channel: Channel
   readonly #ends = new Map<string, { readonly node: NodeId; events: StreamEvents | undefined }>()
   readonly #steps: (() => void)[] = []
   #number = 0
 
   /** Call it before the cluster is restored. */
-  constructor(
-    private readonly cluster: ClusterNode,
-    private readonly clock: Clock,
-  ) {
+  constructor(cluster: ClusterNode, clock: Clock) {
+    this.#cluster = cluster
+    this.#clock = clock
     this.#channel = cluster.channel(ChannelKind.tunnels, {
       frame: (from, reader) => this.#frame(from, reader),
       unlinked: (node) => {
@@ -33,7 +34,7 @@ export class Tunnels {
 
   /** All reachable nodes accept tunnels. */
   get reachAll(): boolean {
-    return this.#channel.nodes().length === [...this.cluster.reachable()].length
+    return this.#channel.nodes().length === [...this.#cluster.reachable()].length
   }
 
   /** The network of a stand-in. @param ownAddress that of this node */
@@ -41,7 +42,7 @@ export class Tunnels {
     return {
       dial: (address, opened, failed) => {
         const reachable = this.#channel.nodes()
-        const members = [...this.cluster.membership.all()].filter(({ node }) => reachable.includes(node))
+        const members = [...this.#cluster.membership.all()].filter(({ node }) => reachable.includes(node))
         const node = address === ownAddress ? this.#channel.self : members.find((one) => one.address === address)?.node
         if (node === undefined) return failed(new Error(`node ${this.#channel.self} has no link to ${address}`))
         const number = ++this.#number
@@ -60,7 +61,7 @@ export class Tunnels {
     if (type === Frame.data) this.#ends.get(key)?.events?.data(bytes)
     else if (type === Frame.close) this.#closed(key)
     else if (type === Frame.open)
-      this.#addEnd(from, false, number, (stream) => this.cluster.accept(stream, bytes.toString()))
+      this.#addEnd(from, false, number, (stream) => this.#cluster.accept(stream, bytes.toString()))
   }
 
   #addEnd(node: NodeId, isOpener: boolean, number: number, connect: (stream: ByteStream) => StreamEvents): void {
@@ -82,7 +83,7 @@ export class Tunnels {
   /** Unlike `endOfTurn`, it keeps the order of the steps. */
   #later(step: () => void): void {
     if (this.#steps.push(step) > 1) return
-    this.clock.endOfTurn(() => {
+    this.#clock.endOfTurn(() => {
       for (const next of this.#steps.splice(0)) next()
     })
   }

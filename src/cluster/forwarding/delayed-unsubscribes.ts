@@ -36,15 +36,18 @@ interface DelayedChanges {
  * Messages for shared subscriptions are returned by the old node and sent to the new one (`UnservedMessages`).
  */
 export class DelayedUnsubscribes {
+  readonly #parts: DelayedUnsubscribesParts
   /** Fences that wait until `keepsRemoved` is false. */
   readonly #heldFences = new Map<NodeId, number[]>()
   readonly #linkedMs = new Map<NodeId, number>()
   readonly #delayed = new Map<NodeId, DelayedChanges>()
 
-  constructor(private readonly parts: DelayedUnsubscribesParts) {}
+  constructor(parts: DelayedUnsubscribesParts) {
+    this.#parts = parts
+  }
 
   linked(node: NodeId): void {
-    this.#linkedMs.set(node, this.parts.now())
+    this.#linkedMs.set(node, this.#parts.now())
   }
 
   /** The node repeats its fences on the next link. */
@@ -63,7 +66,7 @@ export class DelayedUnsubscribes {
     }
     const known = delayed?.keys.get(key)
     if (known === undefined && !(isPersistent(key, before) && this.mayMissMoves(node))) return false
-    const change = { value, dueMs: known?.dueMs ?? this.parts.now() + delayMs }
+    const change = { value, dueMs: known?.dueMs ?? this.#parts.now() + delayMs }
     if (delayed) delayed.keys.set(key, change)
     else this.#delayed.set(node, { keys: new Map([[key, change]]), fences: [] })
     return true
@@ -71,7 +74,7 @@ export class DelayedUnsubscribes {
 
   /** May a session have moved from this node to one whose table is not known yet? */
   mayMissMoves(node: NodeId): boolean {
-    return this.parts.now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs || !this.parts.isLinkedToAll()
+    return this.#parts.now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs || !this.#parts.isLinkedToAll()
   }
 
   /** Starts a fence of a node, after the delayed changes. */
@@ -79,9 +82,9 @@ export class DelayedUnsubscribes {
     const delayed = this.#delayed.get(node)
     const held = this.#heldFences.get(node)
     if (held) held.push(id)
-    else if (this.parts.keepsRemoved(node)) this.#heldFences.set(node, [id])
-    else if (delayed) delayed.fences.push({ id, dueMs: this.parts.now() + delayMs })
-    else this.parts.fence(node, id)
+    else if (this.#parts.keepsRemoved(node)) this.#heldFences.set(node, [id])
+    else if (delayed) delayed.fences.push({ id, dueMs: this.#parts.now() + delayMs })
+    else this.#parts.fence(node, id)
   }
 
   /** The node was evicted: applies its changes now. */
@@ -92,11 +95,11 @@ export class DelayedUnsubscribes {
 
   tick(): void {
     for (const [node, ids] of this.#heldFences) {
-      if (this.parts.keepsRemoved(node)) continue
+      if (this.#parts.keepsRemoved(node)) continue
       this.#heldFences.delete(node)
       for (const id of ids) this.fence(node, id)
     }
-    for (const node of [...this.#delayed.keys()]) this.#apply(node, this.parts.now())
+    for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#parts.now())
   }
 
   #apply(node: NodeId, nowMs: number): void {
@@ -106,11 +109,11 @@ export class DelayedUnsubscribes {
     for (const [key, { value, dueMs }] of keys) {
       if (dueMs > nowMs) break
       keys.delete(key)
-      this.parts.change(node, key, value)
+      this.#parts.change(node, key, value)
     }
     if (keys.size === 0) this.#delayed.delete(node)
     while (fences.length > 0 && (keys.size === 0 || fences[0]!.dueMs <= nowMs))
-      this.parts.fence(node, fences.shift()!.id)
+      this.#parts.fence(node, fences.shift()!.id)
   }
 }
 

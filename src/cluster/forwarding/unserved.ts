@@ -17,6 +17,9 @@ interface HeldMessage extends Unserved {
  * message stays in its queue until a member is known or a timeout is over.
  */
 export class UnservedMessages {
+  readonly #now: () => number
+  readonly #move: (unserved: Unserved, group: string) => boolean
+  readonly #lost: () => void
   /** By shared subscription, oldest first. */
   readonly #held = new Map<string, HeldMessage[]>()
 
@@ -24,18 +27,18 @@ export class UnservedMessages {
    * @param move gives a message to another member; returns false when none is known
    * @param lost called when a message is discarded
    */
-  constructor(
-    private readonly now: () => number,
-    private readonly move: (unserved: Unserved, group: string) => boolean,
-    private readonly lost: () => void,
-  ) {}
+  constructor(now: () => number, move: (unserved: Unserved, group: string) => boolean, lost: () => void) {
+    this.#now = now
+    this.#move = move
+    this.#lost = lost
+  }
 
   /** @param timeoutMs how long to wait for a member */
   add(unserved: Unserved, group: string, timeoutMs: number): void {
-    if (this.move(unserved, group)) return
-    if (timeoutMs === 0) return this.lost()
+    if (this.#move(unserved, group)) return
+    if (timeoutMs === 0) return this.#lost()
     unserved.stream.hold(unserved.seq)
-    const message = { ...unserved, untilMs: this.now() + timeoutMs }
+    const message = { ...unserved, untilMs: this.#now() + timeoutMs }
     const others = this.#held.get(group)
     if (others) others.push(message)
     else this.#held.set(group, [message])
@@ -52,9 +55,9 @@ export class UnservedMessages {
 
   /** Returns false if the message must wait longer. */
   #end(message: HeldMessage, group: string): boolean {
-    const isMoved = this.move(message, group)
-    if (!isMoved && message.untilMs > this.now()) return false
-    if (!isMoved) this.lost()
+    const isMoved = this.#move(message, group)
+    if (!isMoved && message.untilMs > this.#now()) return false
+    if (!isMoved) this.#lost()
     message.stream.release(message.seq)
     message.to.pump()
     return true

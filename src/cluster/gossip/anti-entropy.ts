@@ -31,15 +31,19 @@ export class AntiEntropy {
   /** By the hash of a node's name: see `Gossip.requireVersion`. */
   readonly minVersions = new Map<number, TableVersion>()
   readonly #peers: Peers
+  readonly #replicas: RemoteTables
+  readonly #receiver: GossipReceiver
   readonly #random: Random
   readonly #verifications: Verifications
 
   constructor(
     { peers, clock, random }: { peers: Peers; clock: Clock; random: Random },
-    private readonly replicas: RemoteTables,
-    private readonly receiver: GossipReceiver,
+    replicas: RemoteTables,
+    receiver: GossipReceiver,
   ) {
     this.#peers = peers
+    this.#replicas = replicas
+    this.#receiver = receiver
     this.#random = random
     this.#verifications = new Verifications(clock, peers, (node, round) => this.#requestVerification(node, round))
   }
@@ -70,7 +74,7 @@ export class AntiEntropy {
   #sendChecksum(to: NodeId): void {
     const writer = this.#begin(to, Kind.checksum)
     if (writer === undefined) return
-    const { low, high } = this.replicas.checksum()
+    const { low, high } = this.#replicas.checksum()
     writer.u32(low)
     writer.u32(high)
     this.#peers.end()
@@ -91,7 +95,7 @@ export class AntiEntropy {
 
   /** Sends all digests. Each frame covers the hashes in (after, until]. @param round of the verification; else 0 */
   #sendAll(to: NodeId, kind: number, round: number): void {
-    const replicas = this.replicas.sorted.filter(isKnown)
+    const replicas = this.#replicas.sorted.filter(isKnown)
     let after = 0
     let from = 0
     do {
@@ -127,7 +131,7 @@ export class AntiEntropy {
   #compareChecksum(from: NodeId, reader: RecordReader): void {
     const low = reader.u32() | 0
     const high = reader.u32() | 0
-    const own = this.replicas.checksum()
+    const own = this.#replicas.checksum()
     if (own.low !== low || own.high !== high) this.#sendAll(from, Kind.all, 0)
   }
 
@@ -161,7 +165,7 @@ export class AntiEntropy {
     const after = reader.varint()
     const until = reader.varint()
     const count = reader.varint()
-    const replicas = this.replicas.sorted.filter(
+    const replicas = this.#replicas.sorted.filter(
       (replica) => isKnown(replica) && (replica.nodeHash > after || after === 0) && replica.nodeHash <= until,
     )
     let at = 0
@@ -181,22 +185,22 @@ export class AntiEntropy {
   /** A node has this version of a table. Requests what is missing here, from the owner if it is linked. */
   #requestIfNewer(from: NodeId, digest: TableDigest): void {
     const { incarnation, version, nodeHash } = digest
-    const { own } = this.replicas
-    const replica = this.replicas.byHash(nodeHash)
+    const { own } = this.#replicas
+    const replica = this.#replicas.byHash(nodeHash)
     if (replica === own) {
       // Only possible if this node has used a higher incarnation before, and lost its data.
-      if (compareReplicas(incarnation, version, own) > 0) this.receiver.raiseIncarnation(incarnation)
+      if (compareReplicas(incarnation, version, own) > 0) this.#receiver.raiseIncarnation(incarnation)
       return
     }
-    if (replica?.isEvicted || this.receiver.isEvicted(nodeHash, incarnation)) return
+    if (replica?.isEvicted || this.#receiver.isEvicted(nodeHash, incarnation)) return
     if (replica !== undefined) this.#requestMissing(from, digest, replica)
-    else if (version > 0 && !this.receiver.isFull && !this.#isTooOld(from, digest))
-      this.receiver.requestAll(from, nodeHash)
+    else if (version > 0 && !this.#receiver.isFull && !this.#isTooOld(from, digest))
+      this.#receiver.requestAll(from, nodeHash)
   }
 
   #isTooOld(from: NodeId, { nodeHash, incarnation, version }: TableDigest): boolean {
     const min = this.minVersions.get(nodeHash)
-    const isFromOwner = this.replicas.hashOf(from) === nodeHash
+    const isFromOwner = this.#replicas.hashOf(from) === nodeHash
     return min !== undefined && !isFromOwner && compareReplicas(incarnation, version, min) < 0
   }
 
@@ -204,17 +208,17 @@ export class AntiEntropy {
     const order = replica.isComplete
       ? compareReplicas(incarnation, version, replica)
       : incarnation - replica.incarnation || 1
-    if (order < 0 || this.receiver.isReceivingSnapshot(replica)) return
+    if (order < 0 || this.#receiver.isReceivingSnapshot(replica)) return
     const isLinked = this.#peers.version(replica.node) > 0
     if (order > 0) {
-      if (!isLinked) this.receiver.requestMissing(from, replica)
+      if (!isLinked) this.#receiver.requestMissing(from, replica)
       // Usually the owner's update is on its way. Request it only if it was already missing at the last digest.
       else if (compareReplicas(replica.announcedIncarnation, replica.announcedVersion, replica) > 0)
-        this.receiver.requestMissing(replica.node, replica)
+        this.#receiver.requestMissing(replica.node, replica)
       replica.announcedIncarnation = incarnation
       replica.announcedVersion = version
     } else if (isLinked && (low !== replica.table.low || high !== replica.table.high))
-      this.receiver.requestMissing(replica.node, replica)
+      this.#receiver.requestMissing(replica.node, replica)
   }
 }
 

@@ -16,13 +16,15 @@ const tickMs = 10
 export class Confirmations {
   /** Number of callbacks that timed out or exceeded the limit. */
   missed = 0
+  readonly #clock: Clock
+  readonly #hasConfirmed: (node: NodeId, version: number) => boolean
   #pending: PendingConfirmation[] = []
   #stopTicking: (() => void) | undefined
 
-  constructor(
-    private readonly clock: Clock,
-    private readonly hasConfirmed: (node: NodeId, version: number) => boolean,
-  ) {}
+  constructor(clock: Clock, hasConfirmed: (node: NodeId, version: number) => boolean) {
+    this.#clock = clock
+    this.#hasConfirmed = hasConfirmed
+  }
 
   /** Calls `then` when all nodes have confirmed the version (at once if so), or with false after `timeoutMs`. */
   add(
@@ -32,14 +34,14 @@ export class Confirmations {
     then: (confirmed: boolean) => void,
     isAwaited?: (node: NodeId) => boolean,
   ): void {
-    const pending = { nodes, version, untilMs: this.clock.now() + timeoutMs, then, isAwaited }
+    const pending = { nodes, version, untilMs: this.#clock.now() + timeoutMs, then, isAwaited }
     if (this.#isConfirmed(pending)) return then(true)
     if (timeoutMs <= 0 || this.#pending.length >= maxPending) {
       this.missed++
       return then(false)
     }
     this.#pending.push(pending)
-    this.#stopTicking ??= this.clock.every(tickMs, () => this.#tick())
+    this.#stopTicking ??= this.#clock.every(tickMs, () => this.#tick())
   }
 
   /** A node has confirmed a version. */
@@ -53,14 +55,14 @@ export class Confirmations {
   }
 
   #tick(): void {
-    const nowMs = this.clock.now()
+    const nowMs = this.#clock.now()
     this.#end((pending) => pending.isAwaited !== undefined && this.#isConfirmed(pending), true)
     this.missed += this.#end((pending) => nowMs >= pending.untilMs, false)
     if (this.#pending.length === 0) this.stop()
   }
 
   #isConfirmed({ nodes, version, isAwaited }: PendingConfirmation): boolean {
-    return nodes.every((node) => this.hasConfirmed(node, version) || isAwaited?.(node) === false)
+    return nodes.every((node) => this.#hasConfirmed(node, version) || isAwaited?.(node) === false)
   }
 
   /** Returns how many have ended. Callbacks run at the end, because they may add new ones. */

@@ -257,44 +257,47 @@ function createReplicas({ self, incarnation, key = '' }: GossipOptions, settings
 }
 
 class LocalReplica implements LocalTable {
-  constructor(
-    private readonly replica: RemoteTable,
-    private readonly changed: () => void,
-  ) {}
+  readonly #replica: RemoteTable
+  readonly #changed: () => void
+
+  constructor(replica: RemoteTable, changed: () => void) {
+    this.#replica = replica
+    this.#changed = changed
+  }
 
   get incarnation(): number {
-    return this.replica.incarnation
+    return this.#replica.incarnation
   }
 
   get version(): number {
-    return this.replica.version
+    return this.#replica.version
   }
 
   get isComplete(): boolean {
-    return this.replica.isComplete
+    return this.#replica.isComplete
   }
 
   get size(): number {
-    return this.replica.size
+    return this.#replica.size
   }
 
   get hash(): string {
-    return this.replica.hash
+    return this.#replica.hash
   }
 
   get(key: string): number {
-    return this.replica.get(key)
+    return this.#replica.get(key)
   }
 
   entries(): IterableIterator<[key: string, value: number]> {
-    return this.replica.entries()
+    return this.#replica.entries()
   }
 
   set(key: string, value: number): void {
-    const replica = this.replica
+    const replica = this.#replica
     if (replica.table.set(key, value) === value) return
     replica.version++
     replica.recentChanges.push(key, value)
-    this.changed()
+    this.#changed()
   }
 }

@@ -70,11 +70,16 @@ export interface FrameConfirmation {
  *   incomplete   the table is between two versions: `version` is 0, and the replica is not sent to other nodes
  */
 export class RemoteTable implements ReplicaView {
+  readonly node: NodeId
+  /** A hash of `node`, for digests. */
+  readonly nodeHash: number
   incarnation = 0
   version = 0
   isComplete = true
   /** The owner was evicted. The keys are being removed. */
   isEvicted = false
+  readonly table: ReplicatedTable
+  readonly recentChanges: RecentChanges
   snapshot: IncomingSnapshot | undefined = undefined
   pendingFrames: PendingFrame[] | undefined = undefined
   /** The last one that was not sent yet. */
@@ -90,13 +95,12 @@ export class RemoteTable implements ReplicaView {
   checksumHigh = 0
   isChecksumStale = false
 
-  constructor(
-    readonly node: NodeId,
-    /** A hash of `node`, for digests. */
-    readonly nodeHash: number,
-    readonly table: ReplicatedTable,
-    readonly recentChanges: RecentChanges,
-  ) {}
+  constructor(node: NodeId, nodeHash: number, table: ReplicatedTable, recentChanges: RecentChanges) {
+    this.node = node
+    this.nodeHash = nodeHash
+    this.table = table
+    this.recentChanges = recentChanges
+  }
 
   get size(): number {
     return this.table.size

@@ -65,6 +65,10 @@ export interface GossipSenderSettings {
  * changes in between. Nothing is buffered for a slow node: data is read from the table when the window allows a frame.
  */
 export class GossipSender {
+  readonly #peers: Peers
+  readonly #replicas: RemoteTables
+  readonly #timeSlice: TimeSlice
+  readonly #settings: GossipSenderSettings
   readonly #ownFeeds = new Map<NodeId, ReplicaFeed>()
   readonly #otherFeeds = new Map<RemoteTable, Map<NodeId, ReplicaFeed>>()
   #queue: ReplicaFeed[] = []
@@ -75,12 +79,12 @@ export class GossipSender {
   #bodyUntil = -1
   #bodyIncarnation = -1
 
-  constructor(
-    private readonly peers: Peers,
-    private readonly replicas: RemoteTables,
-    private readonly timeSlice: TimeSlice,
-    private readonly settings: GossipSenderSettings,
-  ) {}
+  constructor(peers: Peers, replicas: RemoteTables, timeSlice: TimeSlice, settings: GossipSenderSettings) {
+    this.#peers = peers
+    this.#replicas = replicas
+    this.#timeSlice = timeSlice
+    this.#settings = settings
+  }
 
   /** A node has requested a table. */
   request(from: NodeId, replica: RemoteTable, request: TableRequest): void {
@@ -133,7 +137,7 @@ export class GossipSender {
   /** Has the node confirmed this version of our own table? */
   hasConfirmed(node: NodeId, version: number): boolean {
     const feed = this.#ownFeeds.get(node)
-    return feed !== undefined && feed.incarnation === this.replicas.own.incarnation && feed.confirmedVersion >= version
+    return feed !== undefined && feed.incarnation === this.#replicas.own.incarnation && feed.confirmedVersion >= version
   }
 
   /** Sends at least one frame, and more until the time slice is over. Returns whether something is left. */
@@ -143,7 +147,7 @@ export class GossipSender {
       const feed = queue[at]!
       feed.isQueued = false
       while (this.#sendNext(feed))
-        if (this.timeSlice.isOver) {
+        if (this.#timeSlice.isOver) {
           this.#queue = queue.slice(at + 1)
           this.#enqueue(feed)
           return true
@@ -154,7 +158,7 @@ export class GossipSender {
   }
 
   #feedsOf(replica: RemoteTable): Map<NodeId, ReplicaFeed> | undefined {
-    return replica === this.replicas.own ? this.#ownFeeds : this.#otherFeeds.get(replica)
+    return replica === this.#replicas.own ? this.#ownFeeds : this.#otherFeeds.get(replica)
   }
 
   #feed(node: NodeId, replica: RemoteTable): ReplicaFeed | undefined {
@@ -184,7 +188,7 @@ export class GossipSender {
     if (feed.isQueued) return
     feed.isQueued = true
     this.#queue.push(feed)
-    this.timeSlice.begin()
+    this.#timeSlice.begin()
   }
 
   /** Continues from what the node has: with an interrupted snapshot, with recent changes, or with a new snapshot. */
@@ -205,7 +209,7 @@ export class GossipSender {
         return
       }
       // If the versions are equal and the contents are not, only the owner can repair it.
-      if (request.version > version || (differs && replica !== this.replicas.own)) {
+      if (request.version > version || (differs && replica !== this.#replicas.own)) {
         feed.sentVersion = version
         return
       }
@@ -228,27 +232,27 @@ export class GossipSender {
       feed.confirmedVersion = 0
       startSnapshot(feed)
     }
-    if (feed.unconfirmedFrames >= this.settings.windowFrames) return false
+    if (feed.unconfirmedFrames >= this.#settings.windowFrames) return false
     if (feed.sentVersion < replica.recentChanges.since) startSnapshot(feed)
     // The first frame of a snapshot precedes changes for it. The others are sent when no change is missing.
     if (feed.cursor !== undefined && (feed.cursor.isFirst || feed.sentVersion === replica.version))
       return this.#sendChunk(feed, feed.cursor)
     if (feed.sentVersion < replica.version) return this.#sendChanges(feed)
-    if (replica !== this.replicas.own && feed.unconfirmedFrames === 0) this.stop(feed.to, replica)
+    if (replica !== this.#replicas.own && feed.unconfirmedFrames === 0) this.stop(feed.to, replica)
     return false
   }
 
   #sendChanges(feed: ReplicaFeed): boolean {
     const { replica } = feed
     const until = this.#encodeChanges(replica, feed.sentVersion)
-    const writer = this.peers.begin(feed.to, FrameType.tableChanges)
+    const writer = this.#peers.begin(feed.to, FrameType.tableChanges)
     if (writer === undefined) return false
     writer.text(replica.node)
     writer.varint(replica.incarnation)
     writer.varint(feed.sentVersion)
     writer.varint(until - feed.sentVersion)
     writer.bytes(this.#body.buffer, 0, this.#body.at)
-    this.peers.end()
+    this.#peers.end()
     feed.sentVersion = until
     feed.unconfirmedFrames++
     return true
@@ -256,13 +260,13 @@ export class GossipSender {
 
   /** Fills `#body` with the changes after `since`. Returns the version of the last one. */
   #encodeChanges(replica: RemoteTable, since: number): number {
-    const isOwn = replica === this.replicas.own
+    const isOwn = replica === this.#replicas.own
     if (isOwn && this.#isEncoded(replica, since)) return this.#bodyUntil
     const body = this.#body
     body.clear()
     const { recentChanges, version } = replica
     let until = since
-    while (until < version && body.at < this.settings.frameBytes) {
+    while (until < version && body.at < this.#settings.frameBytes) {
       until++
       body.text(recentChanges.key(until))
       body.varint(recentChanges.value(until))
@@ -275,7 +279,7 @@ export class GossipSender {
 
   /** Does `#body` contain these changes already, and either all or a full frame of them? */
   #isEncoded({ incarnation, version }: RemoteTable, since: number): boolean {
-    const isFull = this.#body.at >= this.settings.frameBytes
+    const isFull = this.#body.at >= this.#settings.frameBytes
     return since === this.#bodySince && this.#bodyIncarnation === incarnation && (isFull || this.#bodyUntil === version)
   }
 
@@ -291,7 +295,7 @@ export class GossipSender {
     this.#body.clear()
     this.#bodySince = -1
     const count = feed.sentVersion === replica.version ? this.#encodeEntries(cursor, table) : 0
-    const writer = this.peers.begin(feed.to, FrameType.tableSnapshot)
+    const writer = this.#peers.begin(feed.to, FrameType.tableSnapshot)
     if (writer === undefined) return false
     writer.text(replica.node)
     writer.varint(replica.incarnation)
@@ -304,7 +308,7 @@ export class GossipSender {
     writer.u32(table.high)
     writer.varint(count)
     writer.bytes(this.#body.buffer, 0, this.#body.at)
-    this.peers.end()
+    this.#peers.end()
     cursor.isFirst = false
     feed.unconfirmedFrames++
     if (cursor.position === positions) feed.cursor = undefined
@@ -321,7 +325,7 @@ export class GossipSender {
         body.text(next.value[0])
         body.varint(next.value[1])
         count++
-        if (body.at >= this.settings.frameBytes) return count
+        if (body.at >= this.#settings.frameBytes) return count
       }
       cursor.entries = undefined
       cursor.position = table.isUnsharded ? positions : cursor.position + 1

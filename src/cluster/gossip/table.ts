@@ -111,14 +111,17 @@ export class RecentChanges {
   /** Contains the versions in (since, until]. */
   since = 0
   until = 0
+  readonly #capacity: number
   #keys: string[] = []
   #values: number[] = []
 
-  constructor(private readonly capacity: number) {}
+  constructor(capacity: number) {
+    this.#capacity = capacity
+  }
 
   push(key: string, value: number): void {
     if (this.until - this.since === this.#keys.length) {
-      if (this.#keys.length < this.capacity) this.#grow()
+      if (this.#keys.length < this.#capacity) this.#grow()
       else this.since++
     }
     const at = this.until++ % this.#keys.length
@@ -142,7 +145,7 @@ export class RecentChanges {
   }
 
   #grow(): void {
-    const length = Math.min(this.capacity, Math.max(4, this.#keys.length * 2))
+    const length = Math.min(this.#capacity, Math.max(4, this.#keys.length * 2))
     const keys = new Array<string>(length).fill('')
     const values = new Array<number>(length).fill(0)
     for (let version = this.since + 1; version <= this.until; version++) {

@@ -25,22 +25,25 @@ const timeoutMs = 2000
 
 /** Requests the digests of all linked nodes, and collects the results. */
 export class Verifications {
+  readonly #clock: Clock
+  readonly #peers: Peers
+  readonly #request: (node: NodeId, round: number) => void
   readonly #rounds = new Map<number, VerificationRound>()
   #lastRound = 0
 
-  constructor(
-    private readonly clock: Clock,
-    private readonly peers: Peers,
-    private readonly request: (node: NodeId, round: number) => void,
-  ) {}
+  constructor(clock: Clock, peers: Peers, request: (node: NodeId, round: number) => void) {
+    this.#clock = clock
+    this.#peers = peers
+    this.#request = request
+  }
 
   begin(then: (comparisons: TableComparison[]) => void): void {
     const comparisons = new Map<NodeId, TableComparison>()
-    for (const node of this.peers.linked())
+    for (const node of this.#peers.linked())
       comparisons.set(node, { node, answered: false, equal: 0, older: [], newer: [], different: [] })
     const round = ++this.#lastRound
-    this.#rounds.set(round, { comparisons, untilMs: this.clock.now() + timeoutMs, then })
-    for (const node of comparisons.keys()) this.request(node, round)
+    this.#rounds.set(round, { comparisons, untilMs: this.#clock.now() + timeoutMs, then })
+    for (const node of comparisons.keys()) this.#request(node, round)
     if (this.#isComplete(round)) this.#end(round)
   }
 
@@ -57,7 +60,7 @@ export class Verifications {
   }
 
   tick(): void {
-    const nowMs = this.clock.now()
+    const nowMs = this.#clock.now()
     for (const [round, { untilMs }] of this.#rounds) if (nowMs >= untilMs) this.#end(round)
   }
 

@@ -29,17 +29,20 @@ export interface DuplicateFilterParts {
  * and one from a node where a session of the client was before. What was received is stored, so the filter works after a crash.
  */
 export class DuplicateFilter {
+  readonly #parts: DuplicateFilterParts
   readonly #sessions = new Map<Session, FilteredSession>()
   /** Nodes that were asked to confirm that all earlier messages have arrived. */
   readonly #queriedNodes = new Set<NodeId>()
 
-  constructor(private readonly parts: DuplicateFilterParts) {}
+  constructor(parts: DuplicateFilterParts) {
+    this.#parts = parts
+  }
 
   sessionRestored(session: Session): void {
-    const notes = this.parts.notes.takeRecovered(session.number)
+    const notes = this.#parts.notes.takeRecovered(session.number)
     if (notes === undefined) return
     const { received, directSince } = ReceivedMessages.recover(notes)
-    if (directSince.size > 0) this.parts.directSince.set(session, directSince)
+    if (directSince.size > 0) this.#parts.directSince.set(session, directSince)
     this.#add(session, received)
   }
 
@@ -58,7 +61,7 @@ export class DuplicateFilter {
    */
   begin(session: Session, floors: Iterable<LastReceived> = [], before: ReceivedSummary = nothingReceived): void {
     if (this.#sessions.has(session)) return
-    const { notes, directSince } = this.parts
+    const { notes, directSince } = this.#parts
     const received = new ReceivedMessages(floors, before)
     if (session.persistent && session.number !== 0) received.keep(new SessionNotes(notes, session.number))
     for (const [node, serial] of directSince.get(session) ?? []) received.noteDirectSince(node, serial)
@@ -71,11 +74,11 @@ export class DuplicateFilter {
     const { received } = this.#sessions.get(session)!
     if (received.recordsDirect) return
     received.recordDirect()
-    if (this.parts.directSince.has(session)) this.#recordQueue(session)
+    if (this.#parts.directSince.has(session)) this.#recordQueue(session)
   }
 
   #add(session: Session, received: ReceivedMessages): void {
-    this.#sessions.set(session, { received, pendingNodes: new Set(this.parts.members()) })
+    this.#sessions.set(session, { received, pendingNodes: new Set(this.#parts.members()) })
     this.#recordQueue(session)
     // Shared subscriptions have one copy only.
     session.deliveryFilter = (message, { group }) =>
@@ -85,19 +88,19 @@ export class DuplicateFilter {
   /** Did the session receive the message on another node, by a subscription that is not shared? */
   hadBeforeImport(session: Session, { qos, serial, origin }: Message): boolean {
     if (qos === 0 || serial === 0) return false
-    return this.#sessions.get(session)?.received.inRanges(origin ?? this.parts.self, serial) ?? false
+    return this.#sessions.get(session)?.received.inRanges(origin ?? this.#parts.self, serial) ?? false
   }
 
   /**
    * Records a message. False if it is a duplicate.
    * @param group the shared subscription of this copy: the session may get another one by its other subscriptions
    */
-  accept(session: Session, { qos, serial, origin = this.parts.self }: Message, group?: string): boolean {
+  accept(session: Session, { qos, serial, origin = this.#parts.self }: Message, group?: string): boolean {
     const received = this.#sessions.get(session)?.received
     if (received === undefined || qos === 0 || serial === 0) return true
     if (group !== undefined) return received.add(`${origin}\0${group}`, serial, qos === 2)
     // `HandoverContext.isDirect` drops relayed copies of these.
-    if (!received.recordsDirect && serial > (this.parts.directSince.get(session)?.get(origin) ?? Infinity)) return true
+    if (!received.recordsDirect && serial > (this.#parts.directSince.get(session)?.get(origin) ?? Infinity)) return true
     return received.add(origin, serial, qos === 2)
   }
 
@@ -122,7 +125,7 @@ export class DuplicateFilter {
    * the last message that was published there; undefined: it has failed
    */
   queryNodes(live: Iterable<NodeId>, ask: (node: NodeId, then: (serial: number | undefined) => void) => void): void {
-    const members = new Set(this.parts.members())
+    const members = new Set(this.#parts.members())
     for (const { pendingNodes } of this.#sessions.values())
       for (const node of pendingNodes) if (!members.has(node)) pendingNodes.delete(node)
     for (const node of live) {
@@ -140,9 +143,9 @@ export class DuplicateFilter {
 
   #confirmed(session: Session, { received, pendingNodes }: FilteredSession, node: NodeId, serial: number): void {
     pendingNodes.delete(node)
-    const directSince = this.parts.directSince.get(session)
+    const directSince = this.#parts.directSince.get(session)
     if (directSince === undefined || directSince.has(node) || serial === 0 || !this.#sessions.has(session)) return
-    this.parts.directSince.set(session, new Map([...directSince, [node, serial]]))
+    this.#parts.directSince.set(session, new Map([...directSince, [node, serial]]))
     received.noteDirectSince(node, serial)
   }
 
@@ -151,7 +154,7 @@ export class DuplicateFilter {
     if (outbox === undefined) return
     for (let seq = outbox.head; seq < outbox.next; seq++) {
       const lsn = outbox.lsnOf(seq)
-      const copy = lsn === 0 ? outbox.messageAt(seq) : this.parts.store.readNow(lsn, number, seq)
+      const copy = lsn === 0 ? outbox.messageAt(seq) : this.#parts.store.readNow(lsn, number, seq)
       if (copy) this.accept(session, copy.message, groupOf('options' in copy ? copy.options : copy))
     }
   }

@@ -10,33 +10,35 @@ interface PendingBarrier {
 
 /** Tells when all changes so far are on disk, each as its durability class requires. */
 export class DurabilityBarrier {
+  readonly #store: Store
+  readonly #clock: Clock
   /** The last change with the store's highest durability, and the last one with its lower durability. */
   #lastHighest: Lsn = 0
   #lastLower: Lsn = 0
   /** In the order of `sinceMs`. */
   readonly #pending = new Set<PendingBarrier>()
 
-  constructor(
-    private readonly store: Store,
-    private readonly clock: Clock,
-  ) {}
+  constructor(store: Store, clock: Clock) {
+    this.#store = store
+    this.#clock = clock
+  }
 
   /** A change was recorded at `lsn`. */
   note(lsn: Lsn, durability: Durability): void {
-    if (durability === this.store.highestDurability) this.#lastHighest = Math.max(this.#lastHighest, lsn)
+    if (durability === this.#store.highestDurability) this.#lastHighest = Math.max(this.#lastHighest, lsn)
     else if (durability !== 'memory') this.#lastLower = Math.max(this.#lastLower, lsn)
   }
 
   /** Calls `run(true)` once all changes so far are on disk, or `run(false)` if that takes longer than a second. */
   whenSettled(run: (durable: boolean) => void): void {
     const lastLower = this.#lastLower
-    const pending = { sinceMs: this.clock.now(), run }
+    const pending = { sinceMs: this.#clock.now(), run }
     const done = () => {
       if (this.#pending.delete(pending)) run(true)
     }
     this.#pending.add(pending)
-    this.store.whenDurable(this.#lastHighest, () =>
-      this.store.whenDurable(lastLower, done, lowerDurability(this.store)),
+    this.#store.whenDurable(this.#lastHighest, () =>
+      this.#store.whenDurable(lastLower, done, lowerDurability(this.#store)),
     )
   }
 

@@ -15,10 +15,13 @@ import { DurabilityCode, PublishReader, PublishWriter } from '../forwarding/publ
 const withIds = 0x80
 
 export class EntryWriter {
+  readonly #self: NodeId
   // Without topic numbers: these belong to a link, but a queue may be sent again from its beginning.
   readonly #publish = new PublishWriter(true)
 
-  constructor(private readonly self: NodeId) {}
+  constructor(self: NodeId) {
+    this.#self = self
+  }
 
   write(
     writer: RecordWriter,
@@ -30,7 +33,7 @@ export class EntryWriter {
   ): void {
     const { subscriptionIds: ids, shared } = options
     writer.u8((entry & 0x1f) | (ids ? withIds : 0))
-    writer.text(message.origin ?? this.self)
+    writer.text(message.origin ?? this.#self)
     if (ids) {
       writer.varint(ids.length)
       for (const id of ids) writer.varint(id)

@@ -29,14 +29,17 @@ const otherRandom = cleanBit / slots
 
 /** Gives epochs to the sessions that begin on this node. */
 export class Epochs {
+  readonly #self: NodeId
+  readonly #random: Random
+  readonly #others: () => Iterable<NodeId>
   readonly #hash = new KeyedHash('slots of epochs')
 
   /** @param others all other nodes of the cluster, whether or not they can be reached */
-  constructor(
-    private readonly self: NodeId,
-    private readonly random: Random,
-    private readonly others: () => Iterable<NodeId>,
-  ) {}
+  constructor(self: NodeId, random: Random, others: () => Iterable<NodeId>) {
+    this.#self = self
+    this.#random = random
+    this.#others = others
+  }
 
   /** For a client without a known session. */
   first(): number {
@@ -51,24 +54,24 @@ export class Epochs {
   /** For a clean start, which ends the session of `epoch`. */
   clean(epoch: number): number {
     const count = takeovers(epoch) + 1
-    return count * birthValues + cleanBit + (count % takeoverValues) * slots + this.#slot(this.random.below(slots))
+    return count * birthValues + cleanBit + (count % takeoverValues) * slots + this.#slot(this.#random.below(slots))
   }
 
   #otherBirth(): number {
-    const random = this.random.below(cleanBit)
+    const random = this.#random.below(cleanBit)
     return this.#slot(Math.floor(random / otherRandom)) * otherRandom + (random % otherRandom)
   }
 
   /** The first slot of this node from `start` on; `start` itself in a cluster so large that this node has none. */
   #slot(start: number): number {
-    const others = Array.from(this.others(), (node) => ({ node, seed: this.#seed(node) }))
-    const seed = this.#seed(this.self)
+    const others = Array.from(this.#others(), (node) => ({ node, seed: this.#seed(node) }))
+    const seed = this.#seed(this.#self)
     for (let step = 0; step < slots; step++) {
       const slot = (start + step) % slots
       const own = mix(seed + slot)
       const isOwn = others.every((candidate) => {
         const other = mix(candidate.seed + slot)
-        return own > other || (own === other && this.self > candidate.node)
+        return own > other || (own === other && this.#self > candidate.node)
       })
       if (isOwn) return slot
     }

@@ -61,15 +61,17 @@ export class ExportedSession {
   #receivedBytes = 0
   #isFetching = false
   readonly #entries: EntryWriter
+  readonly #context: ExportedSessionContext
 
   constructor(
     { to, id, session, isOffer }: Pick<ExportedSession, 'to' | 'id' | 'session' | 'isOffer'>,
-    private readonly context: ExportedSessionContext,
+    context: ExportedSessionContext,
   ) {
     this.to = to
     this.id = id
     this.session = session
     this.isOffer = isOffer
+    this.#context = context
     this.#entries = new EntryWriter(context.peers.self)
     this.#next = session.outbox?.head ?? 0
     this.progressMs = context.now()
@@ -83,7 +85,7 @@ export class ExportedSession {
   progress(entries: number, bytes: number): void {
     this.#receivedEntries = entries
     this.#setReceivedBytes(bytes)
-    this.progressMs = this.context.now()
+    this.progressMs = this.#context.now()
     this.pump()
   }
 
@@ -97,11 +99,11 @@ export class ExportedSession {
   stop(): void {
     this.state.advance('end')
     this.#setReceivedBytes(this.#sentBytes)
-    this.context.window.waiting.delete(this)
+    this.#context.window.waiting.delete(this)
   }
 
   #setReceivedBytes(bytes: number): void {
-    this.context.window.bytes -= bytes - this.#receivedBytes
+    this.#context.window.bytes -= bytes - this.#receivedBytes
     this.#receivedBytes = bytes
   }
 
@@ -109,7 +111,7 @@ export class ExportedSession {
   pump(): void {
     if (this.state.is('ended') || this.isComplete) return
     const { outbox } = this.session
-    const { window } = this.context
+    const { window } = this.#context
     while (outbox !== undefined && this.#next < outbox.next) {
       if (this.#isWindowFull) return
       if (window.isFull) return void window.waiting.add(this)
@@ -126,24 +128,24 @@ export class ExportedSession {
   }
 
   #complete(): void {
-    const writer = this.context.peers.begin(this.to, FrameType.complete)
+    const writer = this.#context.peers.begin(this.to, FrameType.complete)
     if (writer === undefined) return
     this.state.advance('sentAll')
-    this.unreachable = [...new Set([...this.unreachable, ...this.context.unreachable()])]
+    this.unreachable = [...new Set([...this.unreachable, ...this.#context.unreachable()])]
     writer.varint(this.id)
     writer.u8(this.unreachable.length > 0 ? 1 : 0)
     writer.varint(this.unreachable.length)
     for (const node of this.unreachable) writer.text(node)
     // `released` will follow.
     writer.u8(1)
-    this.context.peers.end()
+    this.#context.peers.end()
     this.completedTo = this.#next
-    this.context.completed(this)
+    this.#context.completed(this)
   }
 
   /** False if the entry cannot be sent now. */
   #send(seq: number): boolean {
-    const { peers, store, now, topics, window } = this.context
+    const { peers, store, now, topics, window } = this.#context
     const outbox = this.session.outbox!
     const entry = outbox.entryOf(seq)
     if ((entry & Entry.stateBits) === Entry.gone) return true
@@ -172,7 +174,7 @@ export class ExportedSession {
   #fetch(lsn: Lsn, seq: number): void {
     if (this.#isFetching) return
     this.#isFetching = true
-    const { store } = this.context
+    const { store } = this.#context
     store.fetch(lsn, (found) => {
       this.#isFetching = false
       const { outbox, number } = this.session

@@ -52,6 +52,8 @@ export class SessionExporter {
   progressMs = -Infinity
   /** The lsn of the last note of an export. The receiver's fence waits for it, and so for all that the client has published here. */
   exportedAt: Lsn = 0
+  readonly #context: HandoverContext
+  readonly #effects: ExporterEffects
   readonly #exports = new Map<string, ExportedSession>()
   readonly #bySession = new Map<Session, ExportedSession>()
   readonly #window = new ExportWindow()
@@ -65,10 +67,9 @@ export class SessionExporter {
   readonly #noteTable: NoteTable<ExportNote>
   readonly #heldClaims = new Map<string, HeldClaim>()
 
-  constructor(
-    private readonly context: HandoverContext,
-    private readonly effects: ExporterEffects,
-  ) {
+  constructor(context: HandoverContext, effects: ExporterEffects) {
+    this.#context = context
+    this.#effects = effects
     this.#noteTable = new NoteTable(context.parts.storedTables.exports)
   }
 
@@ -102,14 +103,14 @@ export class SessionExporter {
    * session waits for it: `resume` would repeat messages.
    */
   awaitsReceiver(session: Session): boolean {
-    const { store, nodes } = this.context.parts
+    const { store, nodes } = this.#context.parts
     if (!store.replica || !this.#mayHaveMoved.has(session)) return false
     return [...nodes.all()].some((node) => this.#results.get(session)?.has(node) && !nodes.isCurrent(node))
   }
 
   /** Must this node publish the session's will first? Not during an export, which stops the timers. */
   awaitsWill(session: Session): boolean {
-    return this.context.sessions.hasDueWill(session) && !this.#bySession.has(session)
+    return this.#context.sessions.hasDueWill(session) && !this.#bySession.has(session)
   }
 
   /** Exports and invitations. */
@@ -131,10 +132,10 @@ export class SessionExporter {
 
   /** Asks a node to take a session without its client. False if that is not possible now. */
   invite(session: Session, to: NodeId): boolean {
-    if (this.#bySession.has(session) || this.#invitations.has(session) || this.effects.isBusy(session)) return false
-    const id = this.context.nextId(to)
-    if (!this.context.send(to, FrameType.invite, id, (writer) => writer.text(session.clientId))) return false
-    this.#invitations.set(session, { to, id, deadlineMs: this.context.now + invitationMs })
+    if (this.#bySession.has(session) || this.#invitations.has(session) || this.#effects.isBusy(session)) return false
+    const id = this.#context.nextId(to)
+    if (!this.#context.send(to, FrameType.invite, id, (writer) => writer.text(session.clientId))) return false
+    this.#invitations.set(session, { to, id, deadlineMs: this.#context.now + invitationMs })
     return true
   }
 
@@ -144,44 +145,44 @@ export class SessionExporter {
    * @returns undefined if that is not possible now
    */
   sendOffer(session: Session, to: NodeId, clientId: string, isRelayed: boolean): ExportedSession | undefined {
-    if (this.#isFull || !this.context.isLive(to)) return undefined
-    const id = this.context.nextId(to)
-    const isSent = this.context.send(to, FrameType.offer, id, (writer) => {
+    if (this.#isFull || !this.#context.isLive(to)) return undefined
+    const id = this.#context.nextId(to)
+    const isSent = this.#context.send(to, FrameType.offer, id, (writer) => {
       writer.text(clientId)
       writer.u8(isRelayed ? 1 : 0)
-      if (this.context.parts.broker().requiresLogIn && session.username !== undefined)
+      if (this.#context.parts.broker().requiresLogIn && session.username !== undefined)
         writeOwner(writer, session.username)
     })
     return isSent ? new ExportedSession({ to, id, session, isOffer: true }, this.#exportContext) : undefined
   }
 
   onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
-    const known = this.context.sessions.get(clientId)
+    const known = this.#context.sessions.get(clientId)
     // It has moved or ended since the other node read the claim.
-    if (known === undefined) return this.context.refuse(from, id, HandoverRefusal.notNow)
+    if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // Before a clean start: another user must not end the session either.
-    if (isForeign(known, owner)) return this.context.refuse(from, id, HandoverRefusal.foreign)
+    if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
     const current = this.#bySession.get(known)
-    if (this.#isFull || this.effects.isBusy(known) || current?.isComplete || current?.isOffer)
-      return this.context.refuse(from, id, HandoverRefusal.notNow)
+    if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
+      return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // The client has connected to yet another node.
     if (current) this.preempt(current)
-    const session = this.context.sessions.startHandover(clientId, clean, from)
-    if (session === undefined) return void this.context.send(from, FrameType.complete, id)
+    const session = this.#context.sessions.startHandover(clientId, clean, from)
+    if (session === undefined) return void this.#context.send(from, FrameType.complete, id)
     this.#export(session, from, id)
   }
 
   #export(session: Session, to: NodeId, id: number): void {
     this.resume(session)
     this.#invitations.delete(session)
-    const { duplicates, now } = this.context
+    const { duplicates, now } = this.#context
     const receivedUpTo = this.#receivedUpTo(session)
-    this.context.send(to, FrameType.snapshot, id, (writer) =>
+    this.#context.send(to, FrameType.snapshot, id, (writer) =>
       writeSessionSnapshot(
         writer,
         session,
         receivedUpTo,
-        this.context.directSinceOf(session),
+        this.#context.directSinceOf(session),
         duplicates.summaryOf(session),
         now,
       ),
@@ -193,15 +194,15 @@ export class SessionExporter {
 
   /** The last message of each node up to which the session has received everything, here or on earlier nodes. */
   #receivedUpTo(session: Session): ReadonlyMap<NodeId, number> {
-    const all = new Map(this.context.parts.lastReceived())
-    for (const [node, serial] of this.context.duplicates.floorsOf(session))
+    const all = new Map(this.#context.parts.lastReceived())
+    for (const [node, serial] of this.#context.duplicates.floorsOf(session))
       all.set(node, Math.max(serial, all.get(node) ?? 0))
     return all
   }
 
   /** The client has connected here or to a third node: ends the export, and disconnects the client that waits at the receiver. */
   preempt(exported: ExportedSession): void {
-    this.context.refuse(exported.to, exported.id, HandoverRefusal.takenOver)
+    this.#context.refuse(exported.to, exported.id, HandoverRefusal.takenOver)
     this.keepSession(exported)
   }
 
@@ -213,7 +214,7 @@ export class SessionExporter {
   }
 
   onProgress(exported: ExportedSession, { entries, bytes, confirmed, uninformed }: ExportProgress): void {
-    this.progressMs = this.context.now
+    this.progressMs = this.#context.now
     exported.progress(entries, bytes)
     this.#window.resume()
     if (confirmed && !exported.isOffer && exported.state.is('sending')) this.fence(exported, 'sent', uninformed)
@@ -225,8 +226,8 @@ export class SessionExporter {
    */
   fence(exported: ExportedSession, extent: FenceExtent, uninformed: readonly NodeId[]): void {
     exported.state.advance('fence')
-    const unreachable = this.context.unreachable()
-    this.context.fenceAll(extent, (fenced) => {
+    const unreachable = this.#context.unreachable()
+    this.#context.fenceAll(extent, (fenced) => {
       if (this.find(exported.to, exported.id) !== exported) return
       if (fenced) exported.fenced(unreachable, uninformed)
       else this.cancel(exported)
@@ -242,7 +243,7 @@ export class SessionExporter {
     const [least] = [...(all?.values() ?? [])].sort((a, b) => a.completedTo - b.completedTo)
     if (least) return all!.get(node) ?? least
     // The session had moved before this node restarted: all messages since then are new.
-    return { completedTo: session.outbox?.recoveredTo ?? Infinity, missingNodes: [...this.context.parts.members()] }
+    return { completedTo: session.outbox?.recoveredTo ?? Infinity, missingNodes: [...this.#context.parts.members()] }
   }
 
   /** The receiver owns the session, and all nodes know its claim. */
@@ -252,7 +253,7 @@ export class SessionExporter {
 
   /** Deletes the session, and sends `released` when that is durable. */
   #handOver(session: Session, result: ExportResult, to: NodeId): void {
-    const { sessions, counts, now, parts } = this.context
+    const { sessions, counts, now, parts } = this.#context
     const exported = this.#bySession.get(session)
     if (exported) this.remove(exported)
     sessions.closeFor(to, session)
@@ -260,12 +261,12 @@ export class SessionExporter {
     if (sessions.get(session.clientId) === session) {
       this.progressMs = now
       counts.left++
-      this.effects.handedOver(session, result)
+      this.#effects.handedOver(session, result)
       lsn = sessions.handOver(session, result.completedTo)
     }
     if (exported === undefined || exported.isOffer) return
     parts.store.whenDurable(skipsWaiting(parts.store) ? 0 : lsn, () =>
-      this.context.send(exported.to, FrameType.released, exported.id),
+      this.#context.send(exported.to, FrameType.released, exported.id),
     )
   }
 
@@ -277,11 +278,11 @@ export class SessionExporter {
     const receivedUpTo = this.#mayHaveMoved.get(session)
     if (receivedUpTo === undefined) return
     this.#mayHaveMoved.delete(session)
-    const { directSince } = this.context
+    const { directSince } = this.#context
     directSince.set(session, new Map([...receivedUpTo, ...(directSince.get(session) ?? [])]))
     session.epoch = resumedEpoch(session.epoch)
-    this.context.parts.claims.claim(session)
-    this.context.sessions.record(session)
+    this.#context.parts.claims.claim(session)
+    this.#context.sessions.record(session)
   }
 
   /**
@@ -292,8 +293,8 @@ export class SessionExporter {
     const result = this.#resultFor(session, owner)
     const exported = this.#bySession.get(session)
     const transfer = exported?.to === owner && !exported.isOffer ? transferKey(owner, exported.id) : undefined
-    const key = this.context.parts.claims.hold(session)
-    const deadlineMs = this.context.now + heldClaimMs
+    const key = this.#context.parts.claims.hold(session)
+    const deadlineMs = this.#context.now + heldClaimMs
     if (key !== undefined) this.#heldClaims.set(key, { owner, transferKey: transfer, deadlineMs })
     this.#handOver(session, result, owner)
   }
@@ -311,12 +312,12 @@ export class SessionExporter {
 
   #releaseClaim(key: string): void {
     this.#heldClaims.delete(key)
-    this.context.parts.claims.release(key)
+    this.#context.parts.claims.release(key)
   }
 
   /** A clean start on another node has ended the session. */
   end(session: Session, node: NodeId): void {
-    const { sessions } = this.context
+    const { sessions } = this.#context
     sessions.closeFor(node, session)
     if (sessions.get(session.clientId) === session) sessions.end(session)
   }
@@ -325,16 +326,16 @@ export class SessionExporter {
   keepSession(exported: ExportedSession): void {
     const { session, to } = exported
     this.remove(exported)
-    if (this.context.sessions.get(session.clientId) !== session) return
+    if (this.#context.sessions.get(session.clientId) !== session) return
     if (exported.isComplete) {
       this.#setResult(session, to, resultOf(exported))
       if (!exported.isOffer) this.#mayHaveMoved.set(session, exported.receivedUpTo)
     }
-    if (!session.online) this.context.sessions.resumeTimers(session)
+    if (!session.online) this.#context.sessions.resumeTimers(session)
   }
 
   cancel(exported: ExportedSession): void {
-    this.context.refuse(exported.to, exported.id, HandoverRefusal.notNow)
+    this.#context.refuse(exported.to, exported.id, HandoverRefusal.notNow)
     this.keepSession(exported)
   }
 
@@ -352,7 +353,7 @@ export class SessionExporter {
     this.#notes.delete(session)
     const exported = this.#bySession.get(session)
     if (exported === undefined) return
-    this.context.refuse(exported.to, exported.id, HandoverRefusal.notNow)
+    this.#context.refuse(exported.to, exported.id, HandoverRefusal.notNow)
     this.remove(exported)
   }
 
@@ -368,7 +369,7 @@ export class SessionExporter {
   }
 
   tick(): void {
-    const { now } = this.context
+    const { now } = this.#context
     for (const exported of [...this.#exports.values()])
       if (exported.progressMs < now - progressTimeoutMs) this.cancel(exported)
     for (const [session, { deadlineMs }] of this.#invitations) if (deadlineMs < now) this.#invitations.delete(session)
@@ -378,14 +379,14 @@ export class SessionExporter {
   }
 
   get #exportContext(): ExportedSessionContext {
-    const { peers, store, topics } = this.context.parts
+    const { peers, store, topics } = this.#context.parts
     return {
       peers,
       store,
       topics,
       window: this.#window,
-      now: () => this.context.now,
-      unreachable: () => this.context.unreachable(),
+      now: () => this.#context.now,
+      unreachable: () => this.#context.unreachable(),
       completed: (exported) => this.#storeResult(exported),
     }
   }

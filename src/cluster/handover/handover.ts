@@ -89,6 +89,7 @@ function readUnreachable(reader: RecordReader): readonly NodeId[] {
  */
 export class Handover implements ClusterModule {
   readonly family = 0x50
+  readonly #parts: HandoverParts
   readonly #context: HandoverContext
   readonly #importer: SessionImporter
   readonly #exporter: SessionExporter
@@ -98,7 +99,8 @@ export class Handover implements ClusterModule {
   readonly #replacing = new Set<string>()
   readonly #waiting = new WaitingClients()
 
-  constructor(private readonly parts: HandoverParts) {
+  constructor(parts: HandoverParts) {
+    this.#parts = parts
     this.#context = new HandoverContext(parts)
     this.#importer = new SessionImporter(this.#context, {
       retryLater: (waiting) => this.#retryLater(waiting),
@@ -161,7 +163,7 @@ export class Handover implements ClusterModule {
       this.#context.sessions.record(session)
       this.#context.duplicates.beginForMerge(session)
     }
-    if (!this.#importer.isUndurable(session)) this.parts.claims.claim(session)
+    if (!this.#importer.isUndurable(session)) this.#parts.claims.claim(session)
   }
 
   ended(session: Session): void {
@@ -169,7 +171,7 @@ export class Handover implements ClusterModule {
     this.#importer.ended(session)
     this.#exporter.ended(session)
     this.#context.ended(session)
-    this.parts.claims.withdraw(session)
+    this.#parts.claims.withdraw(session)
   }
 
   /** Are the subscriptions of the session left out of this node's table? */
@@ -188,7 +190,7 @@ export class Handover implements ClusterModule {
   }
 
   #decide(waiting: WaitingClient): void {
-    const { peers, epochs } = this.parts
+    const { peers, epochs } = this.#parts
     const { request, decide } = waiting
     const session = this.#context.sessions.get(request.clientId)
     const exported = session && this.#exporter.bySession(session)
@@ -210,7 +212,7 @@ export class Handover implements ClusterModule {
   }
 
   #decideWithoutClaim(waiting: WaitingClient): void {
-    const { absentOwner, claims, epochs, missedMoves } = this.parts
+    const { absentOwner, claims, epochs, missedMoves } = this.#parts
     const { request, decide } = waiting
     const epoch = missedMoves.epochOf(claims.keyOf(request.clientId))
     if (request.clean) return decide({ epoch: epoch > 0 ? epochs.clean(movedEpoch(epoch)) : epochs.first() })
@@ -222,7 +224,7 @@ export class Handover implements ClusterModule {
 
   /** May a node whose claim is not known have a later version of the session? */
   #mayBeOutdated(session: Session): boolean {
-    const { absentOwner, claims, missedMoves } = this.parts
+    const { absentOwner, claims, missedMoves } = this.#parts
     if (absentOwner !== 'wait') return false
     return (
       this.#exporter.awaitsReceiver(session) ||
@@ -231,7 +233,7 @@ export class Handover implements ClusterModule {
   }
 
   #decideWithoutOwner({ request, decide }: WaitingClient, { node, epoch, persistent }: SessionClaim): void {
-    const { absentOwner, epochs } = this.parts
+    const { absentOwner, epochs } = this.#parts
     if (request.clean) return decide({ epoch: epochs.clean(epoch) })
     // A session that is not persistent has ended with its connection.
     if (persistent && absentOwner === 'wait')
@@ -264,7 +266,7 @@ export class Handover implements ClusterModule {
 
   /** Another node has begun to relay late messages for a session, or ended it. */
   relayChanged(key: string, value: number): void {
-    const session = value > 0 ? this.parts.claims.relayedSession(key) : undefined
+    const session = value > 0 ? this.#parts.claims.relayedSession(key) : undefined
     if (session) this.#context.filterRelayed(session, value - 1)
   }
 
@@ -304,7 +306,7 @@ export class Handover implements ClusterModule {
   #onInvite(from: NodeId, id: number, clientId: string): void {
     const best = this.#context.bestClaim(clientId)
     const isRequested =
-      this.parts.accepts() &&
+      this.#parts.accepts() &&
       best?.node === from &&
       this.#context.sessions.get(clientId) === undefined &&
       !this.#importer.has(clientId) &&
@@ -358,7 +360,7 @@ export class Handover implements ClusterModule {
   }
 
   unlinked(node: NodeId): void {
-    this.parts.nodes.unlinked(node)
+    this.#parts.nodes.unlinked(node)
     this.#importer.unlinked(node)
     this.#merger.unlinked(node)
     this.#exporter.unlinked(node)

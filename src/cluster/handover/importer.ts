@@ -63,16 +63,17 @@ interface ImporterEffects {
 
 /** Imports sessions from other nodes. Their owners keep them until they are durable here. */
 export class SessionImporter {
+  readonly #context: HandoverContext
+  readonly #effects: ImporterEffects
   /** By client id, and by `transferKey`. */
   readonly #imports = new Map<string, PendingImport>()
   readonly #transfers = new Map<string, PendingImport>()
   /** Adopted sessions that are not durable yet. They are claimed afterwards. */
   readonly #undurable = new Set<Session>()
 
-  constructor(
-    private readonly context: HandoverContext,
-    private readonly effects: ImporterEffects,
-  ) {
+  constructor(context: HandoverContext, effects: ImporterEffects) {
+    this.#context = context
+    this.#effects = effects
     context.parts.store.onProgress(() => {
       for (const { progress } of this.#imports.values()) progress.reportIfDue()
     })
@@ -80,7 +81,7 @@ export class SessionImporter {
 
   /** Deletes partial sessions: their owners have all of them. */
   restore(sessions: readonly RecoveredSession[]): void {
-    const { store } = this.context.parts
+    const { store } = this.#context.parts
     for (const { clientId, number, queue } of sessions) {
       if (!clientId.startsWith(internalQueues.arriving.prefix)) continue
       for (let seq = queue.head; seq < queue.next; seq++)
@@ -121,15 +122,15 @@ export class SessionImporter {
     if (pending?.session !== session) return
     pending.state.advance('sessionEnded')
     this.#remove(pending)
-    if (pending.waiting) this.effects.retryLater(pending.waiting)
+    if (pending.waiting) this.#effects.retryLater(pending.waiting)
   }
 
   /** Asks the owner for a session. False if that is not possible now. */
   request(clientId: string, { node, epoch }: SessionClaim, waiting: WaitingClient | undefined): boolean {
     assert(!this.#imports.has(clientId), 'a client id has two imports')
     if (this.full) return false
-    const id = this.context.nextId(node)
-    const isSent = this.context.send(node, FrameType.sessionRequest, id, (writer) => {
+    const id = this.#context.nextId(node)
+    const isSent = this.#context.send(node, FrameType.sessionRequest, id, (writer) => {
       writer.text(clientId)
       writer.u8(waiting?.request.clean === true ? 1 : 0)
       const claimant = waiting?.request.claimant
@@ -144,7 +145,7 @@ export class SessionImporter {
       awaitsRelease: false,
       informedNodes: [],
       directSince: new Map<NodeId, number>(),
-      progress: new TransferProgress(this.context.parts, () => this.#sendProgress(pending)),
+      progress: new TransferProgress(this.#context.parts, () => this.#sendProgress(pending)),
     }
     this.#imports.set(clientId, pending)
     this.#transfers.set(transferKey(node, id), pending)
@@ -157,9 +158,9 @@ export class SessionImporter {
 
   onSnapshot(pending: PendingImport, snapshot: SessionSnapshot): void {
     pending.state.receive('snapshot')
-    const { store, broker, topics } = this.context.parts
+    const { store, broker, topics } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
-    const imported = new ImportedSession(pending.clientId, snapshot, number, this.context.parts)
+    const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
     pending.imported = imported
     if (number !== 0) {
       broker().stored.add(imported.partial)
@@ -172,7 +173,7 @@ export class SessionImporter {
 
   /** Waits until the live nodes know the subscriptions, and asks each for its last message before that. */
   #informNodes(pending: PendingImport): void {
-    const { peers, live, confirm, fence, published } = this.context.parts
+    const { peers, live, confirm, fence, published } = this.#context.parts
     const { directSince } = pending
     directSince.set(peers.self, published())
     const nodes = (pending.informedNodes = [...live()])
@@ -186,9 +187,9 @@ export class SessionImporter {
   }
 
   onEntry(pending: PendingImport, reader: RecordReader): void {
-    const { peers, topics } = this.context.parts
+    const { peers, topics } = this.#context.parts
     pending.state.receive('entry')
-    const entry = readEntry(reader, peers.self, topics, this.context.now)
+    const entry = readEntry(reader, peers.self, topics, this.#context.now)
     pending.imported!.add(entry)
     pending.progress.received(entry.message)
   }
@@ -203,13 +204,13 @@ export class SessionImporter {
     // The owner had no session to continue, or has ended it for a clean start.
     if (pending.state.is('ended')) {
       this.#remove(pending)
-      return pending.waiting?.decide({ epoch: this.context.parts.epochs.clean(pending.epoch) })
+      return pending.waiting?.decide({ epoch: this.#context.parts.epochs.clean(pending.epoch) })
     }
     // Only its answer to the fence shows that the owner has stored the messages whose packet ids the session brings.
-    if (!this.context.isLive(pending.from)) return this.fail(pending)
+    if (!this.#context.isLive(pending.from)) return this.fail(pending)
     // After the fence, no message of the queue comes directly as well, except from nodes that cannot be reached now.
-    const unfenced = this.context.unreachable()
-    this.context.fenceAll('sent', (fenced) => {
+    const unfenced = this.#context.unreachable()
+    this.#context.fenceAll('sent', (fenced) => {
       if (pending.state.is('ended')) return
       if (!fenced || pending.imported!.overflowed) this.fail(pending)
       else this.#adopt(pending, pending.imported!, unreachable, unfenced)
@@ -224,13 +225,13 @@ export class SessionImporter {
   ): void {
     pending.state.advance('fenced')
     const session = (pending.session = imported.merge())
-    pending.progress.changedMs = this.context.now
-    this.context.parts.broker().stored.remove(imported.partial)
+    pending.progress.changedMs = this.#context.now
+    this.#context.parts.broker().stored.remove(imported.partial)
     this.#undurable.add(session)
-    const lsn = this.context.sessions.importSession(session)
-    this.context.counts.arrived++
+    const lsn = this.#context.sessions.importSession(session)
+    this.#context.counts.arrived++
     this.#filterDuplicates(pending, imported, session, unreachable, unfenced)
-    this.context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))
+    this.#context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))
   }
 
   #filterDuplicates(
@@ -240,15 +241,15 @@ export class SessionImporter {
     unreachable: readonly NodeId[],
     unfenced: readonly NodeId[],
   ): void {
-    const { directSince, duplicates, parts } = this.context
+    const { directSince, duplicates, parts } = this.#context
     const isRelayed =
       unreachable.length > 0 ||
       !parts.nodes.hasAllTables() ||
-      this.context.isRelayed(parts.claims.keyOf(pending.clientId))
+      this.#context.isRelayed(parts.claims.keyOf(pending.clientId))
     const received = imported.receivedBefore()
     const here = [...pending.directSince].filter(([node]) => !unfenced.includes(node))
     directSince.set(session, imported.directSince(here, unreachable))
-    const wasRelayedHere = this.effects.adopted(session, received)
+    const wasRelayedHere = this.#effects.adopted(session, received)
     // Relayed messages may be older than the floors, so then these do not apply.
     const floors = wasRelayedHere || isRelayed ? undefined : imported.floorsOf(unfenced)
     if (floors === undefined || floors.size > 0 || this.#uninformedNodes(pending).length > 0)
@@ -256,16 +257,16 @@ export class SessionImporter {
   }
 
   #onDurable(pending: PendingImport, session: Session): void {
-    const { confirm, live } = this.context.parts
+    const { confirm, live } = this.#context.parts
     pending.state.advance('synced')
     this.#undurable.delete(session)
     // Otherwise it has ended meanwhile.
-    if (this.context.sessions.get(pending.clientId) === session) this.effects.durable(session)
+    if (this.#context.sessions.get(pending.clientId) === session) this.#effects.durable(session)
     // The other nodes must know the new claim before the old one is withdrawn, and the shared subscriptions before the old owner
     // returns messages for them.
     confirm(live(), confirmTimeoutMs, (confirmed) => {
-      this.context.sendCommitted(pending.from, pending.id, confirmed)
-      this.effects.hasRoom()
+      this.#context.sendCommitted(pending.from, pending.id, confirmed)
+      this.#effects.hasRoom()
     })
     if (!pending.awaitsRelease) this.#finish(pending)
   }
@@ -283,12 +284,12 @@ export class SessionImporter {
     if (pending.state.is('ended')) return
     pending.state.advance('admit')
     this.#remove(pending)
-    if (pending.waiting) this.effects.admit(pending.waiting)
-    this.effects.hasRoom()
+    if (pending.waiting) this.#effects.admit(pending.waiting)
+    this.#effects.hasRoom()
   }
 
   #sendProgress(pending: PendingImport): void {
-    this.context.send(pending.from, FrameType.progress, pending.id, (writer) => {
+    this.#context.send(pending.from, FrameType.progress, pending.id, (writer) => {
       writer.varint(pending.progress.entries)
       writer.varint(pending.progress.bytes)
       writer.u8(pending.state.is('confirmed') ? 1 : 0)
@@ -300,7 +301,7 @@ export class SessionImporter {
 
   /** Nodes that may not know the new subscriptions, and so send messages to the old owner. */
   #uninformedNodes({ informedNodes }: PendingImport): NodeId[] {
-    return [...this.context.parts.members()].filter((node) => !informedNodes.includes(node))
+    return [...this.#context.parts.members()].filter((node) => !informedNodes.includes(node))
   }
 
   onRefused(pending: PendingImport, reason: number): void {
@@ -315,12 +316,12 @@ export class SessionImporter {
     // Sending a frame for another import can end the link, and so this import.
     if (pending.state.is('ended')) return
     this.#abandon(pending)
-    if (!isKnown) this.context.refuse(pending.from, pending.id, HandoverRefusal.notNow)
-    if (pending.waiting) this.effects.retryLater(pending.waiting)
+    if (!isKnown) this.#context.refuse(pending.from, pending.id, HandoverRefusal.notNow)
+    if (pending.waiting) this.#effects.retryLater(pending.waiting)
   }
 
   #abandon(pending: PendingImport): void {
-    const { broker, store } = this.context.parts
+    const { broker, store } = this.#context.parts
     const { imported } = pending
     pending.state.advance('abandon')
     this.#remove(pending)
@@ -340,7 +341,7 @@ export class SessionImporter {
   }
 
   tick(): void {
-    const { now } = this.context
+    const { now } = this.#context
     for (const pending of [...this.#imports.values()]) {
       const isStalled = pending.progress.changedMs < now - progressTimeoutMs
       if (isStalled && pending.session) this.onReleased(pending)

@@ -75,13 +75,16 @@ const discoveryMs = 10_000
  * The relay ends when all these nodes have sent everything.
  */
 export class LateMessageRelay {
+  readonly #context: HandoverContext
+  readonly #exporter: SessionExporter
+  readonly #copyEntry: CopyEntry
   readonly #sessions = new Map<string, RelayedSession>()
 
-  constructor(
-    private readonly context: HandoverContext,
-    private readonly exporter: SessionExporter,
-    private readonly copyEntry: CopyEntry,
-  ) {}
+  constructor(context: HandoverContext, exporter: SessionExporter, copyEntry: CopyEntry) {
+    this.#context = context
+    this.#exporter = exporter
+    this.#copyEntry = copyEntry
+  }
 
   has(clientId: string): boolean {
     return this.#sessions.has(clientId)
@@ -91,7 +94,7 @@ export class LateMessageRelay {
     for (const recovered of sessions) {
       if (!recovered.clientId.startsWith(prefix)) continue
       const clientId = recovered.clientId.slice(prefix.length)
-      const relayed = new RelayedSession(clientId, this.context.sessions, {
+      const relayed = new RelayedSession(clientId, this.#context.sessions, {
         pendingNodes: [],
         floors: new Map(),
         recovered,
@@ -101,8 +104,8 @@ export class LateMessageRelay {
       relayed.username = recovered.username
       relayed.restore(recovered, 0)
       for (const filter of [...relayed.subscriptions.keys()])
-        convertPropertyEntry(relayed, filter, this.context.sessions)
-      this.context.sessions.ledger.copies += relayed.pending
+        convertPropertyEntry(relayed, filter, this.#context.sessions)
+      this.#context.sessions.ledger.copies += relayed.pending
       this.#add(relayed)
     }
   }
@@ -111,22 +114,22 @@ export class LateMessageRelay {
   begin(moved: Session, { completedTo, missingNodes }: ExportResult): void {
     const { clientId } = moved
     const known = this.#sessions.get(clientId)
-    const pendingNodes = [...new Set([...this.context.unreachable(), ...missingNodes, ...(known?.pendingNodes ?? [])])]
+    const pendingNodes = [...new Set([...this.#context.unreachable(), ...missingNodes, ...(known?.pendingNodes ?? [])])]
     if (known) this.#end(known)
     if (pendingNodes.length === 0) return
-    const floors = this.context.duplicates.floorsOf(moved)
-    const relayed = new RelayedSession(clientId, this.context.sessions, { pendingNodes, floors })
+    const floors = this.#context.duplicates.floorsOf(moved)
+    const relayed = new RelayedSession(clientId, this.#context.sessions, { pendingNodes, floors })
     this.#store(relayed, moved)
     this.#add(relayed)
     const isFor = ({ origin, serial }: Message) =>
       origin !== undefined && pendingNodes.includes(origin) && serial > (floors.get(origin) ?? 0)
     const { outbox } = moved
     for (let seq = Math.max(completedTo, outbox?.head ?? 0); outbox && seq < outbox.next; seq++)
-      if ((outbox.entryOf(seq) & Entry.shared) === 0) this.copyEntry(relayed, moved, seq, isFor)
+      if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
   }
 
   #store(relayed: RelayedSession, { username, epoch, subscriptions, propertyFilters }: Session): void {
-    const { store } = this.context.parts
+    const { store } = this.#context.parts
     relayed.username = username
     relayed.epoch = epoch
     relayed.number = store.newSessionNumber()
@@ -135,18 +138,18 @@ export class LateMessageRelay {
       // Messages for shared subscriptions are returned to their sender, which selects another member.
       if (parseFilter(filter).group !== undefined) continue
       relayed.subscribe(filter, grant, propertyFilters?.conditions.get(filter))
-      this.context.sessions.conditions.save(relayed, filter)
+      this.#context.sessions.conditions.save(relayed, filter)
       if (relayed.number !== 0) store.subscribed(relayed.number, filter, grant)
     }
   }
 
   #add(relayed: RelayedSession): void {
-    const { broker, claims } = this.context.parts
+    const { broker, claims } = this.#context.parts
     const clientId = relayed.relayedClientId
     this.#sessions.set(clientId, relayed)
     broker().stored.add(relayed)
     claims.announceRelay(clientId, relayed.epoch)
-    this.context.keepHidden(relayed)
+    this.#context.keepHidden(relayed)
     const { tree } = broker()
     for (const [filter, grant] of relayed.subscriptions)
       tree.subscribe(relayed, parseFilter(filter), unpackGrant(grant))
@@ -156,16 +159,16 @@ export class LateMessageRelay {
   sessionReturned(session: Session, received?: ReceivedSummary): boolean {
     const relayed = this.#sessions.get(session.clientId)
     if (!relayed?.isSubscribed) return relayed !== undefined
-    if (this.context.parts.broker().requiresLogIn && isForeign(relayed, { user: session.username })) {
+    if (this.#context.parts.broker().requiresLogIn && isForeign(relayed, { user: session.username })) {
       this.#end(relayed)
       return false
     }
-    const exported = this.exporter.bySession(relayed)
-    if (exported) this.exporter.preempt(exported)
-    this.context.duplicates.begin(session, undefined, received)
+    const exported = this.#exporter.bySession(relayed)
+    if (exported) this.#exporter.preempt(exported)
+    this.#context.duplicates.begin(session, undefined, received)
     this.#unsubscribe(relayed)
     const { outbox } = relayed
-    for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.copyEntry(session, relayed, seq)
+    for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.#copyEntry(session, relayed, seq)
     if (outbox) this.onCommitted(relayed, outbox.next)
     return true
   }
@@ -182,7 +185,7 @@ export class LateMessageRelay {
   onCommitted(session: Session, next: number): void {
     const { outbox } = session
     if (outbox === undefined || !(session instanceof RelayedSession)) return
-    const { ledger } = this.context.sessions
+    const { ledger } = this.#context.sessions
     const before = outbox.pending
     outbox.acknowledgeUpTo(next - 1)
     // They are counted by the other node.
@@ -198,26 +201,26 @@ export class LateMessageRelay {
   #update(relayed: RelayedSession): void {
     const { pendingNodes, fencedNodes, sinceMs } = relayed
     const clientId = relayed.relayedClientId
-    const session = this.context.sessions.get(clientId)
+    const session = this.#context.sessions.get(clientId)
     if (session) this.sessionReturned(session)
-    const best = this.context.bestClaim(clientId)
-    const knowsAll = fencedNodes === undefined || this.context.now - sinceMs > discoveryMs
+    const best = this.#context.bestClaim(clientId)
+    const knowsAll = fencedNodes === undefined || this.#context.now - sinceMs > discoveryMs
     // The session has ended.
     if (best === undefined && !session && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
     this.#queryNodes(relayed)
-    if (this.exporter.bySession(relayed)) return
+    if (this.#exporter.bySession(relayed)) return
     if (relayed.pending > 0 && !session && best) this.#offer(relayed, best.node)
     else if (pendingNodes.size === 0 && relayed.pending === 0 && knowsAll) this.#end(relayed)
   }
 
   #mayHaveMovedOn({ relayedClientId, epoch }: RelayedSession): boolean {
-    const { missedMoves, claims } = this.context.parts
-    return missedMoves.epochOf(claims.keyOf(relayedClientId)) > epoch || this.context.awaitsTables
+    const { missedMoves, claims } = this.#context.parts
+    return missedMoves.epochOf(claims.keyOf(relayedClientId)) > epoch || this.#context.awaitsTables
   }
 
   #queryNodes(relayed: RelayedSession): void {
     const { pendingNodes, fencedNodes } = relayed
-    const members = new Set(this.context.parts.members())
+    const members = new Set(this.#context.parts.members())
     if (fencedNodes) for (const node of members) if (!fencedNodes.has(node)) pendingNodes.add(node)
     for (const node of pendingNodes) {
       if (members.has(node)) this.#query(relayed, node)
@@ -227,8 +230,8 @@ export class LateMessageRelay {
 
   /** When a node knows that this one has no subscriptions for the session, a fence shows that it has sent everything. */
   #query({ pendingNodes, queriedNodes, fencedNodes }: RelayedSession, node: NodeId): void {
-    const { confirm, fence } = this.context.parts
-    if (queriedNodes.has(node) || !this.context.isLive(node)) return
+    const { confirm, fence } = this.#context.parts
+    if (queriedNodes.has(node) || !this.#context.isLive(node)) return
     queriedNodes.add(node)
     confirm([node], confirmTimeoutMs, (confirmed) => {
       if (!confirmed) return void queriedNodes.delete(node)
@@ -242,28 +245,28 @@ export class LateMessageRelay {
   }
 
   #offer(relayed: RelayedSession, node: NodeId): void {
-    const exported = this.exporter.sendOffer(relayed, node, relayed.relayedClientId, true)
+    const exported = this.#exporter.sendOffer(relayed, node, relayed.relayedClientId, true)
     if (exported === undefined) return
     exported.state.advance('skipFence')
-    this.exporter.add(exported)
+    this.#exporter.add(exported)
   }
 
   #unsubscribe(relayed: RelayedSession): void {
     if (!relayed.isSubscribed) return
     relayed.isSubscribed = false
-    const { tree } = this.context.parts.broker()
+    const { tree } = this.#context.parts.broker()
     for (const filter of relayed.subscriptions.keys()) tree.unsubscribe(relayed, parseFilter(filter))
   }
 
   #end(relayed: RelayedSession): void {
-    const { broker, claims, store } = this.context.parts
+    const { broker, claims, store } = this.#context.parts
     this.#sessions.delete(relayed.relayedClientId)
-    const exported = this.exporter.bySession(relayed)
-    if (exported) this.exporter.remove(exported)
+    const exported = this.#exporter.bySession(relayed)
+    if (exported) this.#exporter.remove(exported)
     this.#unsubscribe(relayed)
-    this.context.ended(relayed)
+    this.#context.ended(relayed)
     relayed.end(() => false)
-    this.context.sessions.conditions.deleteAll(relayed)
+    this.#context.sessions.conditions.deleteAll(relayed)
     broker().stored.remove(relayed)
     if (relayed.number !== 0) store.ended(relayed.number)
     claims.withdrawRelay(relayed.relayedClientId)

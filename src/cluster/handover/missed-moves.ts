@@ -25,9 +25,12 @@ interface OldOwner {
  * relay, and the client gets no empty session.
  */
 export class MissedMoves {
+  readonly #parts: MissedMovesParts
   readonly #owners = new Map<NodeId, OldOwner>()
 
-  constructor(private readonly parts: MissedMovesParts) {}
+  constructor(parts: MissedMovesParts) {
+    this.#parts = parts
+  }
 
   /** Has a session moved from this node to an unknown one? */
   isFrom(node: NodeId): boolean {
@@ -48,7 +51,7 @@ export class MissedMoves {
     if (isClaim) for (const { epochs } of this.#owners.values()) this.#resolve(epochs, key)
     const held = this.#owners.get(node)?.held
     if (held === undefined || !(isClaim || key.startsWith(KeyKind.filter))) return false
-    const isRemoved = persistentPart(key, value) === 0 && this.parts.persistedTables.get(node, key) !== 0
+    const isRemoved = persistentPart(key, value) === 0 && this.#parts.persistedTables.get(node, key) !== 0
     // A claim of a session that is not persistent is new, and may end a session here.
     if (isRemoved && !(isClaim && value > 0)) held.set(key, value)
     else held.delete(key)
@@ -61,7 +64,7 @@ export class MissedMoves {
   }
 
   tick(): void {
-    const { nodes, persistedTables, apply } = this.parts
+    const { nodes, persistedTables, apply } = this.#parts
     for (const [node, { epochs, held }] of this.#owners) {
       // If no current table has the sessions, they have ended.
       if (epochs.size > 0 && [...nodes.all()].some((other) => other !== node && !nodes.isCurrent(other))) continue
@@ -83,7 +86,7 @@ export class MissedMoves {
   }
 
   #isClaimed(key: string, epoch: number): boolean {
-    const { own, nodes } = this.parts
+    const { own, nodes } = this.#parts
     const values = [own.get(key), ...Array.from(nodes.valuesOf(key), ([, value]) => value)]
     return values.some((value) => claimedEpoch(value) > epoch)
   }

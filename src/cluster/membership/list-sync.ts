@@ -25,16 +25,17 @@ const shortList = 32
  * missed some.
  */
 export class MemberListSync {
+  readonly #table: MemberTable
+  readonly #settings: ListSyncSettings
   /** Nodes with a new link that have neither had the same list as we, nor received ours. */
   readonly #unsynced = new Set<NodeId>()
   readonly #sentMs = new Map<NodeId, number>()
   /** Entries that may be sent now. */
   #allowance: number
 
-  constructor(
-    private readonly table: MemberTable,
-    private readonly settings: ListSyncSettings,
-  ) {
+  constructor(table: MemberTable, settings: ListSyncSettings) {
+    this.#table = table
+    this.#settings = settings
     this.#allowance = settings.listedPerSecond
   }
 
@@ -48,7 +49,7 @@ export class MemberListSync {
   }
 
   refill(elapsedMs: number): void {
-    const { listedPerSecond } = this.settings
+    const { listedPerSecond } = this.#settings
     this.#allowance = Math.min(listedPerSecond, this.#allowance + (listedPerSecond * elapsedMs) / 1000)
   }
 
@@ -72,14 +73,14 @@ export class MemberListSync {
    * @param intervalMs time between two frames to it
    */
   needsList(node: NodeId, { hash, deadHash, size }: MemberListDigest, nowMs: number, intervalMs: number): boolean {
-    const table = this.table
+    const table = this.#table
     // Different opinions about dead nodes do not matter for a new link: more links are coming up, and will correct them.
     if (hash === table.hash) this.#unsynced.delete(node)
     if (hash === table.hash && deadHash === table.deadHash) return false
     const isNew = this.#unsynced.has(node)
     const atOnce = isNew && (table.activeCount <= shortList || size * 2 <= table.activeCount)
     const quietMs = nowMs - Math.max(table.changedMs, this.#sentMs.get(node) ?? -Infinity)
-    if (!atOnce && quietMs < (isNew ? intervalMs : this.settings.settleMs)) return false
+    if (!atOnce && quietMs < (isNew ? intervalMs : this.#settings.settleMs)) return false
     if (this.#allowance <= 0) return false
     this.#allowance -= table.size
     this.#unsynced.delete(node)

@@ -4,15 +4,18 @@
  */
 export class LocalHealth {
   #score = 0
+  readonly #maxScore: number
 
-  constructor(private readonly maxScore: number) {}
+  constructor(maxScore: number) {
+    this.#maxScore = maxScore
+  }
 
   get factor(): number {
     return 1 + this.#score
   }
 
   degrade(): void {
-    if (this.#score < this.maxScore) this.#score++
+    if (this.#score < this.#maxScore) this.#score++
   }
 
   recover(): void {

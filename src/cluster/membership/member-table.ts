@@ -5,6 +5,7 @@ import { Suspicion } from './suspicion.ts'
 /** The other nodes, and hashes by which two nodes detect that their member lists are equal. */
 export class MemberTable {
   readonly #members = new Map<NodeId, MemberRecord>()
+  readonly #self: MemberRecord
   readonly suspects = new Set<MemberRecord>()
   /** Nodes that left or were evicted. */
   readonly #removed = new Set<MemberRecord>()
@@ -17,7 +18,8 @@ export class MemberTable {
   /** When either hash last changed. */
   changedMs = 0
 
-  constructor(private readonly self: MemberRecord) {
+  constructor(self: MemberRecord) {
+    this.#self = self
     this.hash = self.hash = memberHash(self)
   }
 
@@ -69,9 +71,9 @@ export class MemberTable {
 
   /** This node does not belong to the cluster any more. */
   removeSelf(status: 'left' | 'evicted', clockMs: number): void {
-    this.self.status = status
-    this.self.removedAtMs = clockMs
-    this.#updateHashes(this.self, this.changedMs)
+    this.#self.status = status
+    this.#self.removedAtMs = clockMs
+    this.#updateHashes(this.#self, this.changedMs)
   }
 
   /** Forgets nodes that were removed before `clockMs`. */

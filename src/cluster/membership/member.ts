@@ -46,6 +46,7 @@ const noAccusers: readonly NodeId[] = []
 
 /** The newest known state of one node. */
 export class MemberRecord {
+  readonly node: NodeId
   address = ''
   incarnation = 0
   refutation = 0
@@ -61,7 +62,9 @@ export class MemberRecord {
   hash = 0
   deadHash = 0
 
-  constructor(readonly node: NodeId) {}
+  constructor(node: NodeId) {
+    this.node = node
+  }
 
   get isAlive(): boolean {
     return this.status === 'alive' || this.status === 'suspect'

@@ -77,13 +77,15 @@ interface BucketComparison {
  * The node with far fewer topics leads, because its lists are short; otherwise a random one. A node leads one comparison at a time.
  */
 export class RetainedAntiEntropy {
+  readonly #parts: RetainedAntiEntropyParts
   readonly #options: RetainedOptions
   readonly #nodes = new Map<NodeId, ComparedNode>()
   /** Nodes to compare with after the current comparison. */
   readonly #waiting = new Set<NodeId>()
   #comparison: BucketComparison | undefined = undefined
 
-  constructor(private readonly parts: RetainedAntiEntropyParts) {
+  constructor(parts: RetainedAntiEntropyParts) {
+    this.#parts = parts
     this.#options = parts.options
   }
 
@@ -105,7 +107,7 @@ export class RetainedAntiEntropy {
   /** Requests the digest of a node. @param wantsBuckets the answer must contain the hashes of its buckets */
   requestDigest(node: NodeId, wantsBuckets = false): void {
     const other = this.#nodes.get(node)
-    if (other?.requestedAt === -1) other.requestedAt = this.parts.buckets.changes
+    if (other?.requestedAt === -1) other.requestedAt = this.#parts.buckets.changes
     this.#sendDigest(node, true, wantsBuckets, false)
   }
 
@@ -114,7 +116,7 @@ export class RetainedAntiEntropy {
   /** @throws CorruptRecordError */
   digest(from: NodeId, reader: RecordReader): void {
     const digest = readDigest(reader)
-    const ours = this.parts.buckets
+    const ours = this.#parts.buckets
     const isSame = digest.root[0] === ours.root[0] && digest.root[1] === ours.root[1]
     if (!digest.wantsAnswer) this.#compareDigest(from, digest, isSame)
     else if (isSame) this.#sendDigest(from, false, false, false)
@@ -126,7 +128,7 @@ export class RetainedAntiEntropy {
   }
 
   #sendDigest(node: NodeId, wantsAnswer: boolean, wantsBuckets: boolean, withBuckets: boolean): void {
-    const { hashes, root, size } = this.parts.buckets
+    const { hashes, root, size } = this.#parts.buckets
     const digest = {
       wantsAnswer,
       wantsBuckets,
@@ -134,7 +136,7 @@ export class RetainedAntiEntropy {
       root: root.slice(),
       buckets: withBuckets ? hashes.slice() : undefined,
     }
-    this.parts.durability.whenSettled((durable) => {
+    this.#parts.durability.whenSettled((durable) => {
       const writer = this.#options.peers.begin(node, FrameType.retainedDigest)
       if (writer === undefined) return
       writeDigest(writer, { ...digest, durable })
@@ -149,7 +151,7 @@ export class RetainedAntiEntropy {
     // Agreement requires that the node has its messages on disk, and that the digest is newer than our request.
     const requestedAt = durable ? other.requestedAt : -1
     other.requestedAt = -1
-    if (isSame) this.parts.agreements.allAgreed(node, requestedAt)
+    if (isSame) this.#parts.agreements.allAgreed(node, requestedAt)
     else if (buckets) this.#compare(node, buckets, requestedAt)
   }
 
@@ -167,7 +169,7 @@ export class RetainedAntiEntropy {
 
   #compare(node: NodeId, theirs: ArrayLike<number>, requestedAt: number): void {
     const { random, clock } = this.#options
-    const { buckets: ours, agreements, counts } = this.parts
+    const { buckets: ours, agreements, counts } = this.#parts
     const { hashes } = ours
     if (this.#comparison !== undefined) return void this.#waiting.add(node)
     const differing: number[] = []
@@ -196,7 +198,7 @@ export class RetainedAntiEntropy {
       return
     }
     const bucket = buckets[comparison.at]!
-    const topics = this.parts.buckets.names(bucket).size
+    const topics = this.#parts.buckets.names(bucket).size
     if (open.size >= maxOpenBuckets || (open.size > 0 && comparison.openTopics + topics > maxOpenTopics)) return
     comparison.at++
     comparison.openTopics += topics
@@ -219,7 +221,7 @@ export class RetainedAntiEntropy {
 
   #sendBucket(node: NodeId, bucket: number): void {
     const { peers, retained } = this.#options
-    const { buckets, isFull } = this.parts
+    const { buckets, isFull } = this.#parts
     const names = [...buckets.names(bucket)]
     for (let at = 0; at === 0 || at < names.length; at += topicsPerFrame) {
       const writer = peers.begin(node, FrameType.retainedBucket)
@@ -264,7 +266,7 @@ export class RetainedAntiEntropy {
 
   #answer(node: NodeId, flow: RetainedFlowControl, { bucket, stamps }: BucketListing, isLeaderFull: boolean): void {
     const { retained, peers } = this.#options
-    const { buckets, isFull, clock } = this.parts
+    const { buckets, isFull, clock } = this.#parts
     const requested: string[] = []
     const newer: string[] = []
     for (const [name, stamp] of stamps) {

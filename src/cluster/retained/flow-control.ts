@@ -35,12 +35,15 @@ export class RetainedFlowControl {
   #isReportScheduled = false
   readonly #batches: RetainedBatch[] = []
   #isPumpScheduled = false
+  readonly #node: NodeId
+  readonly #options: RetainedOptions
+  readonly #counts: RetainedCounts
 
-  constructor(
-    private readonly node: NodeId,
-    private readonly options: RetainedOptions,
-    private readonly counts: RetainedCounts,
-  ) {}
+  constructor(node: NodeId, options: RetainedOptions, counts: RetainedCounts) {
+    this.#node = node
+    this.#options = options
+    this.#counts = counts
+  }
 
   close(): void {
     this.#closed = true
@@ -53,8 +56,8 @@ export class RetainedFlowControl {
   }
 
   send(message: Message): void {
-    const { peers, clock } = this.options
-    const writer = peers.begin(this.node, FrameType.retained)
+    const { peers, clock } = this.#options
+    const writer = peers.begin(this.#node, FrameType.retained)
     if (writer === undefined) return
     writeBody(writer, message, -clock.now())
     peers.end()
@@ -86,7 +89,7 @@ export class RetainedFlowControl {
         if (this.#sentBytes - before > turnBytes || messages++ >= turnMessages) return this.#pumpLater()
         const message = this.#current(batch.names[batch.at]!)
         if (message?.stamp === undefined) continue
-        this.counts.repaired++
+        this.#counts.repaired++
         this.send(message)
       }
       this.#batches.shift()
@@ -96,7 +99,7 @@ export class RetainedFlowControl {
 
   #pumpLater(): void {
     this.#isPumpScheduled = true
-    this.options.clock.endOfTurn(() => {
+    this.#options.clock.endOfTurn(() => {
       this.#isPumpScheduled = false
       if (!this.#closed) this.#pump()
     })
@@ -104,7 +107,7 @@ export class RetainedFlowControl {
 
   /** The message of a topic. A tombstone is sent as an empty message. */
   #current(name: string): Message | undefined {
-    const { retained, topics } = this.options
+    const { retained, topics } = this.#options
     const tombstone = retained.tombstone(name)
     return tombstone ? clearingMessage(topics.named(name), tombstone.stamp) : retained.get(name)
   }
@@ -116,7 +119,7 @@ export class RetainedFlowControl {
     this.#handledBytes += message.bytes
     if (this.#isReportScheduled) return
     this.#isReportScheduled = true
-    this.options.clock.endOfTurn(() => {
+    this.#options.clock.endOfTurn(() => {
       this.#isReportScheduled = false
       this.sendApplied()
     })
@@ -128,13 +131,13 @@ export class RetainedFlowControl {
       this.#closed ||
       this.#isReportScheduled ||
       this.#reportedBytes === this.#handledBytes ||
-      this.options.store.behind
+      this.#options.store.behind
     )
       return
-    const writer = this.options.peers.begin(this.node, FrameType.retainedApplied)
+    const writer = this.#options.peers.begin(this.#node, FrameType.retainedApplied)
     if (writer === undefined) return
     this.#reportedBytes = this.#handledBytes
     writer.varint(this.#handledBytes)
-    this.options.peers.end()
+    this.#options.peers.end()
   }
 }

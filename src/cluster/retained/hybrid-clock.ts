@@ -11,15 +11,16 @@ const countLimit = 0x1_0000
  * observed before.
  */
 export class HybridClock {
+  readonly #node: string
+  readonly #clock: Clock
   /** Difference between the wall clock and the monotonic clock at the start. */
   readonly #offsetMs: number
   #ms = 0
   #count = 0
 
-  constructor(
-    private readonly node: string,
-    private readonly clock: Clock,
-  ) {
+  constructor(node: string, clock: Clock) {
+    this.#node = node
+    this.#clock = clock
     this.#offsetMs = clock.wall() - clock.now()
   }
 
@@ -28,15 +29,15 @@ export class HybridClock {
    * @param after the stamp that it replaces, which may be too far ahead to be observed
    */
   next(after: Stamp | undefined): Stamp {
-    const wallMs = Math.max(1, Math.floor(this.clock.wall()))
+    const wallMs = Math.max(1, Math.floor(this.#clock.wall()))
     // The wall clock was far ahead for a while. Other nodes would reject stamps that continue from there.
     const wasAhead = this.#ms > wallMs + maxAheadMs && this.#isAsAtStart(wallMs)
     if (wallMs > this.#ms || wasAhead) this.#set(wallMs, 0)
     else this.#set(this.#ms, this.#count + 1)
-    const stamp = { ms: this.#ms, count: this.#count, node: this.node }
+    const stamp = { ms: this.#ms, count: this.#count, node: this.#node }
     if (after === undefined || isNewer(stamp, after)) return stamp
     const full = after.count + 1 === countLimit
-    return { node: this.node, ms: full ? after.ms + 1 : after.ms, count: full ? 0 : after.count + 1 }
+    return { node: this.#node, ms: full ? after.ms + 1 : after.ms, count: full ? 0 : after.count + 1 }
   }
 
   /** Takes the stamp of another node into account. Returns false, and ignores it, if it is too far ahead. */
@@ -47,11 +48,11 @@ export class HybridClock {
   }
 
   isAhead(ms: number): boolean {
-    return ms > this.clock.wall() + maxAheadMs
+    return ms > this.#clock.wall() + maxAheadMs
   }
 
   #isAsAtStart(wallMs: number): boolean {
-    return Math.abs(wallMs - this.clock.now() - this.#offsetMs) <= maxAheadMs
+    return Math.abs(wallMs - this.#clock.now() - this.#offsetMs) <= maxAheadMs
   }
 
   #set(ms: number, count: number): void {

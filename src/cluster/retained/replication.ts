@@ -43,6 +43,7 @@ const fullMs = 60_000
 export class RetainedReplication implements ClusterModule {
   readonly family = 0x40
   readonly counts = new RetainedCounts()
+  readonly #options: RetainedOptions
   readonly #clock: HybridClock
   readonly #buckets = new RetainedBuckets()
   readonly #agreements = new BucketAgreements()
@@ -56,8 +57,9 @@ export class RetainedReplication implements ClusterModule {
   #ticks = 0
   #stopClock: (() => void) | undefined = undefined
 
-  constructor(private readonly options: RetainedOptions) {
+  constructor(options: RetainedOptions) {
     const { self, clock, store } = options
+    this.#options = options
     this.#clock = new HybridClock(self, clock)
     this.#durability = new DurabilityBarrier(store, clock)
     this.#antiEntropy = new RetainedAntiEntropy({
@@ -74,7 +76,7 @@ export class RetainedReplication implements ClusterModule {
 
   /** Call it once, after the broker was restored. */
   start(): void {
-    const { self, retained, store, clock } = this.options
+    const { self, retained, store, clock } = this.#options
     // Messages from the time before the node joined a cluster are older than all others.
     retained.stampMissing({ ms: 0, count: 0, node: self }, (name) => !isOfNode(name))
     retained.watch(this.#buckets)
@@ -94,13 +96,13 @@ export class RetainedReplication implements ClusterModule {
     else if (stamp === undefined || !this.#isNewer(topic.name, stamp)) return false
     // Shares the string of the node's name, which would otherwise be kept for each stamp.
     else if (stamp.node === message.origin) message.stamp = { ...stamp, node: message.origin }
-    this.#durability.note(this.options.store.next, this.options.durability(topic))
+    this.#durability.note(this.#options.store.next, this.#options.durability(topic))
     return true
   }
 
   /** The stamp for a change that is made here. It is newer than that of the current message. */
   stampFor({ topic }: Message): Stamp {
-    return this.#clock.next(this.options.retained.stampOf(topic.name))
+    return this.#clock.next(this.#options.retained.stampOf(topic.name))
   }
 
   /**
@@ -134,7 +136,7 @@ export class RetainedReplication implements ClusterModule {
   // ── ClusterModule ────────────────────────────────────────────────────────────────────────────────────────────────
 
   linked(node: NodeId): void {
-    const flow = new RetainedFlowControl(node, this.options, this.counts)
+    const flow = new RetainedFlowControl(node, this.#options, this.counts)
     this.#flows.set(node, flow)
     this.#antiEntropy.linked(node, flow)
   }
@@ -171,7 +173,7 @@ export class RetainedReplication implements ClusterModule {
   }
 
   #read(reader: RecordReader): Message {
-    const { topics, clock } = this.options
+    const { topics, clock } = this.#options
     try {
       const message = this.#reader.overBody(reader.buffer, reader.at, reader.end).retained(topics, -clock.now())
       if (!message.retain || message.stamp === undefined || isOfNode(message.topic.name))
@@ -184,7 +186,7 @@ export class RetainedReplication implements ClusterModule {
   }
 
   #apply(message: Message, stamp: Stamp): void {
-    const { retained, store, clock, durability } = this.options
+    const { retained, store, clock, durability } = this.#options
     const { topic } = message
     if (!this.#isNewer(topic.name, stamp)) return
     const durabilityClass = durability(topic)
@@ -213,13 +215,13 @@ export class RetainedReplication implements ClusterModule {
       )
       return false
     }
-    if (this.options.retained.admits(name, stamp)) return true
+    if (this.#options.retained.admits(name, stamp)) return true
     this.counts.outdated++
     return false
   }
 
   #warn(fields: object, message: string): void {
-    const { clock, log } = this.options
+    const { clock, log } = this.#options
     if (clock.now() < this.#warnedMs + fullMs) return
     this.#warnedMs = clock.now()
     log.warn(fields, message)
@@ -228,7 +230,7 @@ export class RetainedReplication implements ClusterModule {
   // ── progress ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #tick(): void {
-    const { clock, random } = this.options
+    const { clock, random } = this.#options
     const nowMs = clock.now()
     this.#durability.tick(nowMs)
     this.#antiEntropy.tick(nowMs)

@@ -34,19 +34,25 @@ export class Dialer {
   readonly #targets = new Map<NodeId, DialTarget>()
   /** By address. */
   readonly #seeds = new Map<string, DialTarget>()
+  readonly #settings: DialSettings
   readonly #clock: Clock
   readonly #random: Random
   readonly #log: Log
+  readonly #net: Net
+  readonly #owner: DialerOwner
 
   constructor(
-    private readonly settings: DialSettings,
+    settings: DialSettings,
     { clock, random, log }: { readonly clock: Clock; readonly random: Random; readonly log: Log },
-    private readonly net: Net,
-    private readonly owner: DialerOwner,
+    net: Net,
+    owner: DialerOwner,
   ) {
+    this.#settings = settings
     this.#clock = clock
     this.#random = random
     this.#log = log
+    this.#net = net
+    this.#owner = owner
   }
 
   /** Adds a node, or changes its address. @param delayMs before the first attempt @param isLinked there is a link already */
@@ -102,7 +108,7 @@ export class Dialer {
   unlinked(target: DialTarget, isRefused: boolean): void {
     if (target.state === 'waiting') return
     target.state = 'waiting'
-    if (isRefused) this.#schedule(target, this.settings.refusedMs)
+    if (isRefused) this.#schedule(target, this.#settings.refusedMs)
     else this.#backOff(target)
   }
 
@@ -112,7 +118,7 @@ export class Dialer {
     this.#log[isReported ? 'debug' : 'warn']({ address, wanted: node, found }, 'another node answers there')
     target.isReported = true
     target.state = 'waiting'
-    this.#schedule(target, this.settings.refusedMs)
+    this.#schedule(target, this.#settings.refusedMs)
   }
 
   /** Was the target not removed meanwhile? */
@@ -138,9 +144,9 @@ export class Dialer {
   #dial(target: DialTarget): void {
     target.state = 'dialling'
     const { address } = target
-    this.net.dial(
+    this.#net.dial(
       address,
-      (stream, node) => this.owner.opened(target, stream, node),
+      (stream, node) => this.#owner.opened(target, stream, node),
       (fault) => this.#failed(target, address, fault),
     )
   }
@@ -153,11 +159,11 @@ export class Dialer {
     target.isReported = true
     target.state = 'waiting'
     this.#backOff(target)
-    if (fault.code === 'ECONNREFUSED' && node !== undefined) this.owner.refused(node)
+    if (fault.code === 'ECONNREFUSED' && node !== undefined) this.#owner.refused(node)
   }
 
   #backOff(target: DialTarget): void {
-    const { minMs, maxMs } = this.settings
+    const { minMs, maxMs } = this.#settings
     target.delayMs = Math.min(Math.max(target.delayMs * 2, minMs), maxMs)
     this.#schedule(target, target.delayMs)
   }

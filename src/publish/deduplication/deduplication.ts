@@ -35,12 +35,14 @@ const idsPerCall = 1000
  * With -Infinity seconds, the text is the scope (tenant and user) of the following keys.
  */
 export class Deduplication {
+  readonly #context: DeduplicationContext
   readonly #known: RecentKeys
   readonly #calls: NodeCalls
   /** Ids whose message is not durable yet, in the order of the log. */
   readonly #pending = new Map<string, PendingId>()
 
-  constructor(private readonly context: DeduplicationContext) {
+  constructor(context: DeduplicationContext) {
+    this.#context = context
     this.#known = new RecentKeys('message-ids', context, () => context.limits.deduplicationIds)
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
       called: (reader, answer) => {
@@ -63,7 +65,7 @@ export class Deduplication {
    * @param scopeOf gives the tenant and user of the producer
    */
   keyOf<T>({ properties, qos }: Message, producer: T, scopeOf: (producer: T) => string): string | undefined {
-    if (this.context.limits.deduplicationSeconds === 0 || qos === 0) return undefined
+    if (this.#context.limits.deduplicationSeconds === 0 || qos === 0) return undefined
     const id = userPropertyOf(properties, messageId)
     const name = id && userPropertyOf(properties, producerId)
     // MQTT forbids U+0000 in texts.
@@ -81,7 +83,7 @@ export class Deduplication {
    * @param shared called when the message is durable and the reachable nodes know the id
    */
   remember(key: string, scope: string, publish: () => Lsn, shared?: () => void): Lsn {
-    const { store, limits } = this.context
+    const { store, limits } = this.#context
     const expirySeconds = Math.ceil(this.#known.nowSeconds) + limits.deduplicationSeconds
     const lsn = store.atomically(() => {
       this.#known.add(key, expirySeconds, scope)
@@ -93,7 +95,7 @@ export class Deduplication {
   }
 
   #shareDurable(): void {
-    const { durable } = this.context.store
+    const { durable } = this.#context.store
     const ids: RecentKey[] = []
     const waiting: (() => void)[] = []
     for (const [key, { lsn, expirySeconds, scope, shared }] of this.#pending) {
@@ -143,7 +145,7 @@ export class Deduplication {
     const { nowSeconds } = this.#known
     for (let scope = ''; reader.left > 0;) {
       const key = reader.text()
-      const seconds = Math.min(reader.f64(), this.context.limits.deduplicationSeconds)
+      const seconds = Math.min(reader.f64(), this.#context.limits.deduplicationSeconds)
       if (seconds === -Infinity) scope = key
       else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }

@@ -48,6 +48,7 @@ interface WaitingLine {
 export class DelayedSchedule implements Timed {
   dueMs = Infinity
   tick = -1
+  readonly #context: ScheduleContext
   readonly #heap = new DueHeap()
   readonly #lines = new Map<string, WaitingLine>()
   /** By the first message of each. */
@@ -55,11 +56,13 @@ export class DelayedSchedule implements Timed {
   /** It continues after a read from the disk, or in the next turn. */
   #isRunning = false
 
-  constructor(private readonly context: ScheduleContext) {}
+  constructor(context: ScheduleContext) {
+    this.#context = context
+  }
 
   /** @param second of the store's time */
   add(second: number, seq: number): void {
-    const { messages } = this.context
+    const { messages } = this.#context
     // Cancelled messages stay in the heap until they are due, which may take years.
     if (this.#heap.size > 2 * messages.size + 1024)
       this.#heap.keep((kept) => messages.has(kept) || this.#linesByFirst.has(kept))
@@ -72,15 +75,15 @@ export class DelayedSchedule implements Timed {
   }
 
   get #nowSeconds(): number {
-    return (this.context.clock.now() + this.context.store.offsetMs) / 1000
+    return (this.#context.clock.now() + this.#context.store.offsetMs) / 1000
   }
 
   #setTimer(): void {
-    this.context.wheel.schedule(this, this.#heap.firstSecond * 1000 - this.context.store.offsetMs)
+    this.#context.wheel.schedule(this, this.#heap.firstSecond * 1000 - this.#context.store.offsetMs)
   }
 
   readonly #run = (): void => {
-    const { messages, clock } = this.context
+    const { messages, clock } = this.#context
     this.#isRunning = true
     for (let count = 0; this.#heap.firstSecond <= this.#nowSeconds; count++) {
       if (count === messagesPerTurn) return clock.endOfTurn(this.#run)
@@ -107,7 +110,7 @@ export class DelayedSchedule implements Timed {
     if (line !== undefined && !this.#linesByFirst.has(seq)) return void line.behind.push(seq)
     if (publisher === undefined) return this.#decided(seq, due, 'allowed')
     let isAnswered = false
-    this.context.target().authorize(publisher, message, (verdict) => {
+    this.#context.target().authorize(publisher, message, (verdict) => {
       isAnswered = true
       this.#decided(seq, due, verdict)
       this.due()
@@ -116,7 +119,7 @@ export class DelayedSchedule implements Timed {
   }
 
   #decided(seq: number, due: DueMessage, verdict: PublishVerdict): void {
-    const { messages, target } = this.context
+    const { messages, target } = this.#context
     // It may have been cancelled while a hook was asked.
     if (!messages.has(seq) || verdict === 'refused' || (verdict === 'allowed' && target().publish(due)))
       return this.#finish(seq)
@@ -134,7 +137,7 @@ export class DelayedSchedule implements Timed {
 
   /** Removes a message, and lets the next one of its line go on. */
   #finish(seq: number): void {
-    this.context.messages.remove(seq)
+    this.#context.messages.remove(seq)
     const line = this.#linesByFirst.get(seq)
     if (line === undefined) return
     this.#linesByFirst.delete(seq)

@@ -53,6 +53,7 @@ const maxOutcomes = 100_000
  *         └─ abort, refused message, last check ────────────────────────────▶ aborted ───┘
  */
 export class LocalTransactions {
+  readonly #context: TransactionContext
   readonly #states: Table<TransactionState>
   readonly #byKey = new Map<string, Transaction>()
   readonly #byScope = new OwnerCounts()
@@ -63,7 +64,8 @@ export class LocalTransactions {
   /** The lsn of the last change that an answer may depend on. */
   #lsn: Lsn = 0
 
-  constructor(private readonly context: TransactionContext) {
+  constructor(context: TransactionContext) {
+    this.#context = context
     const { quotas, limits } = context
     this.#countQuota = quotas.create('limits.transactions', () => limits.transactions)
     this.#bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
@@ -100,7 +102,7 @@ export class LocalTransactions {
       const publisher = parsePublisher(copy?.note)
       if (copy === undefined || publisher === undefined) continue
       let answer: PublishVerdict | 'asking' | 'later' = 'asking'
-      this.context.authorize('commit', publisher, copy.message, (verdict) => {
+      this.#context.authorize('commit', publisher, copy.message, (verdict) => {
         if (answer === 'asking') answer = verdict
         else if (verdict === 'allowed') this.#authorizeFrom(transaction, seq + 1, then)
         else then(verdict)
@@ -122,7 +124,7 @@ export class LocalTransactions {
 
   /** Calls `then` when all changes so far are durable. */
   whenRecorded(then: () => void): void {
-    this.context.gate.whenDurable(this.#lsn, then)
+    this.#context.gate.whenDurable(this.#lsn, then)
   }
 
   /**
@@ -161,7 +163,7 @@ export class LocalTransactions {
   }
 
   #handle(request: TransactionRequest): TransactionOutcome {
-    const { store } = this.context
+    const { store } = this.#context
     const { action } = request
     if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message))
     const key = keyOf(request)
@@ -179,7 +181,7 @@ export class LocalTransactions {
   }
 
   #create(key: string, state: TransactionState): Transaction {
-    const transaction = new Transaction(key, state, this.#states, this.context, this.#timedOut)
+    const transaction = new Transaction(key, state, this.#states, this.#context, this.#timedOut)
     this.#byKey.set(key, transaction)
     this.#byScope.add(state.scope)
     this.#countQuota.take(state.scope, 1)
@@ -195,7 +197,7 @@ export class LocalTransactions {
   }
 
   #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
-    const { limits, store } = this.context
+    const { limits, store } = this.#context
     if (size === 0 && this.#countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
     if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
@@ -206,7 +208,7 @@ export class LocalTransactions {
   }
 
   #commit(transaction: Transaction, count: number): TransactionOutcome {
-    const context = this.context
+    const context = this.#context
     if (count === 0 && transaction.current.needsCount) return TransactionOutcome.needsCount
     const distinct = new Set<string | number>()
     for (let seq = 0; seq < transaction.next; seq++) {
@@ -226,10 +228,10 @@ export class LocalTransactions {
   }
 
   #publishAll(transaction: Transaction): void {
-    if (!this.context.cluster.ready) return this.#wait(transaction, 0)
+    if (!this.#context.cluster.ready) return this.#wait(transaction, 0)
     const { published, messages } = transaction.current
     for (let seq = published; seq < messages; seq++)
-      this.context.store.atomically(() => {
+      this.#context.store.atomically(() => {
         transaction.change({ published: seq + 1 })
         this.#publish(transaction, transaction.message(seq))
       })
@@ -238,12 +240,12 @@ export class LocalTransactions {
 
   /** @param message undefined: it is damaged */
   #publish(transaction: Transaction, message: Message | undefined): void {
-    const { deduplication, queues } = this.context
+    const { deduplication, queues } = this.#context
     if (message === undefined) {
       queues.ledger.copies++
       return queues.ledger.lose('damaged', transaction, undefined)
     }
-    const publish = (): Lsn => this.context.publish(message, transaction.current)
+    const publish = (): Lsn => this.#context.publish(message, transaction.current)
     const key = deduplication.keyOf(message, transaction, scopeOf)
     if (key === undefined) publish()
     else if (deduplication.original(key) === undefined) deduplication.remember(key, scopeOf(transaction), publish)
@@ -257,39 +259,39 @@ export class LocalTransactions {
   /** Replaces a transaction by its outcome. @returns the lsn of that change */
   #end(transaction: Transaction, outcome: '+' | '-'): Lsn {
     const { key, current } = transaction
-    this.context.wheel.cancel(transaction)
+    this.#context.wheel.cancel(transaction)
     this.#byKey.delete(key)
     this.#byScope.remove(current.scope)
     this.#countQuota.release(current.scope, 1)
     this.#bytesQuota.release(current.scope, transaction.countedBytes)
-    return this.context.store.atomically(() => {
+    return this.#context.store.atomically(() => {
       transaction.delete()
       this.#states.delete(key)
       return this.#outcomes.add(outcome + key, this.#outcomes.nowSeconds + outcomeSeconds, current.scope)
     })
   }
 
-  #wait(transaction: Transaction, seconds = this.context.limits.transactionSeconds): void {
-    this.context.wheel.schedule(transaction, this.context.clock.now() + seconds * 1000)
+  #wait(transaction: Transaction, seconds = this.#context.limits.transactionSeconds): void {
+    this.#context.wheel.schedule(transaction, this.#context.clock.now() + seconds * 1000)
   }
 
   readonly #timedOut = (transaction: Transaction): void => {
     const { phase, checkTopic, checks } = transaction.current
     if (phase === 'publishing') return this.#publishAll(transaction)
-    if (checkTopic === '' || checks >= this.context.limits.transactionChecks) return void this.#abort(transaction)
+    if (checkTopic === '' || checks >= this.#context.limits.transactionChecks) return void this.#abort(transaction)
     transaction.change({ checks: checks + 1 })
     this.#wait(transaction)
     const check = this.#check(transaction.current)
     const publisher = parsePublisher(transaction.current.checkPublisher)
-    if (publisher === undefined) return this.context.sendCheck(check)
-    this.context.authorize('tx-check', publisher, check, (verdict) => {
-      if (verdict === 'allowed' && this.#isOpen(transaction)) this.context.sendCheck(check)
+    if (publisher === undefined) return this.#context.sendCheck(check)
+    this.#context.authorize('tx-check', publisher, check, (verdict) => {
+      if (verdict === 'allowed' && this.#isOpen(transaction)) this.#context.sendCheck(check)
     })
   }
 
   /** The message that asks the producer for a decision. */
   #check({ id, checkTopic, checks }: TransactionState): Message {
-    const { topics, clock, limits } = this.context
+    const { topics, clock, limits } = this.#context
     const topic = topics.named(checkTopic)
     const payload = Buffer.from(id)
     const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noPropertyLimits)
@@ -299,12 +301,12 @@ export class LocalTransactions {
 
   #restore(sessions: readonly RecoveredSession[]): void {
     this.#outcomes.restore()
-    const queues = convertTransactions(sessions, this.context, this.#states, this.#outcomes)
+    const queues = convertTransactions(sessions, this.#context, this.#states, this.#outcomes)
     for (const [key, state] of this.#states)
       this.#wait(this.#create(key, state), state.phase === 'publishing' ? 0 : undefined)
     for (const session of queues) {
       const transaction = this.#byKey.get(session.clientId.slice(sessionPrefix.length))
-      const queue = transaction ?? new StoredMessages(session.clientId, this.context)
+      const queue = transaction ?? new StoredMessages(session.clientId, this.#context)
       queue.restore(session)
       // Only damage of the log leaves a queue without its row.
       if (transaction === undefined) queue.delete()

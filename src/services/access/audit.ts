@@ -6,27 +6,30 @@ import type { ClientIdentities } from './identities.ts'
 
 /** Writes log-ins and refused packets to the audit log, if there is one. */
 export class ClientAudit {
-  constructor(
-    /** A reload replaces `audit`. */
-    private readonly access: { readonly audit: Audit | undefined },
-    private readonly identities: ClientIdentities,
-  ) {}
+  /** A reload replaces `audit`. */
+  readonly #access: { readonly audit: Audit | undefined }
+  readonly #identities: ClientIdentities
+
+  constructor(access: { readonly audit: Audit | undefined }, identities: ClientIdentities) {
+    this.#access = access
+    this.#identities = identities
+  }
 
   /** @param by the source that has accepted the log-in */
   loggedIn(client: Client, by: DenyingSource, user: string | undefined, tenant?: string): void {
-    this.access.audit?.write({ event: 'log-in', party: partyOf(client, user, tenant), by })
+    this.#access.audit?.write({ event: 'log-in', party: partyOf(client, user, tenant), by })
   }
 
   logInDenied(client: Client, by: DenyingSource | undefined, user: string | undefined, why: string): void {
-    this.access.audit?.refused(`log-in\0${addressOf(client)}\0${user}\0${why}`, () => {
+    this.#access.audit?.refused(`log-in\0${addressOf(client)}\0${user}\0${why}`, () => {
       return { event: 'log-in-denied', party: partyOf(client, user), by, why }
     })
   }
 
   /** A packet was refused. @param action connect, publish, will or subscribe */
   refused(client: Client, action: string, topic: string, why: string): void {
-    this.access.audit?.refused(`${action}\0${client.topicPrefix?.tenant}\0${client.clientId}`, () => {
-      const identity = this.identities.get(client)?.identity
+    this.#access.audit?.refused(`${action}\0${client.topicPrefix?.tenant}\0${client.clientId}`, () => {
+      const identity = this.#identities.get(client)?.identity
       return { event: 'refused', party: partyOf(client, identity?.user, identity?.tenant), action, topic, why }
     })
   }
@@ -37,7 +40,7 @@ export class ClientAudit {
    * @param key the session key of its client
    */
   refusedLater(action: string, key: string, user: string | undefined, topic: string, why: string): void {
-    this.access.audit?.refused(`${action}\0${key}`, () => {
+    this.#access.audit?.refused(`${action}\0${key}`, () => {
       return { event: 'refused', party: { clientId: clientIdOf(key), user, tenant: tenantOf(key) }, action, topic, why }
     })
   }

@@ -4,11 +4,15 @@ import { type Client, holdWhileConnected } from '../client.ts'
 
 /** Calls the hooks of the host program, with a time limit. */
 export class HookRunner {
-  constructor(
-    private readonly wheel: TimingWheel,
-    private readonly now: () => number,
-    private readonly limits: { readonly hookSeconds: number },
-  ) {}
+  readonly #wheel: TimingWheel
+  readonly #now: () => number
+  readonly #limits: { readonly hookSeconds: number }
+
+  constructor(wheel: TimingWheel, now: () => number, limits: { readonly hookSeconds: number }) {
+    this.#wheel = wheel
+    this.#now = now
+    this.#limits = limits
+  }
 
   /** Holds the client until the hook answers. `then` is not called when the client has disconnected meanwhile. */
   run<T>(client: Client, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
@@ -21,7 +25,7 @@ export class HookRunner {
   }
 
   readonly #delay = (run: () => void): (() => void) => {
-    const timer = this.wheel.at(this.now() + this.limits.hookSeconds * 1000, run)
+    const timer = this.#wheel.at(this.#now() + this.#limits.hookSeconds * 1000, run)
     return () => timer.discard()
   }
 }

@@ -14,9 +14,12 @@ export interface ClientIdentitiesOptions {
 
 /** The verified identities of connected clients. When an identity expires, its client is disconnected. */
 export class ClientIdentities {
+  readonly #options: ClientIdentitiesOptions
   readonly #logIns = new Map<Client, VerifiedLogIn>()
 
-  constructor(private readonly options: ClientIdentitiesOptions) {}
+  constructor(options: ClientIdentitiesOptions) {
+    this.#options = options
+  }
 
   /** Undefined: the client is anonymous, or only the host program has verified it. */
   get(client: Client): VerifiedLogIn | undefined {
@@ -29,14 +32,14 @@ export class ClientIdentities {
     const logIn = new VerifiedLogIn(client, identity, backoffUser)
     this.#logIns.set(client, logIn)
     if (identity.expiresAt === undefined) return
-    const { clock, wheel } = this.options
+    const { clock, wheel } = this.#options
     wheel.schedule(logIn, clock.now() + identity.expiresAt * 1000 - clock.wall())
   }
 
   delete(client: Client): void {
     const logIn = this.#logIns.get(client)
     if (!logIn) return
-    this.options.wheel.cancel(logIn)
+    this.#options.wheel.cancel(logIn)
     this.#logIns.delete(client)
   }
 
@@ -46,7 +49,7 @@ export class ClientIdentities {
     const identity = this.#logIns.get(client)?.identity
     if (identity) return identity
     // A client without a method never takes part in an exchange with the host program.
-    const isVerifiedByHost = this.options.hostAuthenticates || authenticationMethod !== undefined
+    const isVerifiedByHost = this.#options.hostAuthenticates || authenticationMethod !== undefined
     return username !== undefined && isVerifiedByHost ? { user: username } : undefined
   }
 }

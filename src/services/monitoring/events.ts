@@ -98,6 +98,8 @@ interface Repeated {
  *   lost lost lost lost │ lost …        ─▶ dropped ×1, dropped ×3 │ dropped ×1 …
  */
 export class EventLog {
+  readonly #clock: Pick<Clock, 'now' | 'wall' | 'endOfTurn'>
+  readonly #observer: Observer
   readonly #connections = new EventRing()
   readonly #messages = new EventRing()
   /** By session key. */
@@ -108,10 +110,9 @@ export class EventLog {
   #others = 0
   #last: number
 
-  constructor(
-    private readonly clock: Pick<Clock, 'now' | 'wall' | 'endOfTurn'>,
-    private readonly observer: Observer,
-  ) {
+  constructor(clock: Pick<Clock, 'now' | 'wall' | 'endOfTurn'>, observer: Observer) {
+    this.#clock = clock
+    this.#observer = observer
     // Higher than all numbers before a restart, because there are fewer than a thousand events in a millisecond.
     this.#last = Math.floor(clock.wall()) * 1000
   }
@@ -120,12 +121,12 @@ export class EventLog {
     const { clientId: id, username, remote, topicPrefix } = client
     const tenant = topicPrefix?.tenant
     this.#add({ type: 'connected', client: id, tenant, remote })
-    this.observer.connected?.({ id, username, tenant, remote })
+    this.#observer.connected?.({ id, username, tenant, remote })
   }
 
   disconnected({ clientId: id, remote, topicPrefix }: Client, reason: string): void {
     this.#add({ type: 'disconnected', client: id, tenant: topicPrefix?.tenant, remote, reason })
-    this.observer.disconnected?.({ id, reason })
+    this.#observer.disconnected?.({ id, reason })
   }
 
   /** @param by address or node that has the client id now */
@@ -152,7 +153,7 @@ export class EventLog {
 
   /** A message was refused, or did not reach a subscriber. @param key session key or client id */
   lost(problem: MessageProblem, key: string, message: Message | undefined): void {
-    if (this.observer.lost) this.#notifyLost(problem, key, message)
+    if (this.#observer.lost) this.#notifyLost(problem, key, message)
     const topic = message?.topic.name
     if (this.#isRepeated(key, problem, topic)) return
     const common = { client: clientIdOf(key), tenant: tenantOf(key), topic: message?.topic.shown, reason: problem }
@@ -162,7 +163,7 @@ export class EventLog {
 
   /** At the end of the turn: the observer may publish, which must not happen in the middle of a delivery. */
   #notifyLost(problem: MessageProblem, key: string, message: Message | undefined): void {
-    this.clock.endOfTurn(() => this.observer.lost?.(problem, clientIdOf(key), message?.topic.name ?? ''))
+    this.#clock.endOfTurn(() => this.#observer.lost?.(problem, clientIdOf(key), message?.topic.name ?? ''))
   }
 
   /** @param limit its key in the configuration, or what has no room */
@@ -172,7 +173,7 @@ export class EventLog {
 
   /** Records the repetitions of the last second. */
   tick(): void {
-    if (this.#windowEvents === 0 || this.clock.now() < this.#windowEndMs) return
+    if (this.#windowEvents === 0 || this.#clock.now() < this.#windowEndMs) return
     this.#windowEvents = 0
     for (const repeated of this.#window.values())
       for (const { fields, more } of repeated) if (more > 0) this.#add(fields, more)
@@ -220,7 +221,7 @@ export class EventLog {
   }
 
   #addFirst(key: string, detail: string | undefined, fields: EventFields): void {
-    if (this.#windowEvents++ === 0) this.#windowEndMs = this.clock.now() + windowMs
+    if (this.#windowEvents++ === 0) this.#windowEndMs = this.#clock.now() + windowMs
     const known = this.#window.get(key)
     const first = { detail, fields, more: 0 }
     if (known === undefined) this.#window.set(key, [first])
@@ -234,7 +235,7 @@ export class EventLog {
     const ring = ofMessage ? this.#messages : this.#connections
     ring.add({
       number: ++this.#last,
-      wallMs: Math.floor(this.clock.wall()),
+      wallMs: Math.floor(this.#clock.wall()),
       ...fields,
       client: shortened(client),
       topic: topic && shortened(topic),

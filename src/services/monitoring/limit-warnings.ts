@@ -25,12 +25,14 @@ export interface LimitWarningParts {
  * minute for each client, and lines for 50 clients a minute, so that clients cannot fill the log.
  */
 export class LimitWarnings {
+  readonly #parts: LimitWarningParts
   readonly #queues: LogThrottle
   readonly #subscriptions: LogThrottle
   readonly #retained: LogThrottle
   readonly #consumers: LogThrottle
 
-  constructor(private readonly parts: LimitWarningParts) {
+  constructor(parts: LimitWarningParts) {
+    this.#parts = parts
     this.#queues = new LogThrottle(parts.clock)
     this.#subscriptions = new LogThrottle(parts.clock)
     this.#retained = new LogThrottle(parts.clock)
@@ -40,7 +42,7 @@ export class LimitWarnings {
   /** A message is dropped or refused, as the queue of a client is full. @param message undefined: it is not in memory */
   queueFull(clientId: string, message: Message | undefined): void {
     this.#queues.log(clientId, (more) => {
-      const limit = this.parts.sessions.get(clientId)?.outbox?.limitReached
+      const limit = this.#parts.sessions.get(clientId)?.outbox?.limitReached
       // It is a queue of the cluster for another node.
       if (limit === undefined) return
       const fields = { client: clientIdOf(clientId), topic: message?.topic.shown, limit: `limits.${limit}` }
@@ -51,7 +53,7 @@ export class LimitWarnings {
   subscriptionRefused(session: Session, filter: string, limit: 'subscriptionsPerSession' | 'subscriptions'): void {
     const { clientId, tenant } = session
     this.#subscriptions.log(clientId, (more) => {
-      const key = limit === 'subscriptions' ? this.parts.tenants.keyOf(tenant!.name) : 'limits'
+      const key = limit === 'subscriptions' ? this.#parts.tenants.keyOf(tenant!.name) : 'limits'
       const fields = { client: clientIdOf(clientId), filter, limit: `${key}.${limit}` }
       this.#warn({ ...fields, ...more }, 'a subscription is refused: the client has too many')
     })
@@ -61,7 +63,7 @@ export class LimitWarnings {
   notConsumed({ clientId }: Session, { topic }: Message, reason: 'not-allowed' | 'too-large'): void {
     this.#consumers.log(clientId, (more) => {
       const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, ...more }
-      this.parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')
+      this.#parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')
     })
   }
 
@@ -79,12 +81,12 @@ export class LimitWarnings {
     fields: { client: string | undefined; topic?: string | undefined; filter?: string; limit: string },
     text: string,
   ): void {
-    this.parts.events.limitReached(fields.limit, fields.client, fields.topic ?? fields.filter)
-    this.parts.log.warn(fields, text)
+    this.#parts.events.limitReached(fields.limit, fields.client, fields.topic ?? fields.filter)
+    this.#parts.log.warn(fields, text)
   }
 
   #retainedLimit(message: Message, tenant: Tenant | undefined): string {
-    const { retained, tenants, memory } = this.parts
+    const { retained, tenants, memory } = this.#parts
     if (memory.refusesNew) return 'memory.limitBytes'
     const { limit, isQuota } = retained.refusal(message, tenant?.limits.retained)!
     return `${isQuota ? tenants.keyOf(tenant!.name) : 'limits'}.${limit}`

@@ -93,6 +93,7 @@ interface TracedRecipient {
  */
 export class Tracing {
   active = false
+  readonly #parts: TraceParts
   readonly #traces = new Map<string, Trace>()
   #last: number
   /** Topics of messages that were sent during a trace, by client and packet id. */
@@ -100,14 +101,15 @@ export class Tracing {
   /** The message that is being delivered. `route` records its losses, so `lost` ignores them. */
   #routed: Message | undefined = undefined
 
-  constructor(private readonly parts: TraceParts) {
+  constructor(parts: TraceParts) {
+    this.#parts = parts
     this.#last = Math.floor(parts.clock.wall()) * 1000
   }
 
   /** Starts a trace, or prolongs it. False: there are too many. */
   start(target: TraceTarget, seconds: number, payloads: boolean): boolean {
     const key = keyOf(target)
-    const nowMs = this.parts.clock.now()
+    const nowMs = this.#parts.clock.now()
     const known = this.#traces.get(key)
     if (known === undefined && this.#traces.size >= maxTraces) return false
     const trace = known ?? new Trace(target, 0, false, nowMs)
@@ -131,7 +133,7 @@ export class Tracing {
   } {
     const trace = this.#traces.get(keyOf(target))
     if (trace === undefined) return { steps: [], next: this.#last, missed: false, running: false }
-    trace.readMs = this.parts.clock.now()
+    trace.readMs = this.#parts.clock.now()
     const steps = trace.steps.filter(({ number }) => number > after)
     return { steps, next: this.#last, missed: trace.forgotten > after && after > 0, running: true }
   }
@@ -270,7 +272,7 @@ export class Tracing {
     if (seq >= outbox.next) return undefined
     const lsn = outbox.lsnOf(seq)
     const message =
-      outbox.messageAt(seq)?.message ?? (lsn === 0 ? undefined : this.parts.store.read(lsn, number, seq)?.message)
+      outbox.messageAt(seq)?.message ?? (lsn === 0 ? undefined : this.#parts.store.read(lsn, number, seq)?.message)
     return message?.topic.shown
   }
 
@@ -300,7 +302,7 @@ export class Tracing {
     const hasPayload = trace.payloads && message !== undefined && fields.step === 'PUBLISH'
     trace.steps.push({
       number: ++this.#last,
-      wallMs: Math.floor(this.parts.clock.wall()),
+      wallMs: Math.floor(this.#parts.clock.wall()),
       ...fields,
       ...{
         client: cut(clientFields.client),

@@ -48,6 +48,7 @@ const itemBytes = 64
  * durable.
  */
 export class Checkpoint {
+  readonly #context: CheckpointContext
   #frame = new FrameWriter()
   /** Encodes one item in each step. Undefined: no checkpoint is running. */
   #work: Generator<void, void, void> | undefined = undefined
@@ -63,7 +64,9 @@ export class Checkpoint {
   /** Lsn of the mark that the last frame waits for; 0: it does not wait. */
   #mark: Lsn = 0
 
-  constructor(private readonly context: CheckpointContext) {}
+  constructor(context: CheckpointContext) {
+    this.#context = context
+  }
 
   get running(): boolean {
     return this.#work !== undefined
@@ -72,8 +75,8 @@ export class Checkpoint {
   /** Does nothing if a checkpoint is running. */
   start(): void {
     if (this.running) return
-    const { dirtySessions, tables, next, index } = this.context
-    this.context.checkpointStarted()
+    const { dirtySessions, tables, next, index } = this.#context
+    this.#context.checkpointStarted()
     this.#replayFrom = next
     this.#sessionsLeft = dirtySessions.dirty
     this.#topicsLeft = dirtySessions.dirtyTopics
@@ -99,22 +102,22 @@ export class Checkpoint {
 
   /** More of the log is durable. */
   progress(): void {
-    if (this.#mark === 0 || this.context.durable <= this.#mark) return
+    if (this.#mark === 0 || this.#context.durable <= this.#mark) return
     this.#mark = 0
-    this.#frame.checkpoint(this.context.meta(this.#replayFrom))
-    this.context.index.finish(this.#frame.frame, (refusal) => {
+    this.#frame.checkpoint(this.#context.meta(this.#replayFrom))
+    this.#context.index.finish(this.#frame.frame, (refusal) => {
       if (!this.running) return
       if (refusal) return this.#refused(refusal)
       this.#reset()
-      this.context.checkpointFinished(this.#replayFrom)
+      this.#context.checkpointFinished(this.#replayFrom)
     })
   }
 
   #encodeInTurns(): void {
-    this.context.clock.endOfTurn(() => {
+    this.#context.clock.endOfTurn(() => {
       if (!this.running) return
       const turnEnd = this.#frame.bytes + turnBytes
-      const { frameBytes } = this.context
+      const { frameBytes } = this.#context
       let isOver = false
       for (
         let bytes = this.#frame.bytes;
@@ -125,10 +128,10 @@ export class Checkpoint {
         isOver = this.#work!.next().done === true
         bytes += this.#frame.bytes - before
       }
-      if (isOver) this.#mark = this.context.appendMark()
+      if (isOver) this.#mark = this.#context.appendMark()
       else if (this.#frame.bytes < frameBytes) this.#encodeInTurns()
       else
-        this.context.index.append(this.#frame.frame, (refusal) => {
+        this.#context.index.append(this.#frame.frame, (refusal) => {
           if (!this.running) return
           if (refusal) this.#refused(refusal)
           else this.#frameWritten()
@@ -146,7 +149,7 @@ export class Checkpoint {
 
   /** Earlier frames stay in the index, and become valid with the next checkpoint. */
   #refused(fault: DiskFault): void {
-    const { dirtySessions } = this.context
+    const { dirtySessions } = this.#context
     for (const tracked of this.#sessions) {
       tracked.headChanged = tracked.queueChanged = true
       tracked.appendedFrom = 0
@@ -158,7 +161,7 @@ export class Checkpoint {
     for (const topic of this.#topicsLeft) dirtySessions.dirtyTopics.add(topic)
     for (const [table, keys] of this.#rows) for (const key of keys) table.dirty.add(key)
     this.#reset()
-    this.context.checkpointRefused(fault)
+    this.#context.checkpointRefused(fault)
   }
 
   #reset(): void {
@@ -193,7 +196,7 @@ export class Checkpoint {
    * remembered.
    */
   *#encodeAll(): Generator<void, void, void> {
-    const { dirtySessions, source } = this.context
+    const { dirtySessions, source } = this.#context
     for (const tracked of dirtySessions.byNumber.values()) {
       tracked.headChanged = tracked.queueChanged = true
       tracked.appendedFrom = 0
@@ -216,7 +219,7 @@ export class Checkpoint {
   }
 
   *#encodeSession(tracked: TrackedSession): Generator<void, void, void> {
-    const { source, next, offsetMs } = this.context
+    const { source, next, offsetMs } = this.#context
     const { number, headChanged, queueChanged, appendedFrom, changedChunks } = tracked
     tracked.dirty = tracked.headChanged = tracked.queueChanged = false
     tracked.appendedFrom = undefined
@@ -246,14 +249,14 @@ export class Checkpoint {
   }
 
   *#encodeChunk(number: number, chunk: number): Generator<void, void, void> {
-    const queue = this.context.source.session(number)?.queue
+    const queue = this.#context.source.session(number)?.queue
     if (queue) this.#frame.entries(number, queue, chunk)
     yield
   }
 
   #encodeRetained(topic: string): void {
-    const message = this.context.source.retained(topic)
+    const message = this.#context.source.retained(topic)
     if (message === undefined) this.#frame.cleared(topic)
-    else this.#frame.retained(message, this.context.offsetMs)
+    else this.#frame.retained(message, this.#context.offsetMs)
   }
 }

@@ -43,28 +43,30 @@ export class FrameReader {
   kind = 0
   /** Length of that frame with its head. */
   length = 0
+  readonly #file: DiskFile
+  readonly #key: FrameKey
   /** The first bytes of every frame. */
   readonly #magic = Buffer.alloc(4)
   /** `buffer[0, #filled)` has the bytes of the file from `#base` on. */
   #base = 0
   #filled = 0
 
-  constructor(
-    private readonly file: DiskFile,
-    private readonly key: FrameKey,
-  ) {
+  constructor(file: DiskFile, key: FrameKey) {
+    this.#file = file
+    this.#key = key
     this.#magic.writeUInt32LE(key.storeId)
   }
 
   /** Reads the frame at `position`. False: there is no intact one. */
   find(position: number): boolean {
     let at = this.#load(position, frameHead)
-    if (at < 0 || this.buffer.readUInt32LE(at) !== this.key.storeId) return false
+    if (at < 0 || this.buffer.readUInt32LE(at) !== this.#key.storeId) return false
     const length = this.buffer.readUInt32LE(at + 8)
     if (length < frameHead || (at = this.#load(position, length)) < 0) return false
     const { buffer } = this
     const end = at + length
-    if (buffer.readUInt32LE(at + 4) !== this.key.checksum(buffer, at + 8, end, seedOf(position, this.key))) return false
+    if (buffer.readUInt32LE(at + 4) !== this.#key.checksum(buffer, at + 8, end, seedOf(position, this.#key)))
+      return false
     this.kind = buffer.readUInt32LE(at + 12)
     this.start = at + frameHead
     this.end = end
@@ -74,7 +76,7 @@ export class FrameReader {
 
   /** Position of the first intact frame behind `position`; Infinity: there is none. */
   search(position: number): number {
-    for (let next = position + 1; next + frameHead <= this.file.size; next++) {
+    for (let next = position + 1; next + frameHead <= this.#file.size; next++) {
       const at = this.#load(next, frameHead)
       // Skips bytes that the disk cannot read.
       if (at < 0) next += unreadableBytes - 1
@@ -90,14 +92,14 @@ export class FrameReader {
   /** Loads `count` bytes from `position` on. Returns their offset in the buffer, or -1 if they cannot be read. */
   #load(position: number, count: number): number {
     if (position >= this.#base && position + count <= this.#base + this.#filled) return position - this.#base
-    if (position + count > this.file.size) return -1
+    if (position + count > this.#file.size) return -1
     this.#base = position
     this.#filled = 0
     if (this.buffer.length < count) this.buffer = Buffer.allocUnsafeSlow(Math.max(count, blockBytes))
     // After a read error, tries again with the needed bytes only: the bad sector may belong to another frame.
     for (const bytes of [this.buffer.length, count])
       try {
-        this.#filled = this.file.readNow(this.buffer.subarray(0, bytes), position)
+        this.#filled = this.#file.readNow(this.buffer.subarray(0, bytes), position)
         break
       } catch (fault) {
         if ((fault as DiskFault).code !== 'EIO') throw fault

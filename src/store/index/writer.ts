@@ -36,6 +36,7 @@ type WriteStep = (next: IndexWriteDone) => void
  *   large    index/2  [ whole state ]                                    then index/1 is removed
  */
 export class IndexWriter {
+  readonly #options: IndexWriterOptions
   readonly #disk: Disk
   /** `position` is that of the next frame. */
   #end: IndexEnd = { generation: 0, position: 0, basePosition: 0 }
@@ -46,7 +47,8 @@ export class IndexWriter {
   #isBusy = false
   #closed: (() => void) | undefined = undefined
 
-  constructor(private readonly options: IndexWriterOptions) {
+  constructor(options: IndexWriterOptions) {
+    this.#options = options
     this.#disk = options.disk
     this.#isAppendable = options.end !== undefined
     if (options.end) this.#end = options.end
@@ -99,7 +101,7 @@ export class IndexWriter {
   }
 
   #frame({ buffer, at: length }: RecordWriter, kind: number): WriteStep[] {
-    sealFrame(buffer, length, kind, this.#end.position, this.options.key)
+    sealFrame(buffer, length, kind, this.#end.position, this.#options.key)
     return [
       (next) => this.#write(buffer.subarray(0, length), next),
       (next) => this.#each((file, done) => file.sync(done), this.#orFail(next)),
@@ -130,7 +132,7 @@ export class IndexWriter {
   /** An empty frame behind a checkpoint proves that the checkpoint was synced. The next checkpoint overwrites it. */
   readonly #confirm: WriteStep = (next) => {
     const frame = Buffer.alloc(frameHead)
-    sealFrame(frame, frameHead, FrameKind.changes, this.#end.position, this.options.key)
+    sealFrame(frame, frameHead, FrameKind.changes, this.#end.position, this.#options.key)
     // If there is no space for it, the checkpoint after the next start writes new files.
     this.#write(frame, () => next(undefined))
   }
@@ -178,14 +180,14 @@ export class IndexWriter {
   #fail(fault: DiskFault): void {
     this.#isBusy = false
     this.#closed?.()
-    this.options.failed(fault)
+    this.#options.failed(fault)
   }
 
   #isOutgrown(): boolean {
     const { position, basePosition } = this.#end
     // Both generations must fit on the disk.
     return (
-      position > basePosition * 2 + this.options.spareBytes && this.#disk.freeBytes() > position * copies.length * 2
+      position > basePosition * 2 + this.#options.spareBytes && this.#disk.freeBytes() > position * copies.length * 2
     )
   }
 
@@ -224,7 +226,7 @@ export class IndexWriter {
     try {
       removeGenerations(this.#disk, isOld)
     } catch (fault) {
-      this.options.log.warn({ fault: String(fault) }, 'old files of the index could not be removed')
+      this.#options.log.warn({ fault: String(fault) }, 'old files of the index could not be removed')
     }
   }
 }

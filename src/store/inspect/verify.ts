@@ -38,6 +38,7 @@ interface FoundDamage extends Damage {
 }
 
 class StoreVerification {
+  readonly #store: OfflineStore
   readonly #segments: Segments
   readonly #figures: SegmentFigures[] = []
   readonly #records = new Map<string, number>()
@@ -47,7 +48,8 @@ class StoreVerification {
   readonly #message = new MessageReader()
   readonly #reader = new RecordReader()
 
-  constructor(private readonly store: OfflineStore) {
+  constructor(store: OfflineStore) {
+    this.#store = store
     this.#segments = new Segments(store.disk)
     for (const [number, { queue }] of store.sessions) this.#queues.set(number, new ExpectedMessages(queue.entries))
   }
@@ -57,7 +59,7 @@ class StoreVerification {
     for (const [at, segment] of all.entries()) this.#scan(segment, all[at - 1])
     this.#segments.close()
     this.#missed()
-    return { segments: this.#figures, records: this.#records, damage: [...this.store.damage, ...this.#found] }
+    return { segments: this.#figures, records: this.#records, damage: [...this.#store.damage, ...this.#found] }
   }
 
   #scan(segment: Segment, before: Segment | undefined): void {
@@ -84,7 +86,7 @@ class StoreVerification {
             figures.records += this.#frame(lsn, buffer, at, length)
           },
         }
-        const whole = scanSegment(file, segment, this.store.key, visitor)
+        const whole = scanSegment(file, segment, this.#store.key, visitor)
         this.#unread(whole, end, 'not as it was written')
       } finally {
         this.#segments.release(segment)
@@ -100,7 +102,7 @@ class StoreVerification {
    * write.
    */
   #unread(from: Lsn, to: Lsn, what: string): void {
-    if (to > from && to <= this.store.replayFrom) this.#damaged(from, to, what)
+    if (to > from && to <= this.#store.replayFrom) this.#damaged(from, to, what)
   }
 
   #damaged(from: Lsn, to: Lsn, what: string): void {
@@ -152,7 +154,7 @@ class StoreVerification {
   #missed(): void {
     const elsewhere = new Map<Segment | undefined, FoundDamage>()
     for (const [number, queue] of this.#queues) {
-      const { clientId } = this.store.sessions.get(number)!.head
+      const { clientId } = this.#store.sessions.get(number)!.head
       for (const lsn of queue.unseen()) {
         const { copies } = this.#found.find(({ from, to }) => lsn >= from && lsn < to) ?? this.#lost(lsn, elsewhere)
         copies.set(clientId, (copies.get(clientId) ?? 0) + 1)
@@ -176,9 +178,11 @@ class StoreVerification {
 
 /** A queue, and the messages of it that were found in the log. */
 class ExpectedMessages {
+  readonly #queue: QueueView
   readonly #seen: Uint8Array
 
-  constructor(private readonly queue: QueueView) {
+  constructor(queue: QueueView) {
+    this.#queue = queue
     this.#seen = new Uint8Array(queue.next - queue.head)
   }
 
@@ -186,7 +190,7 @@ class ExpectedMessages {
    * The record at `lsn` has a message for this queue. `seq` has the low 16 bits of its number, or all if `wide` is set.
    */
   see(lsn: Lsn, seq: number, wide: boolean): void {
-    const queue = this.queue
+    const queue = this.#queue
     const { head, next } = queue
     for (let at = wide ? seq : head + ((seq - head) & 0xffff); at >= head && at < next; at += 0x1_0000)
       if (queue.lsnOf(at) === lsn) this.#seen[at - head] = 1
@@ -194,7 +198,7 @@ class ExpectedMessages {
 
   /** Lsns of the messages that were not found. */
   *unseen(): Generator<Lsn> {
-    const queue = this.queue
+    const queue = this.#queue
     for (let seq = queue.head; seq < queue.next; seq++)
       if (isAlive(queue.entryOf(seq)) && this.#seen[seq - queue.head] === 0) yield queue.lsnOf(seq)
   }

@@ -37,12 +37,15 @@ interface OpenLogLoss extends LogLoss {
 /** The damage that a replay has found. */
 export class LogLosses {
   readonly #losses: OpenLogLoss[] = []
+  readonly #log: Log
   /** Everything before it was synced. Known at the end of the replay. */
   synced: Lsn = Infinity
   /** Messages whose files are missing. */
   #missing: OpenLogLoss | undefined = undefined
 
-  constructor(private readonly log: Log) {}
+  constructor(log: Log) {
+    this.#log = log
+  }
 
   /** Damage in the part of the log that was synced. */
   get all(): readonly LogLoss[] {
@@ -93,11 +96,11 @@ export class LogLosses {
   }
 
   report(): void {
-    for (const loss of this.all) report(loss, this.log)
+    for (const loss of this.all) report(loss, this.#log)
     for (const loss of this.#losses)
       // Marked gaps were reported by an earlier start.
       if (this.#isTorn(loss) && !loss.isTorn)
-        this.log.warn(fieldsOf(loss), 'the end of the log has a gap: the machine stopped before this part was synced')
+        this.#log.warn(fieldsOf(loss), 'the end of the log has a gap: the machine stopped before this part was synced')
   }
 
   #isTorn(loss: OpenLogLoss): boolean {

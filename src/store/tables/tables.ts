@@ -18,11 +18,14 @@ export class StoredTable implements Table<unknown> {
   /** Keys that have changed since the last checkpoint began. */
   dirty = new Set<string>()
   #codec: Codec<unknown> = encoded
+  readonly #tables: Tables
 
   constructor(
     readonly name: TableName,
-    private readonly tables: Tables,
-  ) {}
+    tables: Tables,
+  ) {
+    this.#tables = tables
+  }
 
   get size(): number {
     return this.rows.size
@@ -46,11 +49,11 @@ export class StoredTable implements Table<unknown> {
 
   set(key: string, value: unknown): Lsn {
     this.rows.set(key, value)
-    return this.tables.record(this, key)
+    return this.#tables.record(this, key)
   }
 
   delete(key: string): Lsn {
-    return this.rows.delete(key) ? this.tables.record(this, key) : 0
+    return this.rows.delete(key) ? this.#tables.record(this, key) : 0
   }
 
   /** Decodes the recovered rows, at the first call. @throws CorruptRecordError */

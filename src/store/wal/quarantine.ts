@@ -5,13 +5,15 @@ const folder = 'quarantine'
 
 /** Saves damaged parts of the log for later examination, one file for each. */
 export class Quarantine {
+  readonly #disk: Disk
+  readonly #log: Log
   #saving = 0
   #idle: (() => void) | undefined
 
-  constructor(
-    private readonly disk: Disk,
-    private readonly log: Log,
-  ) {}
+  constructor(disk: Disk, log: Log) {
+    this.#disk = disk
+    this.#log = log
+  }
 
   /**
    * Saves the damaged bytes of [from, to), in the background.
@@ -24,16 +26,16 @@ export class Quarantine {
     let file: DiskFile
     try {
       // It may be incomplete from an earlier start.
-      if (this.disk.list(folder).includes(own)) this.disk.remove(name)
-      this.disk.makeFolder(folder)
-      file = this.disk.open(name, true)
+      if (this.#disk.list(folder).includes(own)) this.#disk.remove(name)
+      this.#disk.makeFolder(folder)
+      file = this.#disk.open(name, true)
     } catch (fault) {
-      this.log.error({ fault, name }, 'damaged bytes of the log could not be saved')
+      this.#log.error({ fault, name }, 'damaged bytes of the log could not be saved')
       return ''
     }
     this.#saving++
     const done = (fault: DiskFault | undefined) => {
-      if (fault) this.log.error({ fault, name }, 'damaged bytes of the log could not be saved')
+      if (fault) this.#log.error({ fault, name }, 'damaged bytes of the log could not be saved')
       file.close()
       if (--this.#saving === 0) this.#idle?.()
     }

@@ -26,13 +26,15 @@ type DamageListener = (from: Lsn, to: Lsn, file: string) => void
 
 /** Reads frames from the files into the cache, and reports damage. */
 export class WalReader {
+  readonly #options: WalReaderOptions
   readonly #segments: Segments
   readonly #cache: WalReadCache
   readonly #reads: RecordRead[] = []
   readonly #listeners: DamageListener[] = []
   #idle: (() => void) | undefined
 
-  constructor(private readonly options: WalReaderOptions) {
+  constructor(options: WalReaderOptions) {
+    this.#options = options
     this.#segments = options.segments
     this.#cache = options.cache
   }
@@ -48,7 +50,7 @@ export class WalReader {
   fetch(lsn: Lsn, then: (found: boolean) => void): void {
     const segment = this.#segmentOf(lsn)
     if (this.#cache.has(lsn) || !segment) {
-      this.options.clock.endOfTurn(() => {
+      this.#options.clock.endOfTurn(() => {
         // It may have been removed from the cache since.
         if (this.#cache.has(lsn) || !this.#segmentOf(lsn)) then(this.#cache.find(lsn))
         else this.fetch(lsn, then)
@@ -60,13 +62,13 @@ export class WalReader {
       pending.waiters.push([lsn, then])
       return
     }
-    const read = new RecordRead(segment, lsn, this.#cache, this.options.key)
+    const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
     read.waiters.push([lsn, then])
     this.#reads.push(read)
     try {
       this.#segments.use(segment)
     } catch (fault) {
-      return this.options.clock.endOfTurn(() => this.#finish(read, fault as DiskFault))
+      return this.#options.clock.endOfTurn(() => this.#finish(read, fault as DiskFault))
     }
     this.#readStep(read)
   }
@@ -88,7 +90,7 @@ export class WalReader {
   readNow(lsn: Lsn): boolean {
     const segment = this.#segmentOf(lsn)
     if (!segment || this.#cache.has(lsn)) return this.#cache.find(lsn)
-    const read = new RecordRead(segment, lsn, this.#cache, this.options.key)
+    const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
     try {
       const file = this.#segments.use(segment)
       try {
@@ -100,7 +102,7 @@ export class WalReader {
         this.#segments.release(segment)
       }
     } catch (fault) {
-      this.options.log.error({ fault, file: segment.name }, 'the log could not be read')
+      this.#options.log.error({ fault, file: segment.name }, 'the log could not be read')
     }
     if (this.#cache.find(lsn)) return true
     this.#examine(segment)
@@ -121,7 +123,7 @@ export class WalReader {
 
   #finish(read: RecordRead, fault: DiskFault | undefined): void {
     const { segment, lsn, waiters } = read
-    if (fault) this.options.log.error({ fault, file: segment.name }, 'the log could not be read')
+    if (fault) this.#options.log.error({ fault, file: segment.name }, 'the log could not be read')
     this.#reads.splice(this.#reads.indexOf(read), 1)
     const found = this.#cache.find(lsn)
     if (!found) this.#examine(segment)
@@ -144,21 +146,21 @@ export class WalReader {
       try {
         const gap = (from: Lsn, to: Lsn) => this.#reportDamage(from, to, bytesAt(file, first, from, to))
         const visitor = { head: () => undefined, frame: () => undefined, gap }
-        const whole = scanSegment(file, segment, this.options.key, visitor)
-        const complete = Math.min(end, this.options.written())
+        const whole = scanSegment(file, segment, this.#options.key, visitor)
+        const complete = Math.min(end, this.#options.written())
         if (whole < complete) gap(whole, complete)
       } finally {
         this.#segments.release(segment)
       }
     } catch (fault) {
-      this.options.log.error({ fault, file: segment.name }, 'a segment of the log could not be read')
+      this.#options.log.error({ fault, file: segment.name }, 'a segment of the log could not be read')
       this.#reportDamage(first, end, Buffer.alloc(0))
     }
   }
 
   #reportDamage(from: Lsn, to: Lsn, bytes: Buffer): void {
-    const file = this.options.quarantine.save(from, to, bytes)
-    this.options.log.error({ from, to, file }, 'a part of the log is damaged')
+    const file = this.#options.quarantine.save(from, to, bytes)
+    this.#options.log.error({ from, to, file }, 'a part of the log is damaged')
     for (const listener of this.#listeners) listener(from, to, file)
   }
 }
@@ -171,7 +173,11 @@ export class WalReader {
  *   3. the whole frame, if it is longer
  */
 class RecordRead {
+  readonly segment: Segment
+  readonly lsn: Lsn
   readonly waiters: RecordWaiter[] = []
+  readonly #cache: WalReadCache
+  readonly #key: FrameKey
   readonly #end: Lsn
   /** Start of the frame; 0: not known yet. */
   #frameStart = 0
@@ -179,12 +185,11 @@ class RecordRead {
   position: number
   length: number
 
-  constructor(
-    readonly segment: Segment,
-    readonly lsn: Lsn,
-    private readonly cache: WalReadCache,
-    private readonly key: FrameKey,
-  ) {
+  constructor(segment: Segment, lsn: Lsn, cache: WalReadCache, key: FrameKey) {
+    this.segment = segment
+    this.lsn = lsn
+    this.#cache = cache
+    this.#key = key
     const gap = cache.gapAt(lsn)
     this.#end = Math.min(segment.end, gap.end)
     this.position = lsn - segment.first
@@ -208,7 +213,7 @@ class RecordRead {
       const frame = count < recordHead ? lsn : lsn - bytes.readUInt32LE(4)
       // Not checked yet, so it must not cause a large allocation.
       const recordBytes = Math.min(Math.max(recordHead, bytes.readUInt32LE(0)), 2 * aheadBytes)
-      this.cache.buffers.give(bytes)
+      this.#cache.buffers.give(bytes)
       if (frame < segment.first + segmentHead || frame + frameHead > lsn) return false
       this.#readFrame(frame, Math.max(aheadBytes, lsn - frame + recordBytes))
       return true
@@ -219,15 +224,15 @@ class RecordRead {
       const length = frameLength(bytes, at)
       if (at + length > count) {
         if (at > 0 || frame + length > this.#end || length <= this.length) break
-        this.cache.buffers.give(bytes)
+        this.#cache.buffers.give(bytes)
         this.length = length
         return true
       }
-      if (!isWhole(bytes, at, length, this.key)) break
+      if (!isWhole(bytes, at, length, this.#key)) break
       at += length
     }
-    if (at === 0) this.cache.buffers.give(bytes)
-    else this.cache.add(lsn, frame, bytes, frame, frame + at)
+    if (at === 0) this.#cache.buffers.give(bytes)
+    else this.#cache.add(lsn, frame, bytes, frame, frame + at)
     return false
   }
 

@@ -13,7 +13,10 @@ export interface SegmentInfo {
 }
 
 export class Segment implements SegmentInfo {
+  /** Lsn of the file's first byte. Its first frame is at `first + segmentHead`. */
+  readonly first: Lsn
   readonly name: string
+  end: Lsn
   neededRecords = 0
   countedRecords = 0
   file: DiskFile | undefined
@@ -26,11 +29,9 @@ export class Segment implements SegmentInfo {
   /** It was searched for damage. */
   isExamined = false
 
-  constructor(
-    /** Lsn of the file's first byte. Its first frame is at `first + segmentHead`. */
-    readonly first: Lsn,
-    public end: Lsn,
-  ) {
+  constructor(first: Lsn, end: Lsn) {
+    this.first = first
+    this.end = end
     this.name = `${logFolder}/${first.toString(16).padStart(16, '0')}.seg`
   }
 }
@@ -53,6 +54,7 @@ const maxOpenFiles = 32
  * are synced.
  */
 export class Segments {
+  readonly #disk: Disk
   readonly #all: Segment[] = []
   /** Those with an open file, in the order in which they were opened. */
   readonly #open: Segment[] = []
@@ -62,7 +64,8 @@ export class Segments {
   #toTruncate: Segment | undefined
 
   /** Lists the existing files. @throws DiskFault */
-  constructor(private readonly disk: Disk) {
+  constructor(disk: Disk) {
+    this.#disk = disk
     for (const name of disk.list(logFolder)) {
       if (`${logFolder}/${name}` === draftName) disk.remove(draftName)
       const first = name.length === 16 + ending.length && name.endsWith(ending) ? Number(`0x${name.slice(0, 16)}`) : NaN
@@ -122,8 +125,8 @@ export class Segments {
 
   /** Creates the file of `segment` under a temporary name. Blocks. @throws DiskFault */
   create(segment: Segment): DiskFile {
-    this.disk.makeFolder(logFolder)
-    const file = this.disk.open(draftName, true)
+    this.#disk.makeFolder(logFolder)
+    const file = this.#disk.open(draftName, true)
     segment.isDraft = true
     this.#opened(segment, file)
     return file
@@ -131,7 +134,7 @@ export class Segments {
 
   /** Renames the file of `segment`, whose first frames are synced. Blocks. @throws DiskFault */
   publish(segment: Segment): void {
-    this.disk.rename(draftName, segment.name)
+    this.#disk.rename(draftName, segment.name)
     segment.isDraft = false
   }
 
@@ -153,7 +156,7 @@ export class Segments {
 
   /** The open file of `segment`. The caller must call `release` afterwards. May block. @throws DiskFault */
   use(segment: Segment): DiskFile {
-    const file = segment.file ?? this.disk.open(segment.name, false)
+    const file = segment.file ?? this.#disk.open(segment.name, false)
     segment.users++
     if (!segment.file) this.#opened(segment, file)
     return file
@@ -165,7 +168,7 @@ export class Segments {
 
   /** Deletes the file of `segment`. @throws DiskFault */
   remove(segment: Segment): void {
-    this.disk.remove(segment.name)
+    this.#disk.remove(segment.name)
     this.#all.splice(this.#all.indexOf(segment), 1)
     this.#drop(segment)
   }

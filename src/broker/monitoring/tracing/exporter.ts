@@ -36,13 +36,15 @@ export const maxWaitingSpans = 8192
 
 /** Sends spans to a collector, as JSON by OTLP/HTTP. */
 export class SpanExporter {
+  readonly #options: ExporterOptions
   readonly #stopTimer: () => void
   #waiting: Span[] = []
   #sending: Promise<void> | undefined
   #dropped = 0
   #isFailing = false
 
-  constructor(private readonly options: ExporterOptions) {
+  constructor(options: ExporterOptions) {
+    this.#options = options
     this.#stopTimer = options.clock.every(periodMs, () => void this.flush())
   }
 
@@ -63,7 +65,7 @@ export class SpanExporter {
   }
 
   async #send(): Promise<void> {
-    const { collector, log } = this.options
+    const { collector, log } = this.#options
     while (this.#waiting.length > 0) {
       const batch = this.#waiting.splice(0, batchSpans)
       const failure = await collector.post(this.#encode(batch)).then(
@@ -83,7 +85,7 @@ export class SpanExporter {
   }
 
   #encode(spans: readonly Span[]): string {
-    const { clock, resource } = this.options
+    const { clock, resource } = this.#options
     const offsetMs = clock.wall() - clock.now()
     const nanoseconds = (atMs: number) => BigInt(Math.round((atMs + offsetMs) * 1000)) * 1000n
     return JSON.stringify({

@@ -31,11 +31,13 @@ export interface TracerOptions {
  *                                  └──▶ deliver, when the message comes from disk or from another node
  */
 export class Tracer {
+  readonly #options: TracerOptions
   readonly #traces = new WeakMap<Message, OpenTrace>()
   /** Messages without trace context before the next one that is traced. */
   #untraced: number
 
-  constructor(private readonly options: TracerOptions) {
+  constructor(options: TracerOptions) {
+    this.#options = options
     this.#untraced = this.#gap()
   }
 
@@ -81,12 +83,12 @@ export class Tracer {
   }
 
   end(span: OpenSpan, error?: string): void {
-    const { clock, exporter } = this.options
+    const { clock, exporter } = this.#options
     exporter.add({ ...span, endMs: clock.now(), error })
   }
 
   #begin(name: string, kind: SpanKind, parent: Parent | undefined, attributes: Attributes): OpenSpan {
-    const { clock } = this.options
+    const { clock } = this.#options
     const { traceId = this.#id(16), spanId: parentId, state } = parent ?? {}
     return { traceId, spanId: this.#id(8), parentId, state, name, kind, startMs: clock.now(), attributes }
   }
@@ -99,14 +101,14 @@ export class Tracer {
 
   /** A random distance between two sampled messages. One random number for each message would cost more. */
   #gap(): number {
-    const { random, sampleRatio } = this.options
+    const { random, sampleRatio } = this.#options
     if (sampleRatio === 0) return Infinity
     const uniform = (random.below(randomSteps) + 0.5) / randomSteps
     return Math.floor(Math.log(uniform) / Math.log(1 - sampleRatio))
   }
 
   #id(bytes: number): string {
-    return Buffer.from(this.options.random.bytes(bytes)).toString('hex')
+    return Buffer.from(this.#options.random.bytes(bytes)).toString('hex')
   }
 }
 
