@@ -13,13 +13,13 @@ export interface OverviewParts {
 }
 
 export function overviewOf({ broker, version, sockets, replica, alarms }: OverviewParts): NodeOverview {
-  const { sessions, tree, retained, ledger } = broker
+  const { sessions, retained, ledger } = broker
   return {
     version,
     uptimeSeconds: broker.uptimeSeconds,
     clients: sessions.online,
     sessions: sessions.size,
-    subscriptions: tree.size,
+    subscriptions: sessions.subscriptions,
     retainedMessages: retained.size,
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),

@@ -57,6 +57,7 @@ export interface SessionContext extends OutboxContext {
   readonly rulesVersion: number
   /** Calls `dropExpired` of the session when this time has come, in seconds of the store's clock. */
   scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void
+  countSubscriptions(session: Session, change: number): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
   /** Calls `pump` of the session once more records are durable. */

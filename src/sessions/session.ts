@@ -76,7 +76,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   /** Adds or replaces a subscription with its conditions. @param grant packed by `packGrant` */
   subscribe(filter: string, grant: number, conditions?: Conditions): void {
     if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
-    if (this.tenant !== undefined && !this.#subscriptions.has(filter)) this.tenant.subscriptions++
+    if (!this.#subscriptions.has(filter)) this.context.countSubscriptions(this, 1)
     this.resetDeliveryRights()
     if (conditions !== undefined) this.propertyFilters ??= new PropertyFilters(this.#subscriptions.keys())
     this.propertyFilters?.set(filter, conditions)
@@ -92,7 +92,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   }
 
   unsubscribe(filter: string): void {
-    if (this.tenant !== undefined && this.#subscriptions.has(filter)) this.tenant.subscriptions--
+    if (this.#subscriptions.has(filter)) this.context.countSubscriptions(this, -1)
     this.resetDeliveryRights()
     this.#subscriptions.delete(filter)
     this.propertyFilters?.remove(filter)
@@ -101,7 +101,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** For a session that ends. `propertyFilters` stays, as its rows are deleted last. */
   unsubscribeAll(): void {
-    if (this.tenant !== undefined) this.tenant.subscriptions -= this.#subscriptions.size
+    this.context.countSubscriptions(this, -this.#subscriptions.size)
     this.resetDeliveryRights()
     this.#subscriptions.clear()
     this.context.changed(this)

@@ -71,6 +71,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   seconds = 0
   /** Sessions with a connection. */
   online = 0
+  /** Of the sessions of clients. The subscription tree also has those of queues and streams, and lacks their consumers. */
+  subscriptions = 0
   /** The most that `online` has been. */
   mostOnline = 0
   /** Sessions that ended because their expiry interval was over. */
@@ -115,6 +117,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
    */
   onChange(listener: (key: string) => void): void {
     this.#changeListeners.push(listener)
+  }
+
+  countSubscriptions({ keptBytes, tenant }: Session, change: number): void {
+    if (keptBytes !== 0) this.subscriptions += change
+    if (tenant !== undefined) tenant.subscriptions += change
   }
 
   changed(session: Session): void {
@@ -417,6 +424,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#byId.set(session.clientId, session)
     this.#charge(session, this.#ownerByName(session))
     this.changed(session)
+    this.subscriptions += session.subscriptions.size
     const tenant = this.effects.joinTenant(session.clientId)
     if (tenant === undefined) return
     session.tenant = tenant
@@ -425,6 +433,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #remove(session: Session): void {
     this.#byId.delete(session.clientId)
+    if (session.keptBytes !== 0) this.subscriptions -= session.subscriptions.size
     if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
     session.keptBytes = 0
     session.outbox?.chargeTo(this.queueQuota, undefined)

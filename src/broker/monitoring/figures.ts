@@ -50,7 +50,7 @@ export function readFigures(
   parts: FigureParts,
   options: BrokerCoreOptions,
 ): Omit<SysFigures, 'uptimeSeconds' | 'logInsDenied'> {
-  const { sessions, ledger, retained, tree, memory } = parts
+  const { sessions, ledger, retained, memory } = parts
   const traffic = totalTraffic(parts)
   const { lostTotal } = ledger
   return {
@@ -71,7 +71,7 @@ export function readFigures(
     retainedMessages: retained.size,
     storedMessages: ledger.copies - ledger.delivered - lostTotal + retained.size,
     storedBytes: sessions.queued.bytes + retained.bytes,
-    subscriptions: tree.size,
+    subscriptions: sessions.subscriptions,
     heapBytes: options.heapBytes(),
     publishSlowed: ledger.slowed,
     publishOverRate: ledger.overRate,
