@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Limits } from '../../src/services/limits.ts'
-import { textCodec } from '../../src/store/tables/codecs.ts'
+import { numberCodec } from '../../src/store/tables/codecs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import {
@@ -55,7 +55,7 @@ describe('on one node', () => {
     }
     expect(payloads(subscriber)).toEqual(['a', 'c'])
     server.advance(20_000)
-    expect(server.broker.parts.store.table('message-ids', textCodec).size).toBe(0)
+    expect(server.broker.parts.store.table('message-ids', numberCodec).size).toBe(0)
   })
 
   test('the oldest ids are forgotten when there are too many', () => {
@@ -103,7 +103,7 @@ describe('in a cluster', () => {
     disk.capacity = 0
     producer.start('t', 'lost'.padEnd(10_000), withId('1'))
     cluster.run(100)
-    expect(cluster.machine('a').store.table('message-ids', textCodec).size).toBe(1)
+    expect(cluster.machine('a').store.table('message-ids', numberCodec).size).toBe(1)
     cluster.breakLinks('a', 'b')
     cluster.run(5000)
     rejoin(cluster)

@@ -5,7 +5,7 @@ import { TopicTable } from '../../src/mqtt/topic.ts'
 import { fingerprint } from '../../src/platform/fingerprint.ts'
 import type { Store } from '../../src/store/port.ts'
 import { RecordWriter } from '../../src/store/records/codec.ts'
-import { textCodec } from '../../src/store/tables/codecs.ts'
+import { numberCodec } from '../../src/store/tables/codecs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { offlineSubscriber, powerCut, Producer, runEvents, withId } from './producer.ts'
 
@@ -64,13 +64,13 @@ test.each([0, 3, 6, 9, 12, 15, 18, 100])(
     runEvents(cluster, events)
     powerCut(cluster, 'a')
 
-    expect(machine.store.table('message-ids', textCodec).size).toBe(manyIds.length + 1)
+    expect(machine.store.table('message-ids', numberCodec).size).toBe(manyIds.length + 1)
     const producer = new Producer(cluster, 'a')
     for (const id of ['known 0', 'known 1999', 'new', 'other']) producer.send('t', id, withId(id))
     const ids = ['old', 'committed', 'aborted', 'publishing', 'open']
     expect(ids.map((id) => producer.send(`$tx/${id}/$commit`))).toEqual([0, 0, 0x83, 0, 0])
     expect(received()).toEqual(['second', 'third', 'other', 'open'])
-    expect(machine.store.table('transactions', textCodec).size).toBe(0)
+    expect(machine.store.table('transactions', numberCodec).size).toBe(0)
     cluster.crash('a')
     machine.inspect(({ sessions }) =>
       expect([...sessions].filter(({ clientId }) => /^.(tx|dedup)\//.test(clientId))).toEqual([]),

@@ -11,7 +11,6 @@ export const tableNumbers = {
   transactions: 5,
   /** Conditions of subscriptions on user properties. */
   'property-filters': 6,
-  'retained-owners': 7,
   /** The incarnation of this node. */
   'cluster-node': 8,
   /** The serial of the last message that was received from each node. */
