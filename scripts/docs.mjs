@@ -12,7 +12,7 @@ import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
 import { nodeMetrics } from '../dist/admin/metrics/node-metrics.js'
 import { replicaMetrics } from '../dist/admin/metrics/replica-metrics.js'
-import { sourceMetrics } from '../dist/admin/metrics/source-metrics.js'
+import { destinationMetrics } from '../dist/admin/metrics/destination-metrics.js'
 import { storeMetrics } from '../dist/admin/metrics/store-metrics.js'
 import { exitMeanings } from '../dist/cli/io.js'
 import { program } from '../dist/cli/program.js'
@@ -278,7 +278,7 @@ function metricsPage() {
     'All nodes': nodeMetrics,
     'Nodes that store data': storeMetrics,
     'Nodes with a replica': replicaMetrics,
-    'Nodes with queues or streams': sourceMetrics,
+    'Nodes with queues or streams': destinationMetrics,
     'Nodes of a cluster': clusterMetrics,
   }
   const tables = Object.entries(groups).map(([name, metrics]) => `### ${name}\n\n${metricsTable(metrics)}`)

@@ -222,7 +222,7 @@ class BrokerNode implements RunningNode {
       rates: config.rates,
       tenants: config.tenants,
       deadLetters: config.deadLetters,
-      sources: config.sources,
+      destinations: config.destinations,
       memory: config.memory && { ...config.memory, gauge: nodeMemory() },
       cluster: parts.cluster?.node ?? alone,
       access: parts.access.access,
@@ -307,7 +307,7 @@ class BrokerNode implements RunningNode {
           cluster: cluster.node,
           clusterId: cluster.clusterId,
           sessions,
-          hasSources: () => broker.sources.hosted.size > 0,
+          hasDestinations: () => broker.destinations.hosted.size > 0,
           afterAnswer: (leave) => this.#host.clock.endOfTurn(leave),
           left: () => this.#leave(),
         })
@@ -370,7 +370,7 @@ class BrokerNode implements RunningNode {
       rates: next.rates,
       tenants: next.tenants,
       deadLetters: next.deadLetters,
-      sources: next.sources,
+      destinations: next.destinations,
       memoryLimitBytes: next.memory?.limitBytes,
     })
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))

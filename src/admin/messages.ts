@@ -55,7 +55,7 @@ export class RequestMessageReader {
     if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
     if (isReserved(address.topic, false, tenant !== undefined))
       throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
-    const missing = origin === 'admin' ? admission.missingSource(address) : undefined
+    const missing = origin === 'admin' ? admission.missingDestination(address) : undefined
     if (missing) throw malformed(`topic: ${missing.message}`)
     return named
   }

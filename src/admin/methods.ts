@@ -10,7 +10,7 @@ import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../mqtt/reason.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
-import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './sources/methods.ts'
+import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
 import type { PossibleMessage } from './why.ts'
 
 export interface PageOptions {

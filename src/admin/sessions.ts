@@ -142,7 +142,7 @@ export class SessionAdmin {
         .join(' and ')
       return `${named} of this owner; one belongs to ${owner || 'no user'}`
     }
-    const { directory } = this.#broker.sources
+    const { directory } = this.#broker.destinations
     const isQueue = directory.nodesOf(id.startsWith('$queue/') ? id : `$queue/${id}`).length > 0
     return isQueue ? `${named}, but a named queue: see godwit queues` : named
   }

@@ -4,7 +4,7 @@ import type { Broker } from '../broker/broker.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { parseTopicName, Topic, topicMatches } from '../mqtt/topic.ts'
-import { isSourceKey } from '../destinations/address.ts'
+import { isDestinationKey } from '../destinations/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -80,7 +80,7 @@ export class SubscriptionAdmin {
     const filters = group ? [group.name] : [...subscriber.subscriptions.keys()].filter((one) => matches(one, topic))
     return {
       ...this.#subscriber(subscriber),
-      state: subscriber.online || isSourceKey(subscriber.clientId) ? 'online' : 'offline',
+      state: subscriber.online || isDestinationKey(subscriber.clientId) ? 'online' : 'offline',
       qos,
       retainAsPublished,
       subscriptionIds: [...subscriptionIds],

@@ -12,7 +12,7 @@ import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'
 import { MqttError } from '../mqtt/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../mqtt/topic.ts'
-import { parseSourceFilter } from '../destinations/address.ts'
+import { parseDestinationFilter } from '../destinations/address.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
@@ -23,7 +23,7 @@ import { anonymous, ownerText } from '../store/quotas.ts'
 import { counted } from './alarms/alarm.ts'
 import { missing, parseField } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
-import { consumerCheck } from './sources/why.ts'
+import { consumerCheck } from './destinations/why.ts'
 
 /** A message that might be published. */
 export interface PossibleMessage {
@@ -94,7 +94,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
   const address = broker.admission.address('publish', topic)
   if (address instanceof MqttError) return yield { check: 'publish', result: 'no', found: address.message }
   yield publishPermission(publisher, address, retain)
-  const missing = broker.admission.missingSource(address)
+  const missing = broker.admission.missingDestination(address)
   if (missing)
     yield { check: 'publish', result: 'no', found: missing.message, change: 'create it, or correct the topic' }
   if (hooks.authorizePublish)
@@ -200,7 +200,7 @@ function* deliveryChecks(
   yield sessionCheck(broker, session)
   const filters = [...session.subscriptions].filter(([text]) => {
     const { filter } = parseFilter(text)
-    return topicMatches(filter, topic.name) && parseSourceFilter(filter) === undefined
+    return topicMatches(filter, topic.name) && parseDestinationFilter(filter) === undefined
   })
   if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
   const found = filters.map(([filter, packed]) => subscriptionText(filter, packed)).join(', ')
@@ -229,7 +229,7 @@ function unsubscribedChecks(broker: Broker, session: Session, message: Message):
   const { topic } = message
   const { subscriptions } = session
   const consumed = [...subscriptions.keys()].flatMap(
-    (filter) => consumerCheck(broker.sources, filter, topic.name) ?? [],
+    (filter) => consumerCheck(broker.destinations, filter, topic.name) ?? [],
   )
   if (consumed.length > 0)
     return [...consumed, receivePermission(session, message), ...sizeChecks(session, message, message.qos)]

@@ -15,7 +15,7 @@ const remove = (path: string): RouteAddress => ({ method: 'DELETE', path })
 const post = (path: string, inQuery = ['node']): RouteAddress => ({ method: 'POST', path, inQuery })
 const put = (path: string, inQuery = ['node']): RouteAddress => ({ method: 'PUT', path, inQuery })
 
-function sourcePaths(all: string) {
+function destinationPaths(all: string) {
   return {
     list: get(all),
     show: get(`${all}/:name`),
@@ -96,9 +96,9 @@ export const paths = {
   },
   subscriptions: { list: get('/v1/subscriptions'), match: get('/v1/subscriptions/match') },
   traces: { start: post('/v1/trace'), read: get('/v1/trace') },
-  queues: { ...sourcePaths('/v1/queues'), purge: remove('/v1/queues/:name/messages') },
+  queues: { ...destinationPaths('/v1/queues'), purge: remove('/v1/queues/:name/messages') },
   streams: {
-    ...sourcePaths('/v1/streams'),
+    ...destinationPaths('/v1/streams'),
     groups: get('/v1/streams/:name/groups'),
     resetGroup: post('/v1/streams/:name/groups/reset'),
     rewindGroup: post('/v1/streams/:name/groups/rewind'),

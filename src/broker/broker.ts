@@ -42,7 +42,7 @@ import type { MessageRouter } from '../publish/message-router.ts'
 import { PublishHandler } from '../publish/publish-handler.ts'
 import { noRates } from '../services/rates.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
-import { Sources } from '../destinations/sources.ts'
+import { Destinations } from '../destinations/destinations.ts'
 import { SubscribeHandler } from './subscribe-handler.ts'
 import { type SysFigures, SysTopics } from './monitoring/sys.ts'
 import { tenantFigures, type TenantReport } from './monitoring/tenant-figures.ts'
@@ -64,7 +64,7 @@ export interface OwnMessage {
 /** What a reload of the configuration changes besides log-ins and permissions. */
 export interface BrokerSettings extends Pick<
   BrokerCoreOptions,
-  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'sources'
+  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'destinations'
 > {
   /** Default: unlimited. */
   readonly memoryLimitBytes?: number | undefined
@@ -88,7 +88,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly disconnects = new DisconnectHistory()
   readonly rates: TrafficRates
   /** Queues and streams, and their consumers. */
-  readonly sources: Sources
+  readonly destinations: Destinations
   readonly consuming: ConsumerRegistry
   readonly admission: Admission
   /** Messages of other nodes by node; undefined while they are not counted. */
@@ -137,9 +137,10 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     parts.deadLetters.publish = (message) => void admission.submit('dead-letter', message)
     parts.deadLetters.policy = options.deadLetters
     const wills = (this.#wills = new Wills(parts, publishing))
-    const sources = (this.sources = new Sources(parts, options.sources))
-    admission.hasSource = (address) => sources.configured.has(address) || sources.directory.nodesOf(address).length > 0
-    const consuming = (this.consuming = new ConsumerRegistry(parts, this.sources))
+    const destinations = (this.destinations = new Destinations(parts, options.destinations))
+    admission.hasDestination = (address) =>
+      destinations.configured.has(address) || destinations.directory.nodesOf(address).length > 0
+    const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
     this.#subscribing = new SubscribeHandler(parts, consuming)
     this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
@@ -451,7 +452,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.parts.activity.tick(nowMs)
     wheel.advance(nowMs)
     this.retained.tick(nowMs)
-    this.sources.tick(nowMs)
+    this.destinations.tick(nowMs)
     this.consuming.tick()
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -468,7 +469,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     Object.assign(parts.limits, limits, { overflow: durabilityPolicy.overflow })
     this.#context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
-    this.sources.configure(settings.sources)
+    this.destinations.configure(settings.destinations)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)
     const clients = [...parts.watchdogs.keys()].filter(({ session }) => session !== undefined)
@@ -556,7 +557,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   stop(): void {
     this.#draining = true
     this.#stopTicking()
-    this.sources.stop()
+    this.destinations.stop()
   }
 }
 

@@ -39,7 +39,7 @@ export interface BrokerCoreOptions {
   /** Default: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** The queues and streams of the configuration. */
-  readonly sources?: Definitions | undefined
+  readonly destinations?: Definitions | undefined
   /** Default: messages are not traced. */
   readonly telemetry?: SpanTracing | undefined
   readonly version: string

@@ -1,5 +1,5 @@
 import type { ParsedFilter } from '../mqtt/topic.ts'
-import { isSourceKey, parseSourceFilter } from '../destinations/address.ts'
+import { isDestinationKey, parseDestinationFilter } from '../destinations/address.ts'
 import type { Grant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -10,11 +10,11 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
  */
 export class SessionTree extends SubscriptionTree<LocalSubscriber> {
   override subscribe(session: LocalSubscriber, parsed: ParsedFilter, grant: Grant): boolean {
-    return (isSourceKey(session.clientId) || isRouted(parsed.filter)) && super.subscribe(session, parsed, grant)
+    return (isDestinationKey(session.clientId) || isRouted(parsed.filter)) && super.subscribe(session, parsed, grant)
   }
 }
 
 /** @param filter without `$share/GROUP/` */
 export function isRouted(filter: string): boolean {
-  return parseSourceFilter(filter) === undefined
+  return parseDestinationFilter(filter) === undefined
 }

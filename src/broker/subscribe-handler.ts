@@ -3,7 +3,7 @@ import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersio
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
-import { parseSourceFilter } from '../destinations/address.ts'
+import { parseDestinationFilter } from '../destinations/address.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
@@ -62,7 +62,7 @@ interface RequestedFilter {
   denied: MqttError | undefined
   readonly conditions?: Conditions | undefined
   /** It reads a queue or stream. */
-  readonly source?: {
+  readonly destination?: {
     readonly start: StreamStart | undefined
     readonly create: string | undefined
   }
@@ -168,7 +168,7 @@ export class SubscribeHandler {
 
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
-    const { entry, filter, parsed, source } = request
+    const { entry, filter, parsed, destination } = request
     const denied = request.denied ?? this.#limitRefusal(session, request)
     if (denied || !parsed) {
       answer.why ??= denied?.message
@@ -181,7 +181,7 @@ export class SubscribeHandler {
     tree.subscribe(session, parsed, grant)
     answer.lsn = sessions.recordSubscription(session, filter)
     observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
-    if (source) return this.#consume(from, request, existed, answer)
+    if (destination) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
     if (parsed.group === undefined && (entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)))
@@ -189,10 +189,15 @@ export class SubscribeHandler {
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
-  #consume(from: Client, { entry, filter, source }: RequestedFilter, existed: boolean, answer: SubscribeAnswer): void {
+  #consume(
+    from: Client,
+    { entry, filter, destination }: RequestedFilter,
+    existed: boolean,
+    answer: SubscribeAnswer,
+  ): void {
     const at = answer.codes.push(grantedQos(from.session!, filter, entry.qos)) - 1
     const wait = (answer.wait ??= new RemoteAckCounter())
-    const { start, create } = source!
+    const { start, create } = destination!
     const opened = (refusal: MqttError | undefined): void => {
       if (refusal) {
         answer.why ??= refusal.message
@@ -307,21 +312,21 @@ function withOptions(request: RequestedFilter, { userProperties = [] }: Subscrib
     ...request,
     denied: new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why),
   })
-  const source = parseSourceFilter(parsed.filter)
+  const destination = parseDestinationFilter(parsed.filter)
   const conditions = conditionsOf(userProperties)
   if (conditions !== undefined && propertyEntry(filter, conditions).length > maxEntryLength)
     return invalid('the filter and its match: properties are too long')
-  if (conditions !== undefined && (parsed.group !== undefined || source?.kind === 'queue'))
+  if (conditions !== undefined && (parsed.group !== undefined || destination?.kind === 'queue'))
     return invalid('match: properties are not possible where subscribers share messages')
-  if (source === undefined) return conditions === undefined ? request : { ...request, conditions }
-  const { kind, address, filter: create } = source
+  if (destination === undefined) return conditions === undefined ? request : { ...request, conditions }
+  const { kind, address, filter: create } = destination
   if (kind === 'queue' && parsed.group !== undefined)
     return invalid(`consumers of a queue share its messages: subscribe to ${address}`)
   if (create?.startsWith('$share')) return invalid('the filter of a queue or stream cannot be a shared subscription')
   const offset = userProperties.find(([name]) => name === 'stream-offset')?.[1]
   const start = offset === undefined ? undefined : parseStart(offset)
   if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
-  return { ...request, conditions, source: { start, create } }
+  return { ...request, conditions, destination: { start, create } }
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */

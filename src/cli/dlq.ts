@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { DeadLetterItem } from '../api/stored-messages.ts'
 import { type AnswerOf, api } from '../api/index.ts'
-import type { SourceKind } from '../api/source-settings.ts'
+import type { DestinationKind } from '../api/destination-settings.ts'
 import { parseFilter, type QoS } from '../mqtt/topic.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { clientForItems, listFlags, showList, type ListFlags } from './admin/list.ts'
@@ -103,7 +103,7 @@ async function replay(
   const letter = await client.call(api.deadLetters.show, { id, node: flags.node })
   const to =
     letter.isOfSource && flags.toClient === undefined
-      ? await addToSource(client, letter)
+      ? await addToDestination(client, letter)
       : await addToSession(client, letter, flags.toClient)
   await client.call(api.deadLetters.delete, { id, node: flags.node })
   note(io, `message ${id} was sent to ${escapeControls(to)}`)
@@ -114,9 +114,9 @@ function messageOf({ topic, qos, payload, encoding, properties }: FullLetter) {
 }
 
 /** @returns the address of the queue or stream */
-async function addToSource(client: AdminClient, letter: FullLetter): Promise<string> {
+async function addToDestination(client: AdminClient, letter: FullLetter): Promise<string> {
   const { filter: address } = parseFilter(letter.client!)
-  const [kind, name] = address.slice(1).split('/') as [SourceKind, string]
+  const [kind, name] = address.slice(1).split('/') as [DestinationKind, string]
   await client.call(api[`${kind}s`].add, { ...messageOf(letter), name })
   return address
 }

@@ -3,10 +3,10 @@ import { api } from '../api/index.ts'
 import type { AdminFlags } from './admin/client.ts'
 import { commandGroup } from './flags.ts'
 import type { Io } from './io.ts'
-import { addCommand } from './sources/add.ts'
-import { removalFlags, sourceCommand } from './sources/command.ts'
-import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
-import { listCommand, peekCommand, showCommand } from './sources/show.ts'
+import { addCommand } from './destinations/add.ts'
+import { removalFlags, destinationCommand } from './destinations/command.ts'
+import { confirmedClient, noteRemoved, removeDestination } from './destinations/remove.ts'
+import { listCommand, peekCommand, showCommand } from './destinations/show.ts'
 
 const help = `
 These queues have a name, and consumers share their messages by subscribing to $queue/NAME.
@@ -25,12 +25,12 @@ export function queuesCommand(io: Io): Command {
 }
 
 function removeCommand(io: Io): Command {
-  const command = sourceCommand('queue', 'rm', 'delete a queue with its messages', 'jobs --yes')
-  return removalFlags(command).action((name: string, flags: AdminFlags) => removeSource('queue', name, flags, io))
+  const command = destinationCommand('queue', 'rm', 'delete a queue with its messages', 'jobs --yes')
+  return removalFlags(command).action((name: string, flags: AdminFlags) => removeDestination('queue', name, flags, io))
 }
 
 function purgeCommand(io: Io): Command {
-  const command = sourceCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
+  const command = destinationCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
   return removalFlags(command).action(async (name: string, flags: AdminFlags) => {
     const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
     noteRemoved(await client.call(api.queues.purge, { name, node: flags.node }), io)

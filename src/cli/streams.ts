@@ -1,18 +1,18 @@
 import type { Command } from 'commander'
 import { InvalidArgumentError } from 'commander'
 import { api, type ApiRoute } from '../api/index.ts'
-import type { GroupSummary } from '../api/sources.ts'
+import type { GroupSummary } from '../api/destinations.ts'
 import { parseDuration } from '../api/units.ts'
 import { AdminClient, callAdmin, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
 import { commandGroup } from './flags.ts'
 import { type Column, numbers } from './output.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
-import { addCommand } from './sources/add.ts'
-import { partFlag, removalFlags, sourceCommand } from './sources/command.ts'
-import { parsePosition, positionRule } from './sources/position.ts'
-import { confirmedClient, noteRemoved, removeSource } from './sources/remove.ts'
-import { listCommand, peekCommand, showCommand } from './sources/show.ts'
+import { addCommand } from './destinations/add.ts'
+import { partFlag, removalFlags, destinationCommand } from './destinations/command.ts'
+import { parsePosition, positionRule } from './destinations/position.ts'
+import { confirmedClient, noteRemoved, removeDestination } from './destinations/remove.ts'
+import { listCommand, peekCommand, showCommand } from './destinations/show.ts'
 import { plural } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
@@ -44,10 +44,10 @@ export function streamsCommand(io: Io): Command {
 
 function removeCommand(io: Io): Command {
   const description = 'delete a stream with its messages, or one of its consumer groups'
-  return removalFlags(sourceCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
+  return removalFlags(destinationCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
     .option('--group <name>', 'delete only this consumer group')
     .action(async (name: string, { group, ...flags }: AdminFlags & { readonly group?: string }) => {
-      if (group === undefined) return removeSource('stream', name, flags, io)
+      if (group === undefined) return removeDestination('stream', name, flags, io)
       const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
       await client.call(api.streams.deleteGroup, { name, node: flags.node, group })
       note(io, `group ${escapeControls(group)} was deleted`)
@@ -56,7 +56,7 @@ function removeCommand(io: Io): Command {
 
 function trimCommand(io: Io): Command {
   const examples = ['history --before 7d', 'history --before latest --yes']
-  return removalFlags(sourceCommand('stream', 'trim', 'delete the messages before a position', ...examples))
+  return removalFlags(destinationCommand('stream', 'trim', 'delete the messages before a position', ...examples))
     .requiredOption('--before <position>', positionRule, position)
     .action(async (name: string, { before, ...flags }: AdminFlags & { readonly before: string }) => {
       const question = `Delete the messages of the stream ${name} before ${before}?`
@@ -66,7 +66,12 @@ function trimCommand(io: Io): Command {
 }
 
 function offsetsCommand(io: Io): Command {
-  const command = sourceCommand('stream', 'offsets', 'list the consumer groups with offset, lag and members', 'history')
+  const command = destinationCommand(
+    'stream',
+    'offsets',
+    'list the consumer groups with offset, lag and members',
+    'history',
+  )
   return listFlags(command).action((name: string, flags: ListFlags) =>
     showList(api.streams.groups, { name }, groupColumns, flags, io),
   )
@@ -74,7 +79,7 @@ function offsetsCommand(io: Io): Command {
 
 function resetCommand(io: Io): Command {
   const description = 'set the offset of a consumer group, or create the group'
-  return partFlag(sourceCommand('stream', 'reset', description, 'history billing --to earliest'))
+  return partFlag(destinationCommand('stream', 'reset', description, 'history billing --to earliest'))
     .argument('<group>', 'consumer group')
     .requiredOption('--to <position>', positionRule, position)
     .action((name: string, group: string, flags: AdminFlags & { readonly to: string }) =>
@@ -84,7 +89,7 @@ function resetCommand(io: Io): Command {
 
 function rewindCommand(io: Io): Command {
   const examples = ['history billing --by 10m', 'history billing --by 500']
-  return partFlag(sourceCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
+  return partFlag(destinationCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
     .argument('<group>', 'consumer group')
     .requiredOption('--by <distance>', 'a number of messages, or a time like 10m', distance)
     .action((name: string, group: string, flags: AdminFlags & { readonly by: ReturnType<typeof distance> }) =>
@@ -111,7 +116,7 @@ async function moveGroup<Input extends object>(
 
 function replayCommand(io: Io): Command {
   const description = 'send a client the messages again that match its subscriptions'
-  return sourceCommand('stream', 'replay', description, 'history lamp-7 --since 14:00')
+  return destinationCommand('stream', 'replay', description, 'history lamp-7 --since 14:00')
     .argument('<client>', 'client id')
     .requiredOption('--since <position>', positionRule, position)
     .option('--user <name>', 'user name, if each user has client ids of its own')

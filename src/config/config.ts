@@ -70,7 +70,7 @@ export interface Config {
   /** Undefined: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** Queues and streams. */
-  readonly sources?: Definitions | undefined
+  readonly destinations?: Definitions | undefined
   /** Connection limits for each client address. */
   readonly connectionRates: ConnectionRateLimits
   /** The configuration file as it was read, if there is one. */
@@ -146,7 +146,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   if (running && problems.length === 0) checkReload(running, { file, auth, permissions }, problems)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits)) }
-  const sourceEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
+  const destinationEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
   if (problems.length > 0) throw configError(problems, file)
 
   return {
@@ -172,7 +172,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     tenants: values?.tenants ?? noTenants,
     tracing,
     deadLetters: file?.values.deadLetters,
-    sources: sourceEntries.length > 0 ? new Map(sourceEntries) : undefined,
+    destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },
     connectionRates: connectionRatesOf(values?.rates?.connections),
     file: read && file && { ...read, written: file.written },

@@ -14,7 +14,7 @@ import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
 import { ratesSchema } from './rates.ts'
 import { replicaSchema } from './replica.ts'
-import { sourcesSchema } from './sources.ts'
+import { destinationsSchema } from './destinations.ts'
 import type { StoreConfig } from './store.ts'
 import { tenantsSchema } from './tenants.ts'
 import { tracingSchema } from './tracing.ts'
@@ -329,10 +329,10 @@ export const fileSchema = object(
         'Rules for what clients may do. Without rules everything is allowed; with rules, only what one of them allows.',
       ),
     rates: ratesSchema.optional().describe('How fast clients may connect and send.'),
-    queues: sourcesSchema('queue')
+    queues: destinationsSchema('queue')
       .optional()
       .describe('Queues by name. A queue keeps each message until one of its consumers has acknowledged it.'),
-    streams: sourcesSchema('stream')
+    streams: destinationsSchema('stream')
       .optional()
       .describe('Streams by name. A stream keeps messages, so that they can be read later and more than once.'),
     deadLetters: deadLettersSchema

@@ -17,7 +17,7 @@ import { Configuration } from './pages/configuration.tsx'
 import { Diagnostics } from './pages/diagnostics.tsx'
 import { Overview } from './pages/overview.tsx'
 import { Queues } from './pages/queues.tsx'
-import { SourcePage } from './pages/source.tsx'
+import { DestinationPage } from './pages/destination.tsx'
 import { TestClient } from './pages/test-client.tsx'
 import { Topic } from './pages/topic.tsx'
 import { Topics } from './pages/topics.tsx'
@@ -41,8 +41,8 @@ const pages: readonly Page[] = [
   { path: 'topic', title: 'Topic', View: Topic, parent: 'topics' },
   { path: 'cluster', title: 'Cluster', View: Cluster },
   { path: 'queues', title: 'Queues and streams', View: Queues },
-  { path: 'queue', title: 'Queue', View: (props) => <SourcePage kind="queue" {...props} />, parent: 'queues' },
-  { path: 'stream', title: 'Stream', View: (props) => <SourcePage kind="stream" {...props} />, parent: 'queues' },
+  { path: 'queue', title: 'Queue', View: (props) => <DestinationPage kind="queue" {...props} />, parent: 'queues' },
+  { path: 'stream', title: 'Stream', View: (props) => <DestinationPage kind="stream" {...props} />, parent: 'queues' },
   { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
   { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
   { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },

@@ -38,7 +38,7 @@ export type Detached = (typeof Detached)[keyof typeof Detached]
 export const Outcome = { acknowledged: 0, failed: 1, returned: 2 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
-/** The connection of a consumer to its source. */
+/** The connection of a consumer to its destination. */
 export interface Attachment {
   /**
    * Call it once for each message.
@@ -60,13 +60,13 @@ export interface AttachRequest {
   readonly address: string
   /** The session key of the client. */
   readonly client: string
-  /** Whose quotas a new source or offset uses. Nodes of earlier releases do not send it. */
+  /** Whose quotas a new destination or offset uses. Nodes of earlier releases do not send it. */
   readonly owner?: string | undefined
   /** The node of the client. */
   readonly node: string
   /** Most messages that are not settled. */
   readonly prefetch: number
-  /** Creates the source with this filter if it does not exist. */
+  /** Creates the destination with this filter if it does not exist. */
   readonly create?: string | undefined
   // For streams.
   readonly group?: string | undefined

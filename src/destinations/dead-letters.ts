@@ -11,7 +11,7 @@ import type { Sessions } from '../sessions/sessions.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
-import { isSourceKey } from './address.ts'
+import { isDestinationKey } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
 import { internalQueues } from '../services/stored/stored-sessions.ts'
@@ -87,7 +87,7 @@ export class DeadLetters extends StoredMessages {
   /** Called for each new dead letter. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
-  ownerOfSource = (source: string): string => source
+  ownerOfDestination = (destination: string): string => destination
   #policy: DeadLetterPolicy | undefined = undefined
   readonly #owned = new OwnedNumbers()
   readonly #countQuota: Quota
@@ -127,7 +127,7 @@ export class DeadLetters extends StoredMessages {
 
   /** A delivery is lost. @param key the session key of the client */
   lost(loss: string, key: string, message: Message | undefined): void {
-    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isSourceKey(key)) return
+    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isDestinationKey(key)) return
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     this.#pending.push([this.#letter(loss, clientIdOf(key), message, undefined), owner])
     this.onLetter?.(loss, key, false)
@@ -141,11 +141,11 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
-  add(loss: MessageLoss, source: string, message: Message, failures: number): void {
-    this.onLetter?.(loss, source, true)
+  add(loss: MessageLoss, destination: string, message: Message, failures: number): void {
+    this.onLetter?.(loss, destination, true)
     // A queue for `$dlq/#` would get its own dead letters without end.
     this.#keep(
-      [[this.#letter(loss, source, message, failures), this.ownerOfSource(source)]],
+      [[this.#letter(loss, destination, message, failures), this.ownerOfDestination(destination)]],
       !isDeadLetter(message.topic),
     )
   }

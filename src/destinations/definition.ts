@@ -1,4 +1,4 @@
-// A source is a queue or a stream: a named store of messages that consumers read. Definitions are stored as JSON.
+// A destination is a queue or a stream: a named store of messages that consumers read. Definitions are stored as JSON.
 
 export const strategies = ['least-in-flight', 'round-robin', 'key', 'single-active'] as const
 export type Strategy = (typeof strategies)[number]

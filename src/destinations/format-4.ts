@@ -3,8 +3,8 @@ import {
   addressOfKey,
   keyOfSession,
   type SegmentSummary,
-  type SourceState,
-  type SourceTables,
+  type DestinationState,
+  type DestinationTables,
   type StoredOffset,
 } from './tables.ts'
 
@@ -12,7 +12,7 @@ import {
  * Up to format 4, each row was JSON in the user name of an internal session. Converts one session atomically.
  * @returns false when the session has ended, because it had no messages
  */
-export function convertSession(session: RecoveredSession, store: Store, tables: SourceTables): boolean {
+export function convertSession(session: RecoveredSession, store: Store, tables: DestinationTables): boolean {
   if (session.username === undefined) return true
   const key = keyOfSession(session)
   const address = addressOfKey(key)
@@ -24,7 +24,7 @@ export function convertSession(session: RecoveredSession, store: Store, tables: 
       store.session({ ...session, username: undefined })
       return true
     }
-    if (key === address) tables.states.set(key, value as SourceState)
+    if (key === address) tables.states.set(key, value as DestinationState)
     else tables.offsets.set(key, value as StoredOffset)
     session.queue.release()
     store.ended(session.number)

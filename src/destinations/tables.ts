@@ -4,7 +4,7 @@ import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { Definition } from './definition.ts'
 
-// What the store has of a queue or stream. The client id of an internal session is `sourcePrefix` and the key.
+// What the store has of a queue or stream. The client id of an internal session is `destinationPrefix` and the key.
 //
 //   key                      row of           internal session
 //   ADDRESS                  destinations                               its definition
@@ -13,22 +13,22 @@ import type { Definition } from './definition.ts'
 //   ADDRESS/group/NAME       stream-offsets                             the offset of a consumer group
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
 
-export const sourcePrefix = internalQueues.source.prefix
+export const destinationPrefix = internalQueues.destination.prefix
 
 export function keyOfSession({ clientId }: { readonly clientId: string }): string {
-  return clientId.slice(sourcePrefix.length)
+  return clientId.slice(destinationPrefix.length)
 }
 
 export function addressOfKey(key: string): string {
   return key.split('/', 2).join('/')
 }
 
-/** Who has defined a source. */
-export type SourceOrigin = 'configuration' | 'api' | 'client'
+/** Who has defined a destination. */
+export type DestinationOrigin = 'configuration' | 'api' | 'client'
 
-export interface SourceState {
+export interface DestinationState {
   readonly definition: Definition
-  readonly origin: SourceOrigin
+  readonly origin: DestinationOrigin
   /** Of the client that has created it. Earlier releases did not store it. */
   readonly owner?: string | undefined
   /** Unix time. */
@@ -76,15 +76,15 @@ export const segmentCodec: Codec<SegmentRow> = {
   },
 }
 
-export interface SourceTables {
-  readonly states: Table<SourceState>
+export interface DestinationTables {
+  readonly states: Table<DestinationState>
   readonly offsets: Table<StoredOffset>
   readonly segments: Table<SegmentRow>
 }
 
-export function openSourceTables(store: Store): SourceTables {
+export function openDestinationTables(store: Store): DestinationTables {
   return {
-    states: store.table('destinations', jsonCodec<SourceState>()),
+    states: store.table('destinations', jsonCodec<DestinationState>()),
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
     segments: store.table('segments', segmentCodec),
   }

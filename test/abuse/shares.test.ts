@@ -6,7 +6,7 @@ import { defaultDeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import type { SessionOptions, TestClient } from '../cluster/support/client.ts'
-import { SourceCluster } from '../destinations/source-cluster.ts'
+import { DestinationCluster } from '../destinations/destination-cluster.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 const mebibyte = 2 ** 20
@@ -20,7 +20,7 @@ class User {
   #publisher: TestClient | undefined = undefined
 
   constructor(
-    readonly node: SourceCluster,
+    readonly node: DestinationCluster,
     readonly username: string,
   ) {
     this.name = username.split('@')[0]!
@@ -101,7 +101,7 @@ function queuesWork(user: User): void {
   expect(user.read('device')).toEqual(['important'])
 }
 
-function createsSource(kind: string): Row['works'] {
+function createsDestination(kind: string): Row['works'] {
   return (user) => {
     const address = `$${kind}/${user.name}`
     expect([user.leave('creator', `${address}/${user.name}`), user.publish(user.name, 'important')]).toEqual([0, 0])
@@ -177,8 +177,8 @@ function diskRow(address: '$queue/all' | '$stream/all'): Row {
     start: ({ node }) => {
       const { disk, broker } = node.machine('a')
       disk.capacity = 24 * mebibyte
-      broker.sources.declare(address, defaults, 'api')
-      broker.sources.declare('$queue/small', queueDefaults, 'api')
+      broker.destinations.declare(address, defaults, 'api')
+      broker.destinations.declare('$queue/small', queueDefaults, 'api')
       node.run(2000)
     },
     take: (user) => user.publish(address, kilobyte.repeat(100)),
@@ -191,7 +191,7 @@ function diskRow(address: '$queue/all' | '$stream/all'): Row {
 }
 
 const withStream: Row['start'] = ({ node }) =>
-  node.machine('a').broker.sources.declare('$stream/s', streamDefaults, 'api')
+  node.machine('a').broker.destinations.declare('$stream/s', streamDefaults, 'api')
 
 const rows: Record<string, Row> = {
   'queues of sessions': {
@@ -232,7 +232,7 @@ const rows: Record<string, Row> = {
     limits: {},
     noTenants: true,
     take: (user, count) => user.leave('creator', `$queue/q${count}/${user.name}`),
-    works: createsSource('queue'),
+    works: createsDestination('queue'),
   },
   'bytes of streams that clients create': {
     limits: {},
@@ -243,7 +243,7 @@ const rows: Record<string, Row> = {
       if (count < 3) return user.leave('creator', `$stream/${name}/#`)
       return user.publish(`$stream/${name}`, kilobyte.repeat(100))
     },
-    works: createsSource('stream'),
+    works: createsDestination('stream'),
   },
   'a stream without retention': diskRow('$stream/all'),
   'a queue without consumers': diskRow('$queue/all'),
@@ -301,7 +301,7 @@ describe.each([
   for (const restarts of [false, true])
     test.each(cases)(`%s${restarts ? ', with a restart' : ''}`, (_name, row) => {
       const keeps = { segmentBytes: mebibyte, reserveBytes: mebibyte }
-      const node = new SourceCluster('a', { logIns: true, limits: row.limits, keeps })
+      const node = new DestinationCluster('a', { logIns: true, limits: row.limits, keeps })
       const [ann, bob] = [new User(node, first), new User(node, second)]
       row.start?.(ann)
       row.before?.(bob)
@@ -318,7 +318,7 @@ describe.each([
 })
 
 test('the first dead letters of further users replace those of the largest owner', () => {
-  const node = new SourceCluster('a', { logIns: true, limits: { queueMessages: 0 } })
+  const node = new DestinationCluster('a', { logIns: true, limits: { queueMessages: 0 } })
   node.machine('a').broker.parts.deadLetters.policy = { ...defaultDeadLetterPolicy, messages: 20 }
   const users = ['bob', 'ann', 'eve', 'joe', 'kim'].map((name) => new User(node, name))
   for (const user of users) {
@@ -330,7 +330,7 @@ test('the first dead letters of further users replace those of the largest owner
 })
 
 test('a user at its share can resume its sessions, and all room is free again when they have ended', () => {
-  const node = new SourceCluster('a', { logIns: true, limits: { sessionBytes: 20_000, sessionExpirySeconds: 60 } })
+  const node = new DestinationCluster('a', { logIns: true, limits: { sessionBytes: 20_000, sessionExpirySeconds: 60 } })
   const ann = new User(node, 'ann')
   for (let count = 0; count < 40; count++) ann.leave('collector', `t/${count}`, { will })
   ann.publish('t/1', 'queued', { retain: true, expiry: 10 })
@@ -342,21 +342,21 @@ test('a user at its share can resume its sessions, and all room is free again wh
 })
 
 test('a stream that is full accepts messages again after it is trimmed', () => {
-  const node = new SourceCluster('a', { keeps: { segmentBytes: mebibyte, reserveBytes: mebibyte } })
+  const node = new DestinationCluster('a', { keeps: { segmentBytes: mebibyte, reserveBytes: mebibyte } })
   const [ann, row] = [new User(node, 'ann'), rows['a stream without retention']!]
   row.start!(ann)
   fill(row, ann, 0)
   expect(ann.parts.store.full).toBe(false)
-  node.machine('a').broker.sources.declare('$stream/all', { ...streamDefaults, maxMessages: 10 }, 'api')
+  node.machine('a').broker.destinations.declare('$stream/all', { ...streamDefaults, maxMessages: 10 }, 'api')
   node.run(30_000)
   expect(row.take(ann, 0)).toBe(0)
 })
 
 test('queues, streams and groups that clients have created end when nobody reads them', () => {
-  const node = new SourceCluster('a', { limits: { unusedSeconds: 60 } }).configure('$stream/s')
+  const node = new DestinationCluster('a', { limits: { unusedSeconds: 60 } }).configure('$stream/s')
   const ann = new User(node, 'ann')
-  const sources = () => node.machine('a').broker.sources.hosted
-  const stream = () => node.source('$stream/s') as MessageStream
+  const destinations = () => node.machine('a').broker.destinations.hosted
+  const stream = () => node.destination('$stream/s') as MessageStream
   stream().seekGroup('operator', 'latest')
   for (const filter of ['$queue/left/t', '$stream/left/t', '$share/left/$stream/s'])
     ann.leave('creator', filter, { clean: true, expirySeconds: 0 })
@@ -365,9 +365,9 @@ test('queues, streams and groups that clients have created end when nobody reads
   node.powerCycle('a')
   for (const filter of ['$queue/read/t', '$share/read/$stream/s']) node.consume('a', filter)
   node.run(50_000)
-  expect([sources().size, stream().readers.size]).toEqual([5, 3])
+  expect([destinations().size, stream().readers.size]).toEqual([5, 3])
   node.run(20_000)
-  expect([...sources().keys()].sort()).toEqual(['$queue/read', '$stream/offset', '$stream/s'])
+  expect([...destinations().keys()].sort()).toEqual(['$queue/read', '$stream/offset', '$stream/s'])
   expect([...stream().readers].map(({ group }) => group)).toEqual(['operator', 'read'])
   expect(ann.parts.ledger.lost.expired).toBe(1)
 })
@@ -378,7 +378,7 @@ test('each of very many queues gets its turn in the ticks', () => {
   })
   const subscriptions = Array.from({ length: 2500 }, (_, at) => ({ topic: `$queue/q${at}/t`, qos: 1 as const }))
   server.client('creator').send({ cmd: 'subscribe', messageId: 1, subscriptions }).close()
-  expect(server.broker.sources.hosted.size).toBe(2500)
+  expect(server.broker.destinations.hosted.size).toBe(2500)
   server.advance(1500)
-  expect(server.broker.sources.hosted.size).toBe(0)
+  expect(server.broker.destinations.hosted.size).toBe(0)
 })

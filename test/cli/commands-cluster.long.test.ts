@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import { temporaryFolder, type TestBroker } from '../support/broker.ts'
 import { Cluster } from '../support/cluster.ts'
 import { Godwit, godwit } from './godwit.ts'
-import { publish, received, shell, subscriber } from './sources.ts'
+import { publish, received, shell, subscriber } from './destinations.ts'
 
 // The commands that use a running broker and are in no other test of a cluster.
 
@@ -79,7 +79,7 @@ async function moveMessages({ run, folder, a, b, c }: Nodes): Promise<void> {
   await expect.poll(() => a.run('retained get rate')).toBe('1')
 }
 
-async function changeSources({ cluster, a, c }: Nodes): Promise<void> {
+async function changeDestinations({ cluster, a, c }: Nodes): Promise<void> {
   for (const kind of ['queues', 'streams']) await a.run(`${kind} add jobs --filter job --node b`)
   await cluster.untilConsistent()
   await publish(a.broker, 'job', 'x', 'y')
@@ -108,5 +108,6 @@ async function inspect({ run, config, a, b }: Nodes): Promise<void> {
 
 test('commands work at one node with the clients and messages of others', { timeout: 600_000 }, async () => {
   const nodes = await setUp()
-  for (const step of [simulateAndCheckConformance, useClients, moveMessages, changeSources, inspect]) await step(nodes)
+  for (const step of [simulateAndCheckConformance, useClients, moveMessages, changeDestinations, inspect])
+    await step(nodes)
 })

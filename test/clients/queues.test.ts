@@ -4,14 +4,14 @@ import { type Definition, queueDefaults, streamDefaults } from '../../src/destin
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { Client, told } from './kit.ts'
 
-const sources = new Map<string, Definition>([
+const destinations = new Map<string, Definition>([
   ['$queue/jobs', { ...queueDefaults, filter: 'job/#', retrySeconds: 0 }],
   ['$stream/history', { ...streamDefaults, filter: 'job/#' }],
 ])
 const texts = (messages: IPublishPacket[]) => messages.map(({ payload }) => payload.toString())
 
 async function start() {
-  const broker = await startBroker({ data: temporaryFolder(), config: { sources } })
+  const broker = await startBroker({ data: temporaryFolder(), config: { destinations } })
   const { mqtt } = await Client.join(broker, 4)
   const publish = (...payloads: string[]) =>
     Promise.all(payloads.map((payload) => mqtt.publishAsync('job/a', payload, { qos: 1 })))
@@ -64,7 +64,7 @@ test('customHandleAcks, as in docs/queues.md, repeats a job that fails', async (
   await publish('1')
   expect((await client.next()).properties?.userProperties).toEqual({ 'delivery-count': '3' })
   await client.settled()
-  expect(broker.node.broker.sources.hosted.get('$queue/jobs')!.source.messages).toBe(0)
+  expect(broker.node.broker.destinations.hosted.get('$queue/jobs')!.destination.messages).toBe(0)
 })
 
 test('reads a stream from an offset', async () => {

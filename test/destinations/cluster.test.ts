@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { numbers } from './kit.ts'
-import { earliest, persistent, queue, SourceCluster, stream } from './source-cluster.ts'
+import { earliest, persistent, queue, DestinationCluster, stream } from './destination-cluster.ts'
 
 describe('creation', () => {
   test.each([queue, stream])('%s of the configuration exists once, also after an outage of its node', (address) => {
-    const cluster = new SourceCluster('abc').configure(address)
+    const cluster = new DestinationCluster('abc').configure(address)
     const host = cluster.hostsOf(address)[0]!
     const other = host === 'a' ? 'b' : 'a'
     cluster.crash(host)
@@ -18,7 +18,7 @@ describe('creation', () => {
   })
 
   test('subscriptions on all nodes at once create one queue', () => {
-    const cluster = new SourceCluster('abc')
+    const cluster = new DestinationCluster('abc')
     const clients = ['a', 'b', 'c'].map((node) => cluster.client(node, node))
     for (const client of clients) client.subscribe(`${queue}/t/#`)
     cluster.until(() => clients.every(({ granted }) => granted === 1))
@@ -28,8 +28,8 @@ describe('creation', () => {
   })
 
   test('a subscription is refused if the node fails before it has created the queue', () => {
-    const cluster = new SourceCluster('ab')
-    const creator = cluster.machine('a').broker.sources.creatorOf(queue)
+    const cluster = new DestinationCluster('ab')
+    const creator = cluster.machine('a').broker.destinations.creatorOf(queue)
     const client = cluster.client(creator === 'a' ? 'b' : 'a', 'consumer')
     client.subscribe(`${queue}/t/#`)
     cluster.crash(creator)
@@ -43,7 +43,7 @@ test.each([
   [stream, stream],
   [stream, `$share/g/${stream}`],
 ])('a message to %s reaches %s once from each node', (address, filter) => {
-  const cluster = new SourceCluster('abc').configure(address, { node: 'a' })
+  const cluster = new DestinationCluster('abc').configure(address, { node: 'a' })
   const consumer = cluster.consume('b', filter, persistent)
   for (const node of 'abc') cluster.send(node, [node], undefined, address)
   expect(consumer.texts).toEqual(['a', 'b', 'c'])
@@ -51,7 +51,7 @@ test.each([
 })
 
 test('a full queue rejects publishers of another node until it has room', () => {
-  const cluster = new SourceCluster('ab').configure(queue, { node: 'a', maxMessages: 2 })
+  const cluster = new DestinationCluster('ab').configure(queue, { node: 'a', maxMessages: 2 })
   expect(numbers(0, 3).flatMap((text) => cluster.send('b', [text]))).toEqual([0, 0, 0x97])
   const consumer = cluster.consume('b', queue)
   expect(cluster.send('b', ['3'])).toEqual([0])
@@ -60,7 +60,7 @@ test('a full queue rejects publishers of another node until it has room', () => 
 
 describe('a change of `node`', () => {
   test('moves a queue when its old part is empty', () => {
-    const cluster = new SourceCluster('abc').configure(queue, { node: 'a' })
+    const cluster = new DestinationCluster('abc').configure(queue, { node: 'a' })
     cluster.send('c', ['old'])
     cluster.configure(queue, { node: 'b' }).send('c', ['new'])
     expect(cluster.hostsOf(queue)).toEqual(['a', 'b'])
@@ -69,7 +69,7 @@ describe('a change of `node`', () => {
   })
 
   test.each([false, true])('keeps what an unreachable node has for the old one; restart: %s', (restarts) => {
-    const cluster = new SourceCluster('abc').configure(queue, { node: 'a' })
+    const cluster = new DestinationCluster('abc').configure(queue, { node: 'a' })
     cluster.part(['c'], ['a', 'b'])
     expect(cluster.send('c', ['kept'])).toEqual([0])
     if (restarts) cluster.powerCycle('a')
@@ -81,7 +81,7 @@ describe('a change of `node`', () => {
   })
 
   test('leaves no gap for a reader that is offline', () => {
-    const cluster = new SourceCluster('ab').configure(stream, { node: 'a' })
+    const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
     cluster.consume('a', stream, { id: 'reader', ...persistent }).disconnect()
     cluster.send('a', ['old'])
     cluster.configure(stream, { node: 'b' }).send('a', ['new'])
@@ -91,7 +91,7 @@ describe('a change of `node`', () => {
   })
 
   test('keeps the position in each part when a reader subscribes again', () => {
-    const cluster = new SourceCluster('ab').configure(stream, { node: 'a' })
+    const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
     const reader = cluster.consume('a', stream)
     cluster.send('a', ['0'])
     cluster.configure(stream, { node: 'b' }).send('a', numbers(1, 5))
@@ -103,12 +103,12 @@ describe('a change of `node`', () => {
 
 describe('deletion', () => {
   test.each([queue, stream])('of %s lasts, and consumers continue when it is created again', (address) => {
-    const cluster = new SourceCluster('ab')
-    const creator = cluster.machine('a').broker.sources.creatorOf(address)
+    const cluster = new DestinationCluster('ab')
+    const creator = cluster.machine('a').broker.destinations.creatorOf(address)
     const other = creator === 'a' ? 'b' : 'a'
     const consumer = cluster.consume(other, `${address}/t/#`, { acks: false })
     cluster.withSmallTail(address).send(other, numbers(0, 5))
-    cluster.machine(creator).broker.sources.delete(address)
+    cluster.machine(creator).broker.destinations.delete(address)
     cluster.powerCycle(creator)
     expect(cluster.consume(other, address).granted).toBe(0x8f)
     const publisher = cluster.client(creator, 'publisher')
@@ -122,7 +122,7 @@ describe('deletion', () => {
 
 describe('a reader', () => {
   test('that subscribes during an outage of the stream gets what is published after SUBACK', () => {
-    const cluster = new SourceCluster('ab').configure(stream, { node: 'a' })
+    const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
     cluster.send('b', ['before'])
     cluster.crash('a')
     const reader = cluster.consume('b', stream)
@@ -133,7 +133,7 @@ describe('a reader', () => {
   })
 
   test('continues when a second subscription of its session to the stream ends', () => {
-    const cluster = new SourceCluster('a').configure(stream)
+    const cluster = new DestinationCluster('a').configure(stream)
     const reader = cluster.consume('a', stream, persistent)
     cluster.subscribe(reader, `${stream}/t/#`, 1)
     reader.unsubscribe(`${stream}/t/#`)
@@ -143,7 +143,7 @@ describe('a reader', () => {
 })
 
 test.each(['t/#', stream])('property filters of %s hold after a restart and on another node', (filter) => {
-  const cluster = new SourceCluster('ab').configure(stream)
+  const cluster = new DestinationCluster('ab').configure(stream)
   const sendBoth = (text: string) => ['eu', 'us'].map((region) => cluster.send('b', [`${region} ${text}`], { region }))
   cluster.consume('a', filter, { id: 'reader', ...persistent, with: { 'match:region': 'eu' } }).disconnect()
   cluster.powerCycle('a')

@@ -12,15 +12,15 @@ type Options = ConstructorParameters<typeof InProcessBroker>[0]
 type UserProperties = Record<string, string | string[]>
 
 /** A broker with `$queue/q` or `$stream/s` for the topics `t/#`, and a publisher. */
-export class SourceBroker extends InProcessBroker {
+export class DestinationBroker extends InProcessBroker {
   readonly publisher = this.client('publisher')
 
   static queue(definition: Partial<QueueDefinition> = {}, options: Options = {}) {
-    return new SourceBroker('$queue/q', { ...queueDefaults, filter: 't/#', ...definition }, options)
+    return new DestinationBroker('$queue/q', { ...queueDefaults, filter: 't/#', ...definition }, options)
   }
 
   static stream(definition: Partial<StreamDefinition> = {}, options: Options = {}) {
-    return new SourceBroker('$stream/s', { ...streamDefaults, filter: 't/#', ...definition }, options)
+    return new DestinationBroker('$stream/s', { ...streamDefaults, filter: 't/#', ...definition }, options)
   }
 
   constructor(
@@ -29,11 +29,11 @@ export class SourceBroker extends InProcessBroker {
     options: Options,
   ) {
     super(options)
-    this.broker.sources.declare(address, definition, 'api')
+    this.broker.destinations.declare(address, definition, 'api')
   }
 
-  get source() {
-    return this.broker.sources.hosted.get(this.address)!.source
+  get destination() {
+    return this.broker.destinations.hosted.get(this.address)!.destination
   }
 
   /** @returns the reason code of PUBACK */

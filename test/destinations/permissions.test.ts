@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { type Action, compileRules } from '../../src/access/rules.ts'
-import { earliest, persistent, queue, SourceCluster, stream } from './source-cluster.ts'
+import { earliest, persistent, queue, DestinationCluster, stream } from './destination-cluster.ts'
 
 const who = { everybody: true } as const
 const group = `$share/g/${stream}`
 
-function permit(cluster: SourceCluster, denied: Action, topic: string, topics = ['#', '$queue/#', '$stream/#']) {
+function permit(cluster: DestinationCluster, denied: Action, topic: string, topics = ['#', '$queue/#', '$stream/#']) {
   const policy = compileRules([
     { effect: 'allow', who, actions: ['publish', 'subscribe', 'shared', 'receive'], topics },
     { effect: 'deny', who, actions: [denied], topics: [topic] },
@@ -14,7 +14,7 @@ function permit(cluster: SourceCluster, denied: Action, topic: string, topics = 
     broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
 }
 
-const start = () => new SourceCluster('ab').configure(queue, { node: 'a' }).configure(stream, { node: 'a' })
+const start = () => new DestinationCluster('ab').configure(queue, { node: 'a' }).configure(stream, { node: 'a' })
 
 test('"#" covers no queue or stream, and creating one needs the permission for its filter', () => {
   const cluster = start()
@@ -55,10 +55,10 @@ test.each([queue, stream])('a reload ends the access to %s, also for a resumed s
 })
 
 test('clients of tenants neither read nor fill a queue', () => {
-  const cluster = new SourceCluster('a', { logIns: true }).configure(queue, { filter: '#' })
+  const cluster = new DestinationCluster('a', { logIns: true }).configure(queue, { filter: '#' })
   const client = cluster.consume('a', queue, { username: 'ann@acme' })
   for (const topic of ['t/a', queue]) client.publish(topic, 'm')
   cluster.run(500)
-  expect([client.granted, cluster.source(queue).messages]).toEqual([0x87, 0])
+  expect([client.granted, cluster.destination(queue).messages]).toEqual([0x87, 0])
   expect(cluster.consume('a', '$queue/new/$tenant/#', { username: 'bob' }).granted).toBe(0x87)
 })

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import type { StoreFigures } from '../../src/store/disk-options.ts'
 import { numbers } from './kit.ts'
-import { earliest, persistent, queue, SourceCluster, stream } from './source-cluster.ts'
+import { earliest, persistent, queue, DestinationCluster, stream } from './destination-cluster.ts'
 
 test('priorities hold after a restart', () => {
-  const cluster = new SourceCluster('a').configure(queue, { priorities: true }).withSmallTail(queue)
+  const cluster = new DestinationCluster('a').configure(queue, { priorities: true }).withSmallTail(queue)
   for (const priority of '0595595') cluster.send('a', [priority], { priority })
   cluster.powerCycle('a')
   expect(cluster.consume('a', queue).texts.join('')).toBe('9955550')
@@ -14,7 +14,9 @@ test.each([
   [queue, { lastValue: true }],
   [stream, { compact: true, compactAfterSeconds: 0 }],
 ])('%s with %o replaces messages from before a restart', (address, settings) => {
-  const cluster = new SourceCluster('a').configure(address, { ...settings, key: 'property:key' }).withSmallTail(address)
+  const cluster = new DestinationCluster('a')
+    .configure(address, { ...settings, key: 'property:key' })
+    .withSmallTail(address)
   for (const key of 'xyz')
     cluster.send(
       'a',
@@ -28,7 +30,7 @@ test.each([
 })
 
 test('a group continues at its offset', () => {
-  const cluster = new SourceCluster('a').configure(stream).withSmallTail(stream)
+  const cluster = new DestinationCluster('a').configure(stream).withSmallTail(stream)
   const member = cluster.consume('a', `$share/g/${stream}`)
   cluster.send('a', numbers(0, 5))
   member.acks = false
@@ -38,7 +40,7 @@ test('a group continues at its offset', () => {
 })
 
 test('the offset of a reader is kept as long as its latest session expiry', () => {
-  const cluster = new SourceCluster('a').configure(stream)
+  const cluster = new DestinationCluster('a').configure(stream)
   cluster.send('a', ['before'])
   cluster.consume('a', stream, { id: 'reader', clean: false, expirySeconds: 1 })
   cluster.client('a', 'reader', persistent)
@@ -50,17 +52,17 @@ test('the offset of a reader is kept as long as its latest session expiry', () =
 test.each([512, 1_000_000])(
   'an empty stream keeps its next offset, with checkpoints after %i bytes',
   (checkpointBytes) => {
-    const cluster = new SourceCluster('a', { keeps: { checkpointBytes } }).configure(stream, { maxAgeSeconds: 1 })
+    const cluster = new DestinationCluster('a', { keeps: { checkpointBytes } }).configure(stream, { maxAgeSeconds: 1 })
     cluster.send('a', numbers(0, 50))
     cluster.run(120_000)
     cluster.powerCycle('a')
     cluster.powerCycle('a')
-    expect(cluster.source(stream).logs[0]).toMatchObject({ messages: 0, end: 50 })
+    expect(cluster.destination(stream).logs[0]).toMatchObject({ messages: 0, end: 50 })
   },
 )
 
 test.each([queue, stream])('%s stores messages of QoS 0', (address) => {
-  const cluster = new SourceCluster('ab').configure(address, { node: 'a' })
+  const cluster = new DestinationCluster('ab').configure(address, { node: 'a' })
   for (const node of 'ab') cluster.client(node, node).publish('t/a', node, 0)
   cluster.powerCycle('a')
   expect(cluster.consume('a', address, earliest).texts).toEqual(['a', 'b'])
@@ -71,7 +73,7 @@ test.each([
   [stream, 512],
   [queue, 1_000_000],
 ])('%s skips a damaged segment, with checkpoints after %i bytes', (address, checkpointBytes) => {
-  const cluster = new SourceCluster('a', { keeps: { checkpointBytes } })
+  const cluster = new DestinationCluster('a', { keeps: { checkpointBytes } })
   cluster.configure(address, { compress: false }).withSmallTail(address)
   for (const texts of [numbers(0, 3), ['x', 'damaged', 'y'], numbers(3, 60)]) cluster.send('a', texts)
   cluster.run(2000)
@@ -87,7 +89,7 @@ test.each([
 })
 
 test.each([false, true])('store compaction copies segments at most about once; compress: %s', (compress) => {
-  const cluster = new SourceCluster('a', { keeps: { segmentBytes: 32_768 } }).configure(stream, { compress })
+  const cluster = new DestinationCluster('a', { keeps: { segmentBytes: 32_768 } }).configure(stream, { compress })
   const store = cluster.machine('a').store as unknown as { figures: StoreFigures }
   cluster.withSmallTail(stream)
   for (let round = 0; round < 40; round++)
@@ -97,7 +99,7 @@ test.each([false, true])('store compaction copies segments at most about once; c
     )
   cluster.run(200_000)
   const { copiedBytes, logBytes } = store.figures
-  const { storedBytes } = cluster.source(stream).logs[0]!
+  const { storedBytes } = cluster.destination(stream).logs[0]!
   expect(copiedBytes).toBeLessThan(compress ? 2 * storedBytes : storedBytes / 4)
   expect(logBytes).toBeLessThan(4 * storedBytes + 6 * 32_768)
   cluster.powerCycle('a')

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
-import { numbers, SourceBroker } from './kit.ts'
+import { numbers, DestinationBroker } from './kit.ts'
 
 const earliest = { with: { 'stream-offset': 'earliest' } }
 const group = { ...earliest, filter: '$share/g/$stream/s' }
@@ -16,7 +16,7 @@ test.each([
   ['1893456001000', 'bcd'],
   ['1893456001000001', 'cd'],
 ])('stream-offset "%s" reads %s', (start, expected) => {
-  const hand = SourceBroker.stream()
+  const hand = DestinationBroker.stream()
   hand.nowMs = Date.parse('2030-01-01')
   for (const payload of 'abc') {
     hand.publish(payload)
@@ -33,15 +33,15 @@ test.each([
 })
 
 test.each(['', '-1', 'soon', '2030-13-01', '2030-01-01T14:00'])('stream-offset "%s" is refused', (start) => {
-  const { suback } = SourceBroker.stream().consumer('a', { with: { 'stream-offset': start } })
+  const { suback } = DestinationBroker.stream().consumer('a', { with: { 'stream-offset': start } })
   expect(suback.granted).toEqual([0x8f])
   expect(suback.properties!.reasonString).toContain('stream-offset must be')
 })
 
 test('closed segments are compressed, and read in order', () => {
-  const hand = SourceBroker.stream({ compress: true })
+  const hand = DestinationBroker.stream({ compress: true })
   hand.fill(9000, () => 't/plant/line/machine/temperature')
-  const { log } = hand.source as MessageStream
+  const { log } = hand.destination as MessageStream
   expect(log.storedBytes).toBeLessThan(log.bytes * 0.6)
   expect(hand.consumer('a', { ...earliest, qos: 0 }).take()).toEqual(numbers(0, 9000))
 })
@@ -54,22 +54,22 @@ test.each([
   [{ compact: true, compactAfterSeconds: 4 }, 8990],
   [{ compact: true }, 0],
 ])('%o keeps the messages from %i on', (definition, first) => {
-  const hand = SourceBroker.stream(definition)
+  const hand = DestinationBroker.stream(definition)
   hand.fill(9000, (n) => `t/${n % 10}`)
   hand.advance(5000)
   expect(hand.consumer('a', { ...earliest, qos: 0 }).take()).toEqual(numbers(first, 9000))
 })
 
 test('compaction frees the space in a segment that keeps a message', () => {
-  const hand = SourceBroker.stream({ compact: true, compactAfterSeconds: 1, compress: false })
+  const hand = DestinationBroker.stream({ compact: true, compactAfterSeconds: 1, compress: false })
   hand.fill(9000, (n) => (n === 5 ? 't/rare' : 't/a'))
   hand.advance(2000)
-  expect((hand.source as MessageStream).log.storedBytes).toBeLessThan(300)
+  expect((hand.destination as MessageStream).log.storedBytes).toBeLessThan(300)
   expect(hand.consumer('a', earliest).take()).toEqual(['5', '8999'])
 })
 
 test.each([{ ...earliest, keeps: true }, group])('the broker keeps the offset: %o', (options) => {
-  const hand = SourceBroker.stream()
+  const hand = DestinationBroker.stream()
   hand.fill(6)
   const a = hand.consumer('a', { ...options, prefetch: 2 })
   a.ack()
@@ -79,7 +79,7 @@ test.each([{ ...earliest, keeps: true }, group])('the broker keeps the offset: %
 })
 
 test('a key moves to a new member when its messages are acknowledged', () => {
-  const hand = SourceBroker.stream()
+  const hand = DestinationBroker.stream()
   const a = hand.consumer('a', group)
   hand.fill(20, (n) => `t/${n}`)
   const b = hand.consumer('b', group)
@@ -91,15 +91,15 @@ test('a key moves to a new member when its messages are acknowledged', () => {
 })
 
 test('a group can be moved while it reads', () => {
-  const hand = SourceBroker.stream()
+  const hand = DestinationBroker.stream()
   const a = hand.consumer('a', group)
   hand.fill(5)
-  ;(hand.source as MessageStream).seekGroup('g', { offset: 3 })
+  ;(hand.destination as MessageStream).seekGroup('g', { offset: 3 })
   expect(a.drain().join('')).toBe('0123434')
 })
 
 test('a replay sends a session what its subscriptions match', () => {
-  const hand = SourceBroker.stream({}, { limits: { queueMessages: 10 } })
+  const hand = DestinationBroker.stream({}, { limits: { queueMessages: 10 } })
   hand.fill(100, (n) => `t/${n % 2}`)
   const a = hand.consumer('a', { filter: 't/1', prefetch: 5 })
   const results: unknown[] = []
@@ -112,7 +112,7 @@ test('a replay sends a session what its subscriptions match', () => {
 })
 
 test('stored packets for QoS 0 have the same content as single messages', () => {
-  const hand = SourceBroker.stream({ compact: true, compactAfterSeconds: 0 })
+  const hand = DestinationBroker.stream({ compact: true, compactAfterSeconds: 0 })
   for (let n = 0; n < 80; n++) {
     const properties = { userProperties: { n: 'x'.repeat(n * 9) }, ...(n === 40 && { messageExpiryInterval: 9 }) }
     hand.publish('y'.repeat(9000), `t/${n % 10 === 3 ? 'replaced' : n}`, n % 2 === 0 ? properties : {})
@@ -122,6 +122,6 @@ test('stored packets for QoS 0 have the same content as single messages', () => 
     expect(reader.take()).toHaveLength(72)
     return reader.open.map(({ topic, payload, properties }) => [topic, payload.toString(), properties])
   })
-  expect((hand.source as MessageStream).log.segments).toHaveLength(2)
+  expect((hand.destination as MessageStream).log.segments).toHaveLength(2)
   expect(inRuns).toEqual(single)
 })

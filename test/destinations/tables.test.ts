@@ -1,35 +1,36 @@
 import { expect, test } from 'vitest'
-import { openSourceTables, sourcePrefix } from '../../src/destinations/tables.ts'
+import { openDestinationTables, destinationPrefix } from '../../src/destinations/tables.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import { numbers } from './kit.ts'
-import { earliest, queue, SourceCluster, stream } from './source-cluster.ts'
+import { earliest, queue, DestinationCluster, stream } from './destination-cluster.ts'
 
 const group = `$share/g/${stream}`
-const tablesOf = (cluster: SourceCluster) => openSourceTables(cluster.machine('a').store)
+const tablesOf = (cluster: DestinationCluster) => openDestinationTables(cluster.machine('a').store)
 
 /** A queue and a stream with 12 messages in segments. The stream has lost the first two, and its group has read five. */
 function filled(checkpointBytes: number) {
-  const cluster = new SourceCluster('a', { keeps: { checkpointBytes } })
+  const cluster = new DestinationCluster('a', { keeps: { checkpointBytes } })
   cluster.configure(queue).withSmallTail(queue).configure(stream).withSmallTail(stream)
-  for (const hosted of cluster.machine('a').broker.sources.hosted.values()) hosted.update({ createdSeconds: 7 })
+  for (const hosted of cluster.machine('a').broker.destinations.hosted.values()) hosted.update({ createdSeconds: 7 })
   const member = cluster.consume('a', group)
   cluster.send('a', numbers(0, 5))
   member.disconnect()
   cluster.run(500)
   cluster.send('a', numbers(5, 12))
-  cluster.source(stream).logs[0]!.removeBefore(2)
+  cluster.destination(stream).logs[0]!.removeBefore(2)
   cluster.run(2000)
   return cluster
 }
 
 /** Kills the node, and lists its internal sessions for queues and streams. */
-function storedSessions(cluster: SourceCluster) {
+function storedSessions(cluster: DestinationCluster) {
   cluster.run(500)
   cluster.crash('a', 'kill')
   const found: { key: string; username: string | undefined }[] = []
   cluster.machine('a').inspect(({ sessions }) => {
     for (const { clientId, username } of sessions)
-      if (clientId.startsWith(sourcePrefix)) found.push({ key: clientId.slice(sourcePrefix.length), username })
+      if (clientId.startsWith(destinationPrefix))
+        found.push({ key: clientId.slice(destinationPrefix.length), username })
   })
   cluster.restart('a')
   cluster.run(3000)
@@ -37,7 +38,7 @@ function storedSessions(cluster: SourceCluster) {
 }
 
 /** Stores the rows that `selects` chooses as format 4 did. */
-function writeFormat4(cluster: SourceCluster, selects: (index: number) => boolean) {
+function writeFormat4(cluster: DestinationCluster, selects: (index: number) => boolean) {
   const { store, broker } = cluster.machine('a')
   const { states, offsets, segments } = tablesOf(cluster)
   const rows = [
@@ -47,12 +48,14 @@ function writeFormat4(cluster: SourceCluster, selects: (index: number) => boolea
       return { table: segments, key, value: { ...summary, present: Buffer.from(present).toString('base64') } }
     }),
   ]
-  const existing = [queue, stream].flatMap((address) => broker.sources.hosted.get(address)!.source.logs[0]!.segments)
+  const existing = [queue, stream].flatMap(
+    (address) => broker.destinations.hosted.get(address)!.destination.logs[0]!.segments,
+  )
   // The running node must not store its offset again.
-  const running = cluster.source(stream) as MessageStream
+  const running = cluster.destination(stream) as MessageStream
   running.group('g')!.key = undefined
   for (const { table, key, value } of rows.filter((_, index) => selects(index))) {
-    const clientId = sourcePrefix + key
+    const clientId = destinationPrefix + key
     const number = existing.find((segment) => segment.clientId === clientId)?.number ?? store.newSessionNumber()
     const never = { expirySeconds: Infinity, endDueMs: Infinity, willDueMs: Infinity }
     store.session({
@@ -94,10 +97,10 @@ test.each<[string, (index: number) => boolean]>([
   expect(cluster.consume('a', queue).texts).toEqual(numbers(0, 12))
 
   // The old summaries do not replace later ones.
-  cluster.source(stream).logs[0]!.removeBefore(4)
+  cluster.destination(stream).logs[0]!.removeBefore(4)
   expect(storedSessions(cluster).filter(({ username }) => username !== undefined)).toEqual([])
   expect(cluster.consume('a', stream, earliest).texts).toEqual(numbers(4, 12))
-  expect(cluster.source(queue).messages).toBe(0)
+  expect(cluster.destination(queue).messages).toBe(0)
 })
 
 test('a start deletes what an interrupted deletion has left', () => {
@@ -105,7 +108,7 @@ test('a start deletes what an interrupted deletion has left', () => {
   for (const address of [queue, stream]) tablesOf(cluster).states.delete(address)
   cluster.powerCycle('a')
   // The configuration has created them again.
-  expect([queue, stream].map((address) => cluster.source(address).received)).toEqual([0, 0])
+  expect([queue, stream].map((address) => cluster.destination(address).received)).toEqual([0, 0])
   expect(
     storedSessions(cluster)
       .map(({ key }) => key)
@@ -117,7 +120,7 @@ test('a start deletes what an interrupted deletion has left', () => {
 
 test('a deletion leaves no row', () => {
   const cluster = filled(1_000_000)
-  for (const address of [queue, stream]) cluster.machine('a').broker.sources.delete(address)
+  for (const address of [queue, stream]) cluster.machine('a').broker.destinations.delete(address)
   const { states, offsets, segments } = tablesOf(cluster)
   expect([states.size, offsets.size, segments.size]).toEqual([0, 0, 0])
 })

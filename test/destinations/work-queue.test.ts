@@ -1,32 +1,32 @@
 import { describe, expect, test } from 'vitest'
-import { numbers, SourceBroker } from './kit.ts'
+import { numbers, DestinationBroker } from './kit.ts'
 
-const letters = ({ broker }: SourceBroker) =>
+const letters = ({ broker }: DestinationBroker) =>
   [...broker.parts.deadLetters.numbers()].map((id) => broker.parts.deadLetters.letter(id)!)
 
 test.each(['t/#', '$queue/#', '$queue/q'])('a message enters once with the filter %s', (filter) => {
-  const hand = SourceBroker.queue({ filter })
+  const hand = DestinationBroker.queue({ filter })
   hand.publish('direct', '$queue/q')
   expect(hand.consumer('a').drain()).toEqual(['direct'])
-  expect(hand.source.messages).toBe(0)
+  expect(hand.destination.messages).toBe(0)
 })
 
 test.each([0, 1] as const)(
   'a backlog is packed into segments, and drains in order with QoS %i',
   { tags: 'slow' },
   (qos) => {
-    const hand = SourceBroker.queue()
+    const hand = DestinationBroker.queue()
     hand.fill(66_000)
-    expect(hand.source.logs[0]!.segments).toHaveLength(2)
+    expect(hand.destination.logs[0]!.segments).toHaveLength(2)
     expect(hand.consumer('a', { qos, prefetch: 1000 }).drain().join()).toBe(numbers(0, 66_000).join())
-    expect(hand.source.logs[0]).toMatchObject({ segments: [], messages: 0, bytes: 0 })
+    expect(hand.destination.logs[0]).toMatchObject({ segments: [], messages: 0, bytes: 0 })
     expect(hand.broker.sessions.queued.bytes).toBe(0)
   },
 )
 
 describe('a delivery that fails', () => {
   test.each(['refused', 'closed', 'timed out'])('goes to the next consumer after a delay: %s', (how) => {
-    const hand = SourceBroker.queue({ ackSeconds: 5 })
+    const hand = DestinationBroker.queue({ ackSeconds: 5 })
     const a = hand.consumer('a', { keeps: true })
     hand.publish('m')
     const b = hand.consumer('b')
@@ -44,18 +44,18 @@ describe('a delivery that fails', () => {
   })
 
   test('is repeated with a growing delay, and then becomes a dead letter', () => {
-    const hand = SourceBroker.queue({ maxRetrySeconds: 5 })
+    const hand = DestinationBroker.queue({ maxRetrySeconds: 5 })
     const a = hand.consumer('a')
     hand.publish('m')
     const seconds = []
     for (; hand.nowMs < 30_000; hand.advance(1000)) if (a.ack(0x80) > 0) seconds.push(hand.nowMs / 1000)
     expect(seconds).toEqual([0, 1, 3, 7, 12])
     expect(letters(hand)).toMatchObject([{ reason: 'too-many-attempts', client: '$queue/q', count: 5, topic: 't/a' }])
-    expect(hand.source.messages).toBe(0)
+    expect(hand.destination.messages).toBe(0)
   })
 
   test('with QoS 2 is released for one consumer only', () => {
-    const hand = SourceBroker.queue({ ackSeconds: 1 })
+    const hand = DestinationBroker.queue({ ackSeconds: 1 })
     const a = hand.consumer('a', { qos: 2 })
     hand.publish('m')
     const b = hand.consumer('b', { qos: 2 })
@@ -66,7 +66,7 @@ describe('a delivery that fails', () => {
 })
 
 test('a consumer can acknowledge after it has unsubscribed', () => {
-  const hand = SourceBroker.queue()
+  const hand = DestinationBroker.queue()
   const a = hand.consumer('a', { prefetch: 2 })
   hand.fill(3)
   a.client.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['$queue/q'] })
@@ -76,7 +76,7 @@ test('a consumer can acknowledge after it has unsubscribed', () => {
 })
 
 test('a persistent session is granted QoS 1, and continues without a new SUBSCRIBE', () => {
-  const hand = SourceBroker.queue()
+  const hand = DestinationBroker.queue()
   const a = hand.consumer('a', { keeps: true, qos: 2 })
   expect(a.suback.granted).toEqual([1])
   a.client.close()
@@ -90,7 +90,7 @@ describe('strategies', () => {
     ['round-robin', 2],
     ['single-active', 4],
   ] as const)('%s gives a busy consumer %i of 4 messages', (strategy, count) => {
-    const hand = SourceBroker.queue({ strategy })
+    const hand = DestinationBroker.queue({ strategy })
     const a = hand.consumer('a')
     hand.fill(10)
     a.take()
@@ -100,7 +100,7 @@ describe('strategies', () => {
   })
 
   test.each(['key', 'single-active'] as const)('%s continues in order when a consumer hangs', (strategy) => {
-    const hand = SourceBroker.queue({ strategy })
+    const hand = DestinationBroker.queue({ strategy })
     const consumers = [hand.consumer('a', { prefetch: 3 }), hand.consumer('b', { prefetch: 3 })]
     hand.fill(9)
     const idle = consumers.filter((one) => one.take().length === 0)
@@ -109,7 +109,7 @@ describe('strategies', () => {
   })
 
   test('key spreads the keys, and keeps each with one consumer', () => {
-    const hand = SourceBroker.queue({ strategy: 'key', key: 'level:2' })
+    const hand = DestinationBroker.queue({ strategy: 'key', key: 'level:2' })
     const consumers = [hand.consumer('a'), hand.consumer('b')]
     hand.fill(200, (n) => `t/${n % 20}/${n}`)
     const keys = consumers.map((one) => new Set(one.drain().map((n) => Number(n) % 20)).size)
@@ -124,7 +124,7 @@ describe.each([{ maxMessages: 2 }, { maxBytes: 8 }])('a queue with %o', (limit) 
     ['drop-oldest', 0, '2,3', 0],
     ['dead-letter', 0, '2,3', 1],
   ] as const)('and %s', (overflow, reason, left, dead) => {
-    const hand = SourceBroker.queue({ ...limit, overflow })
+    const hand = DestinationBroker.queue({ ...limit, overflow })
     expect(['1', '2', '3'].map((payload) => hand.publish(payload))).toEqual([0, 0, reason])
     expect(hand.consumer('a').drain().join()).toBe(left)
     expect(letters(hand)).toHaveLength(dead)
@@ -133,34 +133,34 @@ describe.each([{ maxMessages: 2 }, { maxBytes: 8 }])('a queue with %o', (limit) 
 })
 
 test.each([0, 61_000])('expired messages are removed behind others, with %i more', (more) => {
-  const hand = SourceBroker.queue({}, { deadLetters: { filters: ['#'], messages: 9, seconds: 99 } })
+  const hand = DestinationBroker.queue({}, { deadLetters: { filters: ['#'], messages: 9, seconds: 99 } })
   for (const seconds of [60, 2, 5]) hand.publish('m', 't/a', { messageExpiryInterval: seconds })
   hand.fill(more)
   for (const left of [2, 1]) {
     hand.advance(3500)
-    expect(hand.source.messages).toBe(more + left)
+    expect(hand.destination.messages).toBe(more + left)
   }
   expect(letters(hand).map(({ reason }) => reason)).toEqual(['expired', 'expired'])
 })
 
 test('higher priorities come first', () => {
-  const hand = SourceBroker.queue({ priorities: true })
+  const hand = DestinationBroker.queue({ priorities: true })
   for (const priority of ['x', '3', '9', '-1', '77', '4'])
     hand.publish(priority, 't/a', { userProperties: { priority } })
   expect(hand.consumer('a', { prefetch: 1 }).drain()).toEqual(['9', '77', '4', '3', 'x', '-1'])
 })
 
 test('only the last value of each key waits', () => {
-  const hand = SourceBroker.queue({ lastValue: true, key: 'property:id' })
+  const hand = DestinationBroker.queue({ lastValue: true, key: 'property:id' })
   for (const text of ['a1', 'b1', 'a2', 'c1', 'b2'])
     hand.publish(text, 't/a', { contentType: 'x', userProperties: { n: text, id: text[0]! } })
-  expect(hand.source.messages).toBe(3)
+  expect(hand.destination.messages).toBe(3)
   expect(hand.consumer('a').drain()).toEqual(['a2', 'c1', 'b2'])
 })
 
 describe('subscribing', () => {
   test('creates a queue, up to the limit', () => {
-    const hand = SourceBroker.queue({}, { limits: { clientQueues: 1 } })
+    const hand = DestinationBroker.queue({}, { limits: { clientQueues: 1 } })
     hand.consumer('a', { filter: '$queue/new/x/#' }).client.close()
     hand.publish('m', 'x/1')
     expect(hand.consumer('b', { filter: '$queue/new' }).drain()).toEqual(['m'])
@@ -178,8 +178,8 @@ describe('subscribing', () => {
   ])('to %s is refused with %i', (filter, reason) => {
     const authorizeSubscribe = (_: unknown, request: { filter: string }) =>
       !['secret', '$queue/secret'].includes(request.filter)
-    const hand = SourceBroker.queue({}, { hooks: { authorizeSubscribe } })
+    const hand = DestinationBroker.queue({}, { hooks: { authorizeSubscribe } })
     expect(hand.consumer('a', { filter }).suback.granted).toEqual([reason])
-    expect([hand.broker.sources.hosted.size, hand.broker.sessions.get('a')!.subscriptions.size]).toEqual([1, 0])
+    expect([hand.broker.destinations.hosted.size, hand.broker.sessions.get('a')!.subscriptions.size]).toEqual([1, 0])
   })
 })

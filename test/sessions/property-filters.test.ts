@@ -4,10 +4,10 @@ import { Message } from '../../src/mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../src/mqtt/message-properties.ts'
 import { Topic, topicMatches } from '../../src/mqtt/topic.ts'
 import { PropertyFilters } from '../../src/sessions/property-filters.ts'
-import { SourceBroker } from '../destinations/kit.ts'
+import { DestinationBroker } from '../destinations/kit.ts'
 import { SeededRandom } from '../support/random.ts'
 
-function publishAll(hand: SourceBroker) {
+function publishAll(hand: DestinationBroker) {
   hand.publish('a', 't/a', { userProperties: { region: 'eu', express: 'yes' } })
   hand.publish('b', 't/b', { userProperties: { region: ['asia', 'us'] } })
   hand.publish('c', 't/c')
@@ -21,7 +21,7 @@ describe.each(['t/#', '$stream/s'])('%s', (filter) => {
     [{ 'match:region': 'EU' }, ''],
     [{ region: 'eu' }, 'abc'],
   ])('with %o gets "%s", also while the client is offline', (conditions, expected) => {
-    const hand = SourceBroker.stream()
+    const hand = DestinationBroker.stream()
     hand.consumer('a', { filter, with: conditions, keeps: true }).client.close()
     publishAll(hand)
     expect(hand.connect('a', { keeps: true }).drain().join('')).toBe(expected)
@@ -29,7 +29,7 @@ describe.each(['t/#', '$stream/s'])('%s', (filter) => {
 })
 
 test('conditions belong to one subscription, and a new one replaces them', () => {
-  const hand = SourceBroker.stream()
+  const hand = DestinationBroker.stream()
   const a = hand.consumer('a', { filter: 't/#', with: { 'match:region': 'eu' } })
   for (const [filter, expected] of [
     ['t/c', 'ac'],
@@ -43,7 +43,7 @@ test('conditions belong to one subscription, and a new one replaces them', () =>
 })
 
 test.each(['$queue/q', '$share/g/t/#'])('%s refuses conditions', (filter) => {
-  expect(SourceBroker.queue().consumer('a', { filter, with: { 'match:a': 'b' } }).suback.granted).toEqual([0x8f])
+  expect(DestinationBroker.queue().consumer('a', { filter, with: { 'match:a': 'b' } }).suback.granted).toEqual([0x8f])
 })
 
 type Pair = readonly [string, string]

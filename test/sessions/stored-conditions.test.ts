@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
 import { splitPropertyEntries, withPropertyEntries } from '../../src/sessions/property-entries.ts'
 import { jsonCodec } from '../../src/store/tables/codecs.ts'
-import { SourceBroker } from '../destinations/kit.ts'
-import { persistent, SourceCluster } from '../destinations/source-cluster.ts'
+import { DestinationBroker } from '../destinations/kit.ts'
+import { persistent, DestinationCluster } from '../destinations/destination-cluster.ts'
 
 /** `["t/#",[["region","eu"]]]`, as earlier releases store and send it. */
 const entry = '$match/WyJ0LyMiLFtbInJlZ2lvbiIsImV1Il1dXQ'
 const conditions = [['region', 'eu']]
 
 function setUp(nodes: string) {
-  const cluster = new SourceCluster(nodes)
+  const cluster = new DestinationCluster(nodes)
   const reader = cluster.consume('a', 't/#', { id: 'reader', ...persistent, with: { 'match:region': 'eu' } })
   const table = (node = 'a') => cluster.machine(node).store.table('property-filters', jsonCodec())
   const rows = (node = 'a') => Array.from(table(node), ([, value]) => value)
@@ -78,7 +78,7 @@ test('a handover sends and accepts the entry of earlier releases', () => {
 })
 
 test('conditions for an existing subscription need room in limits.sessionBytes', () => {
-  const client = SourceBroker.stream({}, { limits: { sessionBytes: 3000 } }).consumer('a', { filter: 't/#' })
+  const client = DestinationBroker.stream({}, { limits: { sessionBytes: 3000 } }).consumer('a', { filter: 't/#' })
   const granted = [1000, 10].map((length) => {
     client.subscribe('t/#', 1, { 'match:a': 'x'.repeat(length) })
     return client.suback.granted[0]

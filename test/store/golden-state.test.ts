@@ -100,7 +100,7 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
   })
 
   test.each(['is lost', 'is there'])('a replica is continued in the current format: the folder %s', (folder) => {
-    const deployment = new Deployment(['a'], { limits, sources: new Map() })
+    const deployment = new Deployment(['a'], { limits, destinations: new Map() })
     deployment.time.setMs = hourMs
     const machine = deployment.machine('a')
     const { row, mark, history } = readReplica(golden)

@@ -13,7 +13,7 @@ import { ClientAlarms } from './clients.ts'
 import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
 import { NodeAlarms } from './node.ts'
-import { SourceAlarms } from './sources.ts'
+import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
   readonly broker: Broker
@@ -48,7 +48,7 @@ export class Alarms {
     this.#checks = [
       new NodeAlarms(node),
       new LossAlarms(node),
-      new SourceAlarms(broker.sources),
+      new DestinationAlarms(broker.destinations),
       new ClientAlarms(broker.parts),
       new LimitAlarms(broker),
     ]

@@ -55,7 +55,8 @@ export class LimitAlarms {
 
   #diskFilling(percent: number): AlarmCause {
     let largest = { address: '', bytes: -1 }
-    for (const { source } of this.#broker.sources.hosted.values()) if (source.bytes > largest.bytes) largest = source
+    for (const { destination } of this.#broker.destinations.hosted.values())
+      if (destination.bytes > largest.bytes) largest = destination
     const { address: source, bytes } = largest
     const size = `${(bytes / 2 ** 20).toFixed(1)} MiB`
     return {

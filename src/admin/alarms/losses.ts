@@ -1,7 +1,7 @@
 import type { AlarmNames } from '../../api/status.ts'
 import { internalQueues, internalSessionText } from '../../services/stored/stored-sessions.ts'
 import type { Message } from '../../mqtt/message.ts'
-import { isSourceKey } from '../../destinations/address.ts'
+import { isDestinationKey } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
@@ -74,7 +74,7 @@ export class LossAlarms {
   }
 
   #lost(loss: Loss, { clientId: key, persistent }: LosingSubscriber, message: Message | undefined): void {
-    const remedy = (isSourceKey(key) ? sourceRemedy(loss, message) : undefined) ?? remedies[loss]
+    const remedy = (isDestinationKey(key) ? destinationRemedy(loss, message) : undefined) ?? remedies[loss]
     if (remedy === undefined || message?.qos === 0) return
     // A client without a persistent session has asked that its messages end with its connection.
     if (loss === 'session-ended' && persistent === false) return
@@ -82,7 +82,7 @@ export class LossAlarms {
     if (this.#dropped.repeat(id, 1)) return
     const internal = internalSessionText(key)
     if (internal !== undefined) this.#dropped.begin(id, 1, dropped(loss, {}, remedy, shortened(internal)))
-    else if (isSourceKey(key)) this.#dropped.begin(id, 1, dropped(loss, { source: clientIdOf(key) }, remedy))
+    else if (isDestinationKey(key)) this.#dropped.begin(id, 1, dropped(loss, { source: clientIdOf(key) }, remedy))
     else if (loss === 'withdrawn') this.#dropped.begin(id, 1, withdrawn(key, remedy))
     else this.#dropped.begin(id, 1, dropped(loss, clientNames(key), remedy))
   }
@@ -112,7 +112,7 @@ export class LossAlarms {
   }
 }
 
-function sourceRemedy(loss: Loss, message: Message | undefined): string | undefined {
+function destinationRemedy(loss: Loss, message: Message | undefined): string | undefined {
   if (loss === 'queue-full') return fullQueueRemedy
   // The queue has expired, not the message.
   return loss === 'expired' && message === undefined ? abandonedRemedy : undefined

@@ -10,7 +10,7 @@ import { clusterMetrics } from './cluster-metrics.ts'
 import type { ClusterFigures, NodeFigures } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
 import { replicaMetrics } from './replica-metrics.ts'
-import { sourceFigures, sourceMetrics } from './source-metrics.ts'
+import { destinationFigures, destinationMetrics } from './destination-metrics.ts'
 import { storeMetrics } from './store-metrics.ts'
 
 /** What is measured outside of the broker. */
@@ -51,8 +51,8 @@ export async function scrape({ broker, control, refusals, measured, alarms, repl
     tenantCount: tenants.size,
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
-  const { hosted } = broker.sources
-  if (hosted.size > 0) answer.add(sourceMetrics, sourceFigures(hosted.values()))
+  const { hosted } = broker.destinations
+  if (hosted.size > 0) answer.add(destinationMetrics, destinationFigures(hosted.values()))
   if (measured.store) answer.add(storeMetrics, measured.store())
   if (replica) answer.add(replicaMetrics, { ...replica.replicator.figures, standIns: replica.standIns.length })
   if (measured.handovers) answer.add(clusterMetrics, { ...control.status(), handovers: measured.handovers() })

@@ -25,7 +25,7 @@ export function clusterRoutes(control: ClusterControl, hosted: () => string[] = 
     },
     leave: async ({ body }) => {
       const lost = control.leftBehind()
-      const why = [lossText(lost), sourcesText(hosted())].filter(Boolean).join('. ')
+      const why = [lossText(lost), destinationsText(hosted())].filter(Boolean).join('. ')
       if (why !== '' && !body.force) throw new ControlError('would-lose', why)
       await control.leave()
       return { left: true, lost, ...staying() }
@@ -45,7 +45,7 @@ function lossText({ sessions, messages, waiting }: LeftBehind): string {
   return losses.length === 0 ? '' : `${losses.join('; ')}; to move them first, use drain`
 }
 
-function sourcesText(addresses: readonly string[]): string {
+function destinationsText(addresses: readonly string[]): string {
   if (addresses.length === 0) return ''
   const names = addresses.slice(0, 10).join(', ') + (addresses.length > 10 ? ', …' : '')
   return `${names}: stored on this node, and would not be available; first give each another node (godwit queues add NAME --node OTHER, or streams add), or delete it`

@@ -13,7 +13,7 @@ import { RetainedAdmin } from '../retained.ts'
 import { bind, type Route } from '../route.ts'
 import { SessionDrain } from '../session-drain.ts'
 import { SessionAdmin } from '../sessions.ts'
-import { SourceAdmin } from '../sources/source-admin.ts'
+import { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { SubscriptionAdmin } from '../subscriptions.ts'
 import { combineTopics, TopicTree } from '../topic-tree.ts'
 import { type AccessInUse, accessRoutes } from './access.ts'
@@ -24,7 +24,7 @@ import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
 import { liveRoutes, logInRoutes } from './dashboard.ts'
 import { queueRoutes, sessionRoutes } from './sessions.ts'
 import { replicaRoutes } from './replica.ts'
-import { workQueueRoutes } from './sources.ts'
+import { workQueueRoutes } from './destinations.ts'
 import { streamRoutes } from './streams.ts'
 import type { OverviewParts } from '../status.ts'
 
@@ -50,7 +50,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
   const topics = new TopicTree(broker)
   const routes = [
     ...healthRoutes(control),
-    ...clusterRoutes(control, () => [...broker.sources.hosted.keys()]),
+    ...clusterRoutes(control, () => [...broker.destinations.hosted.keys()]),
     ...eventRoutes(broker.parts.events, node.name),
     ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
@@ -69,8 +69,8 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
       list: ({ query }) => subscriptions.list(query),
       match: ({ query }) => subscriptions.match(query),
     }),
-    ...workQueueRoutes(new SourceAdmin('queue', broker, node.name)),
-    ...streamRoutes(new SourceAdmin('stream', broker, node.name), sessions),
+    ...workQueueRoutes(new DestinationAdmin('queue', broker, node.name)),
+    ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
     ...bind(topicContract, {
       list: {
         handle: ({ query }) => topics.list(query),

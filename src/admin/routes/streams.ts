@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import { type GroupSummary, type rewind, streamContract } from '../../api/sources.ts'
+import { type GroupSummary, type rewind, streamContract } from '../../api/destinations.ts'
 import type { ReplayResult } from '../../destinations/consumers/replay.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
@@ -8,13 +8,13 @@ import { mergePages, selectPage, shortKey } from '../pages.ts'
 import { AdminProblem, missing, parseField } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 import type { SessionAdmin } from '../sessions.ts'
-import { groupsOf, groupSummaryOf } from '../sources/figures.ts'
-import { peek } from '../sources/peek.ts'
-import type { SourceAdmin } from '../sources/source-admin.ts'
-import { activeNode, commonHandlers } from './sources.ts'
+import { groupsOf, groupSummaryOf } from '../destinations/figures.ts'
+import { peek } from '../destinations/peek.ts'
+import type { DestinationAdmin } from '../destinations/destination-admin.ts'
+import { activeNode, commonHandlers } from './destinations.ts'
 
 /** `$stream/NAME`. */
-export function streamRoutes(admin: SourceAdmin<MessageStream>, sessions: SessionAdmin): readonly Route[] {
+export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: SessionAdmin): readonly Route[] {
   const hosts = activeNode(admin)
   return bind(streamContract, {
     ...commonHandlers(admin),

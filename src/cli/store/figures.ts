@@ -9,11 +9,11 @@ import { type ListedSession, listedSessions } from './sessions.ts'
 export interface QueueFigures {
   /** Of clients. */
   readonly sessions: number
-  readonly queued: FigureVolume
-  readonly retained: FigureVolume
+  readonly queued: QueueSize
+  readonly retained: QueueSize
 }
 
-export interface FigureVolume {
+export interface QueueSize {
   readonly messages: number
   /** Counted as for the limits of queues. */
   readonly bytes: number
@@ -32,7 +32,7 @@ export function figuresOf(store: OfflineStore): QueueFigures {
 /** The sessions of clients, queues and streams, and the other sessions in which messages of users wait. */
 export function userQueues(store: OfflineStore): ListedSession[] {
   return listedSessions(store).filter(({ session: { head }, messages }) => {
-    if (!head.clientId.startsWith('\0') || head.clientId.startsWith(internalQueues.source.prefix)) return true
+    if (!head.clientId.startsWith('\0') || head.clientId.startsWith(internalQueues.destination.prefix)) return true
     return messages > 0 && !ownMessages.some((prefix) => head.clientId.startsWith(prefix))
   })
 }

@@ -1,8 +1,8 @@
-import { addressOfKey, keyOfSession, segmentCodec, sourcePrefix } from '../../destinations/tables.ts'
+import { addressOfKey, keyOfSession, segmentCodec, destinationPrefix } from '../../destinations/tables.ts'
 import { overheadBytes } from '../../mqtt/message.ts'
 import type { OfflineSession, OfflineStore } from '../../store/inspect/offline.ts'
 import { RecordReader } from '../../store/records/codec.ts'
-import type { FigureVolume } from './figures.ts'
+import type { QueueSize } from './figures.ts'
 
 export interface ListedSession {
   readonly session: OfflineSession
@@ -17,7 +17,7 @@ export function listedSessions({ sessions, tables }: OfflineStore): ListedSessio
   const defined = new Set(tables.get('destinations')?.keys())
   for (const session of sessions.values()) {
     const { head, queue } = session
-    if (!head.clientId.startsWith(sourcePrefix)) {
+    if (!head.clientId.startsWith(destinationPrefix)) {
       listed.push({ session, messages: queue.messages, bytes: queue.bytes })
       continue
     }
@@ -25,7 +25,7 @@ export function listedSessions({ sessions, tables }: OfflineStore): ListedSessio
     const address = addressOfKey(key)
     // Up to format 4, the definition is a session.
     if (key === address) defined.add(address)
-    const whole = { ...session, head: { ...head, clientId: sourcePrefix + address, username: undefined } }
+    const whole = { ...session, head: { ...head, clientId: destinationPrefix + address, username: undefined } }
     const entry = byAddress.get(address) ?? { session: whole, messages: 0, bytes: 0 }
     const { messages, bytes } = sizeOfPart(session, tables.get('segments')?.get(key))
     entry.messages += messages
@@ -38,12 +38,12 @@ export function listedSessions({ sessions, tables }: OfflineStore): ListedSessio
 }
 
 /** A segment is stored as one message, with a summary in its row, or in the user name up to format 4. */
-function sizeOfPart({ head: { username }, queue }: OfflineSession, row: unknown): FigureVolume {
+function sizeOfPart({ head: { username }, queue }: OfflineSession, row: unknown): QueueSize {
   const text = typeof row === 'string' ? row : username
   if (queue.messages === 0 || text === undefined) return queue
   const { messages, bytes } =
     row === undefined
-      ? (JSON.parse(text) as FigureVolume)
+      ? (JSON.parse(text) as QueueSize)
       : segmentCodec.read(new RecordReader().over(Buffer.from(text, 'latin1'), 0, text.length)).summary
   return { messages, bytes: bytes + messages * overheadBytes }
 }

@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeadLetterItem } from '../../api/stored-messages.ts'
 import { api, type InputOf } from '../../api/index.ts'
-import type { SourceSummary } from '../../api/sources.ts'
+import type { SourceSummary } from '../../api/destinations.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, Code } from '../components/display.tsx'
@@ -11,7 +11,7 @@ import { bytes, payloadText, time, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { linkTo } from '../router.ts'
 
-const sourceColumns = (kind: string): Column<SourceSummary>[] => [
+const destinationColumns = (kind: string): Column<SourceSummary>[] => [
   { head: 'Name', cell: ({ name }) => <a href={linkTo(kind, { name })}>{visible(name)}</a> },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
@@ -52,12 +52,12 @@ export function Queues(): VNode {
   return (
     <>
       <Card title="Queues">
-        <PagedTable route={api.queues.list} columns={sourceColumns('queue')}>
+        <PagedTable route={api.queues.list} columns={destinationColumns('queue')}>
           A queue gives each message to one consumer. Create one with <code>godwit queues add NAME</code>.
         </PagedTable>
       </Card>
       <Card title="Streams">
-        <PagedTable route={api.streams.list} columns={sourceColumns('stream')}>
+        <PagedTable route={api.streams.list} columns={destinationColumns('stream')}>
           A stream keeps messages for replay. Create one with <code>godwit streams add NAME</code>.
         </PagedTable>
       </Card>
@@ -105,13 +105,13 @@ async function replay(letter: DeadLetterItem): Promise<string> {
     properties,
   } = await call(api.deadLetters.show, idOf(letter))
   const message = { topic, qos, payload, encoding, properties } as ReplayedMessage
-  await (isOfSource ? addToSource(client, message) : addToSession(client, tenant, message))
+  await (isOfSource ? addToDestination(client, message) : addToSession(client, tenant, message))
   await call(api.deadLetters.delete, idOf(letter))
   return `The message was sent to ${client}.`
 }
 
 /** @param address `$queue/NAME` or `$share/GROUP/$stream/NAME` */
-async function addToSource(address: string, message: ReplayedMessage): Promise<void> {
+async function addToDestination(address: string, message: ReplayedMessage): Promise<void> {
   const [kind, name = ''] = address
     .replace(/^\$share\/[^/]+\//, '')
     .slice(1)

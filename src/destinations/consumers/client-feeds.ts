@@ -61,7 +61,7 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
 
 /**
  * The subscriptions of one connection to queues and streams. Their messages use the packet ids and the window of the
- * session, but stay in their source: when the connection ends, they are not kept for this client.
+ * session, but stay in their destination: when the connection ends, they are not kept for this client.
  */
 export class ClientFeeds {
   /** By the filter of the SUBSCRIBE packet. */
@@ -153,7 +153,7 @@ export class ClientFeeds {
     this.wake()
     const link = this.#unsettled.linkOf(packetId)
     if (link === undefined) return false
-    // A refusal is no loss: the source keeps the message.
+    // A refusal is no loss: the destination keeps the message.
     this.#session.puback(packetId, Reason.success)
     const ticket = this.#unsettled.take(packetId)
     link.settle(ticket, reason < 0x80 ? Outcome.acknowledged : Outcome.failed)

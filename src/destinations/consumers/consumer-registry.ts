@@ -1,7 +1,7 @@
 import { type MqttError, Reason } from '../../mqtt/reason.ts'
 import { parseFilter, type QoS } from '../../mqtt/topic.ts'
 import type { Limits } from '../../services/limits.ts'
-import { parseSourceFilter } from '../address.ts'
+import { parseDestinationFilter } from '../address.ts'
 import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -9,7 +9,7 @@ import type { Client } from '../../services/client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { Feed } from './feed.ts'
 import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
-import type { Sources } from '../sources.ts'
+import type { Destinations } from '../destinations.ts'
 
 interface ConsumerParts extends ClientFeedParts, SessionReplayParts {
   readonly limits: Limits
@@ -21,16 +21,16 @@ const maxKeepSeconds = 0xffff_ffff
 /** Connects the subscriptions of clients to queues and streams. */
 export class ConsumerRegistry {
   readonly #parts: ConsumerParts
-  readonly #sources: Sources
+  readonly #destinations: Destinations
   readonly #clients = new Map<Client, ClientFeeds>()
   readonly #replays = new Set<SessionReplay>()
 
-  constructor(parts: ConsumerParts, sources: Sources) {
+  constructor(parts: ConsumerParts, destinations: Destinations) {
     this.#parts = parts
-    this.#sources = sources
+    this.#destinations = destinations
   }
 
-  /** Undefined: the client has not subscribed to a source. */
+  /** Undefined: the client has not subscribed to a destination. */
   feedsOf(client: Client): ClientFeeds | undefined {
     return this.#clients.size === 0 ? undefined : this.#clients.get(client)
   }
@@ -49,7 +49,7 @@ export class ConsumerRegistry {
     const session = client.session!
     const feeds = this.#open(client)
     const { filter: plain, group } = parseFilter(filter)
-    const { kind, address } = parseSourceFilter(plain)!
+    const { kind, address } = parseDestinationFilter(plain)!
     const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
     const ids = subscriptionId === 0 ? undefined : [subscriptionId]
     const target = new ClientTarget(
@@ -61,7 +61,7 @@ export class ConsumerRegistry {
     target.selects = session.propertyFilters?.of(filter)
     const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
     const before = feeds.feeds.get(filter)
-    const feed = new Feed(this.#sources, target, {
+    const feed = new Feed(this.#destinations, target, {
       ...this.#requestOf(session, address),
       ...options,
       group,
@@ -87,7 +87,7 @@ export class ConsumerRegistry {
   resume(client: Client): void {
     const session = client.session!
     for (const filter of session.subscriptions.keys())
-      if (filter.startsWith('$') && parseSourceFilter(parseFilter(filter).filter) && mayConsume(session, filter))
+      if (filter.startsWith('$') && parseDestinationFilter(parseFilter(filter).filter) && mayConsume(session, filter))
         this.subscribe(client, filter, { start: 'earliest' }, () => {})()
   }
 
@@ -105,7 +105,7 @@ export class ConsumerRegistry {
       isFinite: true,
     }
     this.#replays.add(
-      new SessionReplay(session, this.#parts, (target) => new Feed(this.#sources, target, request), done),
+      new SessionReplay(session, this.#parts, (target) => new Feed(this.#destinations, target, request), done),
     )
   }
 
@@ -127,7 +127,7 @@ export class ConsumerRegistry {
       address,
       client: session.clientId,
       owner: session.owner,
-      node: this.#sources.self,
+      node: this.#destinations.self,
       prefetch: session.window,
     }
   }
@@ -151,5 +151,5 @@ export function grantedQos(session: Session, filter: string, wanted: QoS): QoS {
 
 function mayConsume({ rights }: Session, text: string): boolean {
   const { filter, group } = parseFilter(text)
-  return rights?.mayConsume(parseSourceFilter(filter)!.address, group) !== false
+  return rights?.mayConsume(parseDestinationFilter(filter)!.address, group) !== false
 }

@@ -9,7 +9,7 @@ import {
   type PacketRun,
   type Ticket,
 } from '../consumer.ts'
-import { noSuchSource, type Sources } from '../sources.ts'
+import { noSuchDestination, type Destinations } from '../destinations.ts'
 
 /** Where the messages of a feed go. */
 export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'takeRun'> {
@@ -17,18 +17,18 @@ export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'take
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
 }
 
-/** A subscription to a source. It attaches to each node that has it, and again when such a node returns. */
+/** A subscription to a destination. It attaches to each node that has it, and again when such a node returns. */
 export class Feed {
   readonly links: FeedLink[] = []
-  readonly #sources: Sources
+  readonly #destinations: Destinations
   readonly #target: FeedTarget
   readonly #request: AttachRequest
   /** `Directory.version` when all nodes were last tried. */
   #version = -1
   #opened: ((refusal: MqttError | undefined) => void) | undefined = undefined
 
-  constructor(sources: Sources, target: FeedTarget, request: AttachRequest) {
-    this.#sources = sources
+  constructor(destinations: Destinations, target: FeedTarget, request: AttachRequest) {
+    this.#destinations = destinations
     this.#target = target
     this.#request = request
   }
@@ -38,12 +38,12 @@ export class Feed {
    * @param before the feed whose positions it continues
    */
   open(opened: (refusal: MqttError | undefined) => void, before?: Feed): void {
-    const sources = this.#sources
+    const destinations = this.#destinations
     const { address, create } = this.#request
-    const nodes = sources.directory.nodesOf(address)
-    if (nodes.length === 0 && create === undefined && !sources.configured.has(address))
-      return opened(noSuchSource(address))
-    if (nodes.length === 0) this.#linkTo(sources.creatorOf(address), this.#request)
+    const nodes = destinations.directory.nodesOf(address)
+    if (nodes.length === 0 && create === undefined && !destinations.configured.has(address))
+      return opened(noSuchDestination(address))
+    if (nodes.length === 0) this.#linkTo(destinations.creatorOf(address), this.#request)
     for (const node of nodes) {
       const { start } = before === undefined ? this.#request : before.#resumptionAt(node)
       this.#linkTo(node, { ...this.#request, start, create: undefined })
@@ -52,9 +52,9 @@ export class Feed {
     this.#answered()
   }
 
-  /** Attaches to nodes that have become reachable, or have got the source. */
+  /** Attaches to nodes that have become reachable, or have got the destination. */
   refresh(): void {
-    const { directory } = this.#sources
+    const { directory } = this.#destinations
     if (this.#version === directory.version) return
     this.#version = directory.version
     for (const node of directory.nodesOf(this.#request.address)) {
@@ -79,7 +79,7 @@ export class Feed {
   }
 
   #resumptionAt(node: string): AttachRequest {
-    // All messages of a new source were published after the subscription.
+    // All messages of a new destination were published after the subscription.
     return this.links.find((link) => link.node === node)?.resumption() ?? { ...this.#request, start: 'earliest' }
   }
 
@@ -90,7 +90,7 @@ export class Feed {
     })
     const at = this.links.findIndex((known) => known.node === node)
     this.links[at < 0 ? this.links.length : at] = link
-    link.attach(this.#sources)
+    link.attach(this.#destinations)
   }
 
   #answered(): void {
@@ -112,7 +112,7 @@ export class FeedLink implements Consumer {
   attachment: Attachment | undefined = undefined
   refusal: MqttError | undefined = undefined
   isComplete = false
-  /** The offset after the last message; -1: the source has not answered yet. */
+  /** The offset after the last message; -1: the destination has not answered yet. */
   #next = -1
   /** Unix time. */
   #requestedMs = 0
@@ -134,10 +134,10 @@ export class FeedLink implements Consumer {
     return this.#next >= 0 && this.target.ready
   }
 
-  attach(sources: Sources): void {
-    this.#requestedMs = Math.floor(sources.wall())
+  attach(destinations: Destinations): void {
+    this.#requestedMs = Math.floor(destinations.wall())
     try {
-      this.attachment = sources.attach(this.node, this, this.request, (result) => this.#attached(result))
+      this.attachment = destinations.attach(this.node, this, this.request, (result) => this.#attached(result))
     } catch (fault) {
       if (!(fault instanceof MqttError)) throw fault
       this.refusal = fault

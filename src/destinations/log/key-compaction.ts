@@ -1,7 +1,7 @@
 import type { KeyOf } from '../message-key.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import { type MessageLog, sizeOf } from './message-log.ts'
-import type { SourceSegment } from './segment.ts'
+import type { LogSegment } from './segment.ts'
 
 /** Further keys are not compacted, which limits the memory. */
 const maxKeys = 1_000_000
@@ -19,7 +19,7 @@ export class KeyCompaction {
   readonly #latest = new Map<string, { readonly offset: number; readonly bytes: number }>()
   #unchecked = this.#latest.entries()
   /** Segments from which messages were removed. */
-  readonly #reduced = new Set<SourceSegment>()
+  readonly #reduced = new Set<LogSegment>()
   #next = 0
   /** The end of the current pass. */
   #end = 0

@@ -6,13 +6,13 @@ import type { AddedProperties } from '../added-properties.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import type { Tasks } from '../../services/tasks.ts'
-import { keyOfSession, sourcePrefix, type SourceTables } from '../tables.ts'
+import { keyOfSession, destinationPrefix, type DestinationTables } from '../tables.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
-import { SourceSegment, type SegmentCache } from './segment.ts'
+import { LogSegment, type SegmentCache } from './segment.ts'
 import { Tail } from './tail.ts'
 
 export interface LogContext extends StoredContext {
-  readonly tables: SourceTables
+  readonly tables: DestinationTables
   readonly topics: TopicTable
   readonly clock: Clock
   readonly tasks: Tasks
@@ -52,7 +52,7 @@ export class MessageLog {
   atMs = 0
   readonly tail: Tail
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
-  segments: SourceSegment[] = []
+  segments: LogSegment[] = []
   readonly #name: string
   readonly #context: LogContext
   readonly #store: Store
@@ -60,7 +60,7 @@ export class MessageLog {
   readonly #wake: () => void
   readonly #packed = { messages: 0, bytes: 0 }
   /** Segments with removals that are not recorded yet. */
-  readonly #changed = new Set<SourceSegment>()
+  readonly #changed = new Set<LogSegment>()
   /** Records that were requested from the disk; true: the read has ended. */
   readonly #fetches = new Map<Lsn, boolean>()
   /** The lsn of the newest message. */
@@ -78,7 +78,7 @@ export class MessageLog {
     this.#store = context.queues.store
     this.#owner = owner
     this.#wake = context.tasks.create(() => this.#run())
-    this.tail = new Tail(`${sourcePrefix}${name}/tail`, context)
+    this.tail = new Tail(`${destinationPrefix}${name}/tail`, context)
     for (const session of sessions) this.#restore(session)
     this.segments.sort((a, b) => a.summary.first - b.summary.first)
     this.#removePackedFromTail()
@@ -188,7 +188,7 @@ export class MessageLog {
   }
 
   /** Removes all messages of a segment without reading it. */
-  removeSegment(segment: SourceSegment): void {
+  removeSegment(segment: LogSegment): void {
     const { summary } = segment
     this.#removed(segment, summary.messages, summary.bytes)
     segment.present.fill(0)
@@ -207,7 +207,7 @@ export class MessageLog {
   }
 
   /** Frees the space of removed messages, if they are half of the segment. False: call it again after `readable`. */
-  shrink(segment: SourceSegment): boolean {
+  shrink(segment: LogSegment): boolean {
     const { first, end, messages } = segment.summary
     if (messages === 0 || this.#store.full) return true
     const content = segment.content ?? this.#load(segment, false)
@@ -221,7 +221,7 @@ export class MessageLog {
   }
 
   /** The segment with this offset. */
-  segmentAt(offset: number): SourceSegment | undefined {
+  segmentAt(offset: number): LogSegment | undefined {
     return offset < this.tail.head ? this.#segmentOf(offset) : undefined
   }
 
@@ -248,20 +248,20 @@ export class MessageLog {
 
   #restore(session: RecoveredSession): void {
     if (session.clientId === this.tail.clientId) return this.tail.restore(session)
-    const segment = new SourceSegment(keyOfSession(session), this.#context)
+    const segment = new LogSegment(keyOfSession(session), this.#context)
     segment.restore(session)
     // Its deletion was interrupted, or damage has removed its content.
     if (segment.size === 0 || segment.summary === undefined) segment.delete()
     else this.#add(segment)
   }
 
-  #add(segment: SourceSegment): void {
+  #add(segment: LogSegment): void {
     this.segments.push(segment)
     this.#packed.messages += segment.summary.messages
     this.#packed.bytes += segment.summary.bytes
   }
 
-  #removed(segment: SourceSegment, messages: number, bytes: number): void {
+  #removed(segment: LogSegment, messages: number, bytes: number): void {
     this.#packed.messages -= messages
     this.#packed.bytes -= bytes
     this.#changed.add(segment)
@@ -314,9 +314,9 @@ export class MessageLog {
   }
 
   /** A segment with the messages that the tail has in a range. */
-  #describe(first: number, end: number, lastMs: number): SourceSegment {
+  #describe(first: number, end: number, lastMs: number): LogSegment {
     const { tail } = this
-    const segment = new SourceSegment(`${this.#name}/${first}`, this.#context)
+    const segment = new LogSegment(`${this.#name}/${first}`, this.#context)
     const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs, nextExpiry: 0 })
     segment.present = new Uint8Array(Math.ceil((end - first) / 8))
     for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1)) {
@@ -333,7 +333,7 @@ export class MessageLog {
     return this.atMs
   }
 
-  #write(segment: SourceSegment, encoder: SegmentEncoder): void {
+  #write(segment: LogSegment, encoder: SegmentEncoder): void {
     this.#context.cache.drop(segment)
     segment.write(encoder.finish(this.#owner.definition.compress), this.#context.topics.named('$segment'))
   }
@@ -349,7 +349,7 @@ export class MessageLog {
     return message
   }
 
-  #load(segment: SourceSegment, blocks: boolean): SegmentContent | undefined {
+  #load(segment: LogSegment, blocks: boolean): SegmentContent | undefined {
     let content = segment.load(false)
     if (content === undefined && !blocks && !this.#isFetched(segment.lsnOf(segment.head))) return undefined
     content ??= segment.load(true)
@@ -382,7 +382,7 @@ export class MessageLog {
     return false
   }
 
-  #segmentOf(offset: number): SourceSegment | undefined {
+  #segmentOf(offset: number): LogSegment | undefined {
     return this.segments[this.#indexOf(offset)]
   }
 

@@ -2,23 +2,23 @@ import { Message } from '../../mqtt/message.ts'
 import type { Topic } from '../../mqtt/topic.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
-import { keyOfSession, type SegmentSummary, sourcePrefix, type SourceTables } from '../tables.ts'
+import { keyOfSession, type SegmentSummary, destinationPrefix, type DestinationTables } from '../tables.ts'
 import { SegmentContent } from './segment-content.ts'
 
 /**
  * Up to 4,096 consecutive messages of a log, packed into the only message of an internal session. A message is removed
  * by clearing its bit.
  */
-export class SourceSegment extends StoredMessages {
+export class LogSegment extends StoredMessages {
   summary!: SegmentSummary
   /** One bit for each offset. */
   present!: Uint8Array
   /** Set while it is in the `SegmentCache`. */
   content: SegmentContent | undefined = undefined
-  readonly #rows: SourceTables['segments']
+  readonly #rows: DestinationTables['segments']
 
-  constructor(key: string, context: StoredContext & { readonly tables: SourceTables }) {
-    super(sourcePrefix + key, context)
+  constructor(key: string, context: StoredContext & { readonly tables: DestinationTables }) {
+    super(destinationPrefix + key, context)
     this.#rows = context.tables.segments
   }
 
@@ -95,10 +95,10 @@ const cacheBytes = 32 * 1024 * 1024
 
 /** Limits the memory for the contents of all segments. The one that was read first is dropped first. */
 export class SegmentCache {
-  readonly #segments = new Set<SourceSegment>()
+  readonly #segments = new Set<LogSegment>()
   #bytes = 0
 
-  add(segment: SourceSegment, content: SegmentContent): void {
+  add(segment: LogSegment, content: SegmentContent): void {
     this.#bytes += content.bytes
     for (const oldest of this.#segments) {
       if (this.#bytes <= cacheBytes) break
@@ -108,7 +108,7 @@ export class SegmentCache {
     this.#segments.add(segment)
   }
 
-  drop(segment: SourceSegment): void {
+  drop(segment: LogSegment): void {
     this.#bytes -= segment.content?.bytes ?? 0
     segment.content = undefined
     this.#segments.delete(segment)

@@ -10,7 +10,7 @@ import { findExpired } from '../log/expired.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
-import { Source, type SourceContext } from '../source.ts'
+import { Destination, type DestinationContext } from '../destination.ts'
 import { keyOfSession } from '../tables.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 
@@ -20,7 +20,7 @@ const priorities = 10
 const searchPauseFactor = 10
 
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
-export class WorkQueue extends Source<QueueDefinition> implements DispatchPolicy {
+export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
   /** Messages that are consumed soon are not worth packing. */
   readonly tailLimit = { offsets: 60_000, bytes: Infinity }
   readonly dispatcher: Dispatcher
@@ -36,7 +36,7 @@ export class WorkQueue extends Source<QueueDefinition> implements DispatchPolicy
   constructor(
     address: string,
     definition: QueueDefinition,
-    context: SourceContext,
+    context: DestinationContext,
     sessions: readonly RecoveredSession[],
   ) {
     super(address, definition, context)

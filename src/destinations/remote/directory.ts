@@ -1,13 +1,13 @@
 import type { Channel } from '../../services/channel.ts'
 import type { FullQueues } from '../full-queues.ts'
-import type { SourceState } from '../tables.ts'
+import type { DestinationState } from '../tables.ts'
 
 // What a node announces to the others:
 //
-//   ADDRESS           it has this source. The value is its rank
-//   ADDRESS FILTER    1: the source is full and rejects messages
+//   ADDRESS           it has this destination. The value is its rank
+//   ADDRESS FILTER    1: the destination is full and rejects messages
 //
-// If several nodes have a source, the one with the lowest rank takes the new messages.
+// If several nodes have a destination, the one with the lowest rank takes the new messages.
 const Rank = { named: 1, firstCreated: 2, retired: 0xffff_ffff } as const
 
 /** Which nodes have which queues and streams. */
@@ -24,19 +24,19 @@ export class Directory {
     this.#full = full
   }
 
-  /** The number of sources in the cluster. */
+  /** The number of destinations in the cluster. */
   get size(): number {
     return this.#ranks.size
   }
 
-  /** The nodes that have a source, reachable or not. The first one takes new messages. */
+  /** The nodes that have a destination, reachable or not. The first one takes new messages. */
   nodesOf(address: string): string[] {
     const ranks = [...(this.#ranks.get(address) ?? [])]
     return ranks.sort(([a, aRank], [b, bRank]) => aRank - bRank || (a < b ? -1 : 1)).map(([node]) => node)
   }
 
-  /** Whether another node has the source and comes before this one. */
-  isOutranked(address: string, state: SourceState): boolean {
+  /** Whether another node has the destination and comes before this one. */
+  isOutranked(address: string, state: DestinationState): boolean {
     const { self } = this.#channel
     const own = this.#rankOf(state.definition.node === self ? { ...state, isRetired: false } : state)
     for (const [node, rank] of this.#ranks.get(address) ?? [])
@@ -44,8 +44,8 @@ export class Directory {
     return false
   }
 
-  /** @param state undefined: this node no longer has the source */
-  publish(address: string, state: SourceState | undefined): void {
+  /** @param state undefined: this node no longer has the destination */
+  publish(address: string, state: DestinationState | undefined): void {
     this.#announce(address, state ? this.#rankOf(state) : 0)
   }
 
@@ -69,7 +69,7 @@ export class Directory {
     this.announced(this.#channel.self, key, value)
   }
 
-  #rankOf({ definition, createdSeconds, isRetired }: SourceState): number {
+  #rankOf({ definition, createdSeconds, isRetired }: DestinationState): number {
     if (isRetired) return Rank.retired
     return definition.node === this.#channel.self ? Rank.named : Rank.firstCreated + createdSeconds
   }

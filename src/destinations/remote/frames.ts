@@ -4,11 +4,11 @@ import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 
 /**
- * Frames between the node of a consumer and the node of its source: type u8 · number of the attachment varint · fields.
+ * Frames between the node of a consumer and the node of its destination: type u8 · number of the attachment varint · fields.
  * When their link ends, all attachments end.
  */
 export const Frame = {
-  // To the source.
+  // To the destination.
   /** `AttachRequest` as JSON */
   attach: 1,
   /** tag varint · outcome u8 · a confirmation is wanted u8 */

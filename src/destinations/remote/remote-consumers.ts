@@ -16,7 +16,7 @@ interface ConsumersOfNode {
   bytes: number
 }
 
-/** Serves the consumers that other nodes have for the sources of this one. */
+/** Serves the consumers that other nodes have for the destinations of this one. */
 export class RemoteConsumers {
   readonly #nodes = new Map<string, ConsumersOfNode>()
   readonly #channel: Channel

@@ -7,7 +7,7 @@ import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
-import { Source, type SourceContext } from '../source.ts'
+import { Destination, type DestinationContext } from '../destination.ts'
 import type { StoredOffset } from '../tables.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
@@ -22,7 +22,7 @@ const timeName = propertyName('ts')
 /** Consumer groups and readers with a persistent session, in one stream. */
 const maxStoredOffsets = 10_000
 
-export interface StreamContext extends SourceContext {
+export interface StreamContext extends DestinationContext {
   readonly limits: { readonly unusedSeconds: number }
   readonly quotas: Quotas
   /** Counts the memory of stored offsets. */
@@ -30,7 +30,7 @@ export interface StreamContext extends SourceContext {
 }
 
 /** `$stream/NAME`: messages stay until they are too old or too many, and each reader has its own position. */
-export class MessageStream extends Source<StreamDefinition> {
+export class MessageStream extends Destination<StreamDefinition> {
   readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
   readonly rejects = false
   readonly log: MessageLog

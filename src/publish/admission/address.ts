@@ -66,7 +66,7 @@ export function isReserved({ name, wire }: Topic, retain: boolean, hasTenant: bo
 }
 
 /** Whether a topic is meant for a queue or stream. */
-export function isForSource({ name }: Topic): boolean {
+export function isForDestination({ name }: Topic): boolean {
   return isBelow(name, '$queue') || isBelow(name, '$stream')
 }
 

@@ -12,7 +12,7 @@ import { withTopic, type DelayedMessages } from '../delayed/delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
 import { type Durability, whyFull, type Store } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
-import { type Address, invalidTopic, isForSource, storedAddress } from './address.ts'
+import { type Address, invalidTopic, isForDestination, storedAddress } from './address.ts'
 import { addressFor, type Origin, origins } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
@@ -53,7 +53,7 @@ const brokerProperties = [...deadLetterProperties, 'tx-check'].map((name) => Buf
 export class Admission {
   readonly publishers: Publishers
   /** Whether the cluster has a queue or stream with this address, or will have it. */
-  hasSource: (address: string) => boolean = () => false
+  hasDestination: (address: string) => boolean = () => false
   readonly #parts: AdmissionParts
   readonly #router: Router
   readonly #refusals: PublishRefusals
@@ -71,11 +71,12 @@ export class Admission {
   }
 
   /** A message for a queue or stream that does not exist would be acknowledged and dropped. */
-  missingSource({ topic }: Address): MqttError | undefined {
-    if (!isForSource(topic)) return undefined
+  missingDestination({ topic }: Address): MqttError | undefined {
+    if (!isForDestination(topic)) return undefined
     const { tree, cluster } = this.#parts
     const { deliveries, groups } = tree.match(topic)
-    if (deliveries.length > 0 || groups.length > 0 || !cluster.ready || this.hasSource(topic.name)) return undefined
+    if (deliveries.length > 0 || groups.length > 0 || !cluster.ready || this.hasDestination(topic.name))
+      return undefined
     return invalidTopic('there is no queue or stream with this address')
   }
 
@@ -93,7 +94,7 @@ export class Admission {
     const denial = (): MqttError | undefined => publishDenial(publisher, address, publishActions(retain, will))
     const denied = denial()
     // After the permissions, so that a client learns nothing about queues that it may not use.
-    const missing = denied ?? this.missingSource(address)
+    const missing = denied ?? this.missingDestination(address)
     const isDecision = address.kind === 'commit' || address.kind === 'abort'
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
     const stored = origin === 'publish' || will ? undefined : ({ stored: true } as const)
@@ -130,7 +131,7 @@ export class Admission {
   submit(origin: Origin, sent: Message, publisher?: StoredPublisher): MqttError | undefined {
     const address = this.address(origin, sent.topic)
     if (address instanceof MqttError) return address
-    const missing = this.missingSource(address)
+    const missing = this.missingDestination(address)
     if (missing !== undefined) return missing
     const message = origin === 'dead-letter' || origin === 'tx-check' ? sent : withoutBrokerProperties(sent)
     const durability = this.#router.durabilityOf(address.topic)

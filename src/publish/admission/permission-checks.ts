@@ -3,7 +3,7 @@ import { isAboutDeadLetters } from '../../mqtt/dead-letter-topic.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import { type ParsedFilter, parseFilter } from '../../mqtt/topic.ts'
-import { parseSourceFilter } from '../../destinations/address.ts'
+import { parseDestinationFilter } from '../../destinations/address.ts'
 import { isPropertyEntry } from '../../sessions/property-entries.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import { notAllowed } from '../../services/access/authorization.ts'
@@ -50,20 +50,20 @@ export function publishDenial(
   return actions & Act.will ? notAllowed.will : retain ? notAllowed.retain : notAllowed.publish
 }
 
-/** The filters that a subscription needs permissions for: its own, or the address of its source and the filter that creates it. */
+/** The filters that a subscription needs permissions for: its own, or the address of its destination and the filter that creates it. */
 export function neededFilters(parsed: ParsedFilter): readonly ParsedFilter[] {
-  const source = parseSourceFilter(parsed.filter)
-  if (source?.filter === undefined) return [parsed]
-  return [{ ...parsed, filter: parseFilter(source.address).filter }, parseFilter(source.filter)]
+  const destination = parseDestinationFilter(parsed.filter)
+  if (destination?.filter === undefined) return [parsed]
+  return [{ ...parsed, filter: parseFilter(destination.address).filter }, parseFilter(destination.filter)]
 }
 
 /** Why a client may not subscribe. @param parsed as the client sends it, without the prefix of its tenant */
 export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: ParsedFilter): MqttError | undefined {
-  const isSource = parseSourceFilter(parsed.filter) !== undefined
+  const isDestination = parseDestinationFilter(parsed.filter) !== undefined
   for (const { filter, group } of neededFilters(parsed)) {
     if (isReservedFilter(filter, hasTenant)) return reservedFilter
     if (rights === undefined) continue
-    const isAllowed = isSource ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
+    const isAllowed = isDestination ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
     if (!isAllowed) return notAllowed.subscribe
   }
   return undefined

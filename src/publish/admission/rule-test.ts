@@ -13,7 +13,7 @@ import { isAboutDeadLetters, originalOf } from '../../mqtt/dead-letter-topic.ts'
 import { MqttError } from '../../mqtt/reason.ts'
 import { tenantLevel } from '../../mqtt/tenant-name.ts'
 import { parseFilter, parseTopicName, Topic } from '../../mqtt/topic.ts'
-import { parseSourceFilter } from '../../destinations/address.ts'
+import { parseDestinationFilter } from '../../destinations/address.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './origins.ts'
 import {
@@ -96,13 +96,13 @@ function maySubscribe(basis: Basis, { topic }: Question): RuleResult {
   const parsed = parseFilter(topic)
   const denial = subscribeDenial(basis, parsed)
   if (denial === reservedFilter) return refusedFor('subscribe', denial.message)
-  const source = parseSourceFilter(parsed.filter)
+  const destination = parseDestinationFilter(parsed.filter)
   const asked: Action[] = parsed.group === undefined ? ['subscribe'] : ['subscribe', 'shared']
-  const decisions = source
+  const decisions = destination
     ? neededFilters(parsed).flatMap(({ filter, group }) => explainConsuming(policies, subject, filter, group))
     : asked.map((action) => explain(policies, subject, action, parsed.filter))
   // The messages of a queue or stream have the topics that its filter matches.
-  const received = source ? source.filter : parsed.filter
+  const received = destination ? destination.filter : parsed.filter
   if (denial !== undefined || received === undefined) return { allowed: denial === undefined, decisions }
   return { allowed: true, decisions, receiving: receivingOf(basis, received) }
 }

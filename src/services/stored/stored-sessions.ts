@@ -8,7 +8,7 @@ import type { Lsn, QueueView, RecoveredSession, SessionState } from '../../store
 export const internalQueues = {
   delayed: { prefix: '\0delayed', text: 'delayed messages' },
   deadLetters: { prefix: '\0dead-letters', text: 'dead letters' },
-  source: { prefix: '\0source/', text: 'queue or stream ' },
+  destination: { prefix: '\0source/', text: 'queue or stream ' },
   transaction: { prefix: '\0tx/', text: 'transaction ' },
   /** Followed by `node/incarnation`: the stream to a node that began with this incarnation of ours. */
   toNode: { prefix: '\0out/', text: 'cluster: queue to node ' },

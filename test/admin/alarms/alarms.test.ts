@@ -4,10 +4,10 @@ import { sessionKey } from '../../../src/sessions/client-key.ts'
 import { losses } from '../../../src/sessions/losses.ts'
 import type { MessageStream } from '../../../src/destinations/stream/stream.ts'
 import { godwit } from '../../cli/godwit.ts'
-import { publish } from '../../cli/sources.ts'
+import { publish } from '../../cli/destinations.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
-import { alarmsAt, offline, patient, sources, subscribed, useClock, useCluster } from './kit.ts'
+import { alarmsAt, offline, patient, destinations, subscribed, useClock, useCluster } from './kit.ts'
 
 const textsAt = async (broker: TestBroker): Promise<string[]> => (await alarmsAt(broker)).map(({ text }) => text)
 
@@ -44,7 +44,9 @@ describe('dropped messages', () => {
   })
 
   test('a queue that drops its oldest messages is named, and so are its dead letters', async () => {
-    const broker = await startBroker({ config: sources({ '$queue/q': { maxMessages: 1, overflow: 'dead-letter' } }) })
+    const broker = await startBroker({
+      config: destinations({ '$queue/q': { maxMessages: 1, overflow: 'dead-letter' } }),
+    })
     await publish(broker, '$queue/q', '1', '2', '3')
     await expect
       .poll(() => textsAt(broker), patient)
@@ -103,7 +105,7 @@ describe('dropped messages', () => {
 describe('stalled consumers', () => {
   test('subscribers that acknowledge nothing, in a bounded list, but not a consumer within its ackSeconds', async () => {
     const pass = useClock()
-    const broker = await startBroker({ config: sources({ '$queue/slow': { filter: 'a', ackSeconds: 600 } }) })
+    const broker = await startBroker({ config: destinations({ '$queue/slow': { filter: 'a', ackSeconds: 600 } }) })
     const worker = await subscribed(broker, 'worker', '$queue/slow')
     const clients = []
     for (let count = 0; count < 30; count++) clients.push(await subscribed(broker, `c${count}`, 'a'))
@@ -122,7 +124,7 @@ describe('retention', () => {
   const payloads = ['1', '2', '3', '4', '5']
 
   test('counts what an offline reader has missed once, and nothing for one that has got all', async () => {
-    const broker = await startBroker({ config: sources({ '$stream/s': { maxMessages: 2 } }) })
+    const broker = await startBroker({ config: destinations({ '$stream/s': { maxMessages: 2 } }) })
     await offline(broker, 'away', '$stream/s')
     const present = await subscribed(broker, 'present', '$stream/s')
     for (const payload of payloads) {
@@ -135,11 +137,13 @@ describe('retention', () => {
   })
 
   test('compaction raises no alarm', async () => {
-    const broker = await startBroker({ config: sources({ '$stream/s': { compact: true, compactAfterSeconds: 0 } }) })
+    const broker = await startBroker({
+      config: destinations({ '$stream/s': { compact: true, compactAfterSeconds: 0 } }),
+    })
     await offline(broker, 'away', '$stream/s')
     await publish(broker, '$stream/s', ...payloads)
     await expect
-      .poll(() => (broker.node.broker.sources.hosted.get('$stream/s')!.source as MessageStream).messages)
+      .poll(() => (broker.node.broker.destinations.hosted.get('$stream/s')!.destination as MessageStream).messages)
       .toBe(1)
     expect(await alarmsAt(broker)).toEqual([])
   })
@@ -147,7 +151,7 @@ describe('retention', () => {
 
 describe('limits', () => {
   test('a queue that rejects messages', async () => {
-    const broker = await startBroker({ config: sources({ '$queue/q': { maxMessages: 1 } }) })
+    const broker = await startBroker({ config: destinations({ '$queue/q': { maxMessages: 1 } }) })
     await publish(broker, '$queue/q', '1')
     expect(await textsAt(broker)).toEqual(['$queue/q is full, and refuses messages'])
   })
@@ -165,7 +169,7 @@ describe('limits', () => {
 test('in a cluster each node shows the alarms of all, and the losses for a node that is gone', async () => {
   const pass = useClock()
   const start = await useCluster()
-  const config = sources({ '$queue/jobs': { node: 'b' } })
+  const config = destinations({ '$queue/jobs': { node: 'b' } })
   const [a, b] = [await start('a', config), await start('b', config)]
   const check = async () => (await godwit(['check', 'alarms', '--data', a.data])).out
   lose(b.broker, 'queue-full', 'lamp')

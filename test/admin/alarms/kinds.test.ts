@@ -10,13 +10,13 @@ import type { AlarmNames, BrokerStatus } from '../../../src/api/status.ts'
 import { AdminClient } from '../../../src/cli/admin/client.ts'
 import { nodeFindings } from '../../../src/cli/doctor/checks.ts'
 import { godwit } from '../../cli/godwit.ts'
-import { publish } from '../../cli/sources.ts'
+import { publish } from '../../cli/destinations.ts'
 import { samplesOf, scrape } from '../../support/metrics.ts'
 import { root } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
 import { liveEvents, openLink } from '../dashboard/kit.ts'
 import { type AdminNode, adminNode } from '../node.ts'
-import { alarmsAt, offline, patient, sources, subscribed, useClock, useCluster } from './kit.ts'
+import { alarmsAt, offline, patient, destinations, subscribed, useClock, useCluster } from './kit.ts'
 
 interface Raised {
   readonly node: AdminNode
@@ -69,10 +69,10 @@ const causes: Record<AlarmKind, Cause> = {
     return { node, names: { node: 'node-b' }, end }
   },
   async 'no-node'(pass) {
-    const node = await (await useCluster())('node-a', sources({ '$queue/jobs': { node: 'node-z' } }))
+    const node = await (await useCluster())('node-a', destinations({ '$queue/jobs': { node: 'node-z' } }))
     expect(await alarmsAt(node.broker)).toEqual([])
     pass(10)
-    const end = () => node.broker.reload(undefined, sources({ '$queue/jobs': { node: 'node-a' } }))
+    const end = () => node.broker.reload(undefined, destinations({ '$queue/jobs': { node: 'node-a' } }))
     return { node, names: { source: '$queue/jobs', node: 'node-z' }, end }
   },
   async dropped(pass) {
@@ -82,7 +82,7 @@ const causes: Record<AlarmKind, Cause> = {
     return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
   },
   async overtaken(pass) {
-    const node = await adminNode({ config: sources({ '$stream/log': { maxMessages: 2 } }) })
+    const node = await adminNode({ config: destinations({ '$stream/log': { maxMessages: 2 } }) })
     await offline(node.broker, 'reader', '$share/billing/$stream/log')
     await publish(node.broker, '$stream/log', '1', '2', '3')
     return { node, names: { group: 'billing', source: '$stream/log' }, end: () => pass(300) }
@@ -98,7 +98,7 @@ const causes: Record<AlarmKind, Cause> = {
     return { node, names: { client: 'lamp-7' }, end: () => pass(300) }
   },
   async stalled(pass) {
-    const node = await adminNode({ config: sources({ '$queue/jobs': { retrySeconds: 60 } }) })
+    const node = await adminNode({ config: destinations({ '$queue/jobs': { retrySeconds: 60 } }) })
     const worker = await subscribed(node.broker, 'worker-1', '$queue/jobs')
     await publish(node.broker, '$queue/jobs', '1')
     const { messageId } = await worker.expect('publish')
@@ -107,7 +107,9 @@ const causes: Record<AlarmKind, Cause> = {
     return { node, names: { client: 'worker-1', source: '$queue/jobs' }, end }
   },
   async 'disk-filling'() {
-    const node = await adminNode({ config: { durability: 'fsync', ...sources({ '$stream/log': {}, '$queue/a': {} }) } })
+    const node = await adminNode({
+      config: { durability: 'fsync', ...destinations({ '$stream/log': {}, '$queue/a': {} }) },
+    })
     const disk = node.broker.node.broker.sessions.quotas.all.find(({ key }) => key === 'limits.sourceDiskPercent')!
     vi.spyOn(disk, 'limit', 'get').mockReturnValue(2000)
     await publish(node.broker, '$stream/log', 'x'.repeat(500))

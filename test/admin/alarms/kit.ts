@@ -29,12 +29,12 @@ export async function alarmsAt({ node }: TestBroker): Promise<readonly Alarm[]> 
   return ((await node.api.call('GET', '/v1/status')) as BrokerStatus).nodes[0]!.alarms
 }
 
-export function sources(definitions: Record<string, Partial<Definition>>): Pick<Config, 'sources'> {
+export function destinations(definitions: Record<string, Partial<Definition>>): Pick<Config, 'destinations'> {
   const complete = Object.entries(definitions).map(([address, given]) => {
     const defaults = address.startsWith('$queue/') ? queueDefaults : streamDefaults
     return [address, { ...defaults, ...given } as Definition] as const
   })
-  return { sources: new Map(complete) }
+  return { destinations: new Map(complete) }
 }
 
 export async function subscribed(broker: TestBroker, clientId: string, filter: string, more = {}): Promise<RawClient> {

@@ -112,7 +112,7 @@ export class Machine {
         access: { logIns: { chain: everybody, scram: undefined, separate: false }, audit: undefined },
         tenants,
       }),
-      sources: options.sources,
+      destinations: options.destinations,
       hooks: {},
       observer: {},
       version: 'test',

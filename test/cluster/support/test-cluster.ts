@@ -27,7 +27,7 @@ export interface TestClusterOptions {
   readonly creditBytes?: number
   readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
   /** The queues and streams in the configuration of each node. */
-  readonly sources?: BrokerCoreOptions['sources']
+  readonly destinations?: BrokerCoreOptions['destinations']
   /** Maximum difference of the wall clocks. */
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */

@@ -131,33 +131,33 @@ describe('a full queue', () => {
     const eve = await site.connect('eve', willOn('door/gone'))
     await send(eve, '$delayed/5/door/later')
     await send(eve, 'door/first')
-    const { source } = site.broker.node.broker.sources.hosted.get('$queue/jobs')!
-    return { site, eve, source, door: await subscriber(site) }
+    const { destination } = site.broker.node.broker.destinations.hosted.get('$queue/jobs')!
+    return { site, eve, destination, door: await subscriber(site) }
   }
 
   test('makes a delayed message wait', async () => {
-    const { site, source, door } = await withFullQueue()
+    const { site, destination, door } = await withFullQueue()
     await site.clock.advance('20s')
-    expect([source.messages, await topicsOf(door)]).toEqual([1, []])
+    expect([destination.messages, await topicsOf(door)]).toEqual([1, []])
     await (await site.connect('door', { clientId: 'worker' })).subscribe('$queue/jobs')
     await site.clock.advance('31s')
     expect(await topicsOf(door)).toEqual(['door/later'])
   })
 
   test('drops a will, which other subscribers get', async () => {
-    const { site, eve, source, door } = await withFullQueue()
+    const { site, eve, destination, door } = await withFullQueue()
     await eve.disconnect(0x04)
     await site.clock.advance('1s')
-    expect([source.messages, await topicsOf(door)]).toEqual([1, ['door/gone']])
+    expect([destination.messages, await topicsOf(door)]).toEqual([1, ['door/gone']])
   })
 
   test('refuses the admin API and the library', async () => {
-    const { site, source } = await withFullQueue()
+    const { site, destination } = await withFullQueue()
     const { broker } = site.broker.node
     expect(broker.inject({ topic: 'door/a', payload, qos: 1, retain: false })).toBe(false)
     const options = { dryRun: false, skipInvalid: false }
     const answer = await new AdminPublishing(broker).publishAll([{ topic: 'door/a', payload: '', qos: 1 }], options)
-    expect([answer.stopped?.reason, source.messages]).toEqual([expect.stringContaining('$queue/jobs'), 1])
+    expect([answer.stopped?.reason, destination.messages]).toEqual([expect.stringContaining('$queue/jobs'), 1])
   })
 })
 
@@ -218,7 +218,7 @@ topic read $dlq/#`
     rule('allow', 'eve', ['#', '$queue/jobs', '$queue/new', '$stream/log', '$dlq/#']),
     rule('deny', 'eve', ['secret/#', '$tx/#', '$delayed/+/never']),
   ]
-  const sources = { queues: { jobs: {}, other: {} }, streams: { log: {} } }
+  const destinations = { queues: { jobs: {}, other: {} }, streams: { log: {} } }
   // The expected answers with rules, with an acl_file, and for a tenant.
   const table = [
     ['pub', 'a', 'yyy'],
@@ -251,7 +251,7 @@ topic read $dlq/#`
     const site = new Site(scheme)
     site.files.write('other.acl', acl)
     const byFile = { auth: { users: 'users.yaml', mosquitto: { acl_file: 'other.acl' } } }
-    await site.start({ settings: { ...sources, ...(scheme === 'acl_file' ? byFile : { permissions }) } })
+    await site.start({ settings: { ...destinations, ...(scheme === 'acl_file' ? byFile : { permissions }) } })
     const eve = await site.connect('eve')
     const subject = { user: 'eve', groups: [], clientId: 'eve' }
     for (const [action, topic, answers] of table) {

@@ -81,8 +81,8 @@ const rows: Record<Origin, Row> = {
   replay: {
     isOfClient: false,
     prepare(site) {
-      const { sources, consuming, sessions } = site.broker.node.broker
-      sources.declare('$stream/h', { ...streamDefaults, filter: `${site.prefix}door/#` }, 'api')
+      const { destinations, consuming, sessions } = site.broker.node.broker
+      destinations.declare('$stream/h', { ...streamDefaults, filter: `${site.prefix}door/#` }, 'api')
       byLibrary(site)
       return Promise.resolve(() => {
         for (const session of sessions.values()) consuming.replay(session, '$stream/h', 'earliest', () => {})

@@ -120,10 +120,10 @@ export class Site {
       hooks: { auth: { users } },
       tenants: { auth: { users }, permissions: rules(isRevoked), tenants: { north: {} } },
     }[this.scheme]
-    const { auth, permissions, tenants, deadLetters, sources } = this.files.config(
+    const { auth, permissions, tenants, deadLetters, destinations } = this.files.config(
       JSON.stringify({ ...settings, deadLetters: {}, ...this.settings }),
     )
-    return { auth, permissions, tenants, deadLetters, sources }
+    return { auth, permissions, tenants, deadLetters, destinations }
   }
 
   #hooks(): Hooks {

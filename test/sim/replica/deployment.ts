@@ -9,7 +9,7 @@ import { ReplicatedMachine } from './machine.ts'
 
 const defaults: TestClusterOptions = {
   keeps: { segmentBytes: 16_384, checkpointBytes: 8192, cacheBytes: 8192, reserveBytes: 0 },
-  sources: new Map([['$queue/q', { ...queueDefaults, filter: 't/#', ackSeconds: 2, maxDeliveries: 1000 }]]),
+  destinations: new Map([['$queue/q', { ...queueDefaults, filter: 't/#', ackSeconds: 2, maxDeliveries: 1000 }]]),
 }
 
 /** One broker or a cluster, its database, and devices that each publish and receive all messages. */

@@ -9,7 +9,7 @@ const lasting = { clean: false, expirySeconds: 10_000 }
 /** All devices are at the node that has the queue. One is offline, and the others have messages in flight. */
 function loaded(seed = 1) {
   const site = new Deployment(nodes, {}, seed).begin()
-  const home = [...site.machines.values()].find(({ broker }) => broker.sources.hosted.size > 0)!
+  const home = [...site.machines.values()].find(({ broker }) => broker.destinations.hosted.size > 0)!
   for (const device of site.devices) device.connect(home)
   site.deliver()
   site.devices[0]!.drop()

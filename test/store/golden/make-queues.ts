@@ -68,16 +68,17 @@ export async function makeQueues(to: string): Promise<void> {
   await consume(second, 'reader', '$stream/compressed', [0, 0, 0], persistent)
   await second.ask('POST', '/v1/streams/plain/groups/reset', { group: 'late', to: 9 })
   await second.ask('POST', '/v1/streams/plain/trim', { before: 1 })
-  for (const { source } of second.broker.node.broker.sources.hosted.values()) {
-    await new Promise<void>((resolve) => source.whenRecorded(resolve))
-    expect(source.logs[0]!.segments).not.toEqual([])
+  for (const { destination } of second.broker.node.broker.destinations.hosted.values()) {
+    await new Promise<void>((resolve) => destination.whenRecorded(resolve))
+    expect(destination.logs[0]!.segments).not.toEqual([])
   }
   for (const name of ['store.json', 'index', 'log']) cpSync(join(first.data, name), join(to, name), { recursive: true })
   await second.broker.node.close()
 }
 
 async function publishHalf({ broker }: AdminNode, half: number): Promise<void> {
-  for (const { source } of broker.node.broker.sources.hosted.values()) Object.assign(source.tailLimit, { offsets: 4 })
+  for (const { destination } of broker.node.broker.destinations.hosted.values())
+    Object.assign(destination.tailLimit, { offsets: 4 })
   const client = await RawClient.connect(broker, 5, { clientId: 'producer' })
   for (let n = half * 6; n < half * 6 + 6; n++) {
     const { payload, properties } = numbered(n)

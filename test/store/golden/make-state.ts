@@ -45,12 +45,12 @@ export async function makeState(to: string): Promise<void> {
 }
 
 function optionsOf(node: string | undefined): TestClusterOptions {
-  const sources = new Map<string, Definition>([
+  const destinations = new Map<string, Definition>([
     ['$queue/ranked', { ...queueDefaults, node, priorities: true, compress: true }],
     ['$queue/jobs', { ...queueDefaults, node, filter: 'job/#', maxDeliveries: 1 }],
     ['$stream/log', { ...streamDefaults, node, filter: 'log/#' }],
   ])
-  return { limits, keeps: sizes, sources, joinsAll: true }
+  return { limits, keeps: sizes, destinations, joinsAll: true }
 }
 
 function makeBroker(to: string): void {
@@ -114,8 +114,10 @@ function makeCluster(to: string): void {
 
 /** Creates the state of node a. @returns the producer */
 function fill(cluster: TestCluster): TestClient {
-  const sources = [...cluster.machine('a').broker.sources.hosted.values()].map(({ source }) => source)
-  for (const source of sources) Object.assign(source.tailLimit, { offsets: 4 })
+  const destinations = [...cluster.machine('a').broker.destinations.hosted.values()].map(
+    ({ destination }) => destination,
+  )
+  for (const destination of destinations) Object.assign(destination.tailLimit, { offsets: 4 })
   leaveSession(cluster, 'a', 'inbox', 'in/#')
   const picky = cluster.client('a', 'picky', persistent)
   picky.subscribe('colour/#', 2, { 'match:colour': 'red' })
@@ -132,7 +134,7 @@ function fill(cluster: TestCluster): TestClient {
   send('site/name', 'retained', 1, { retain: true })
   // Meanwhile messages are packed into segments, and ids and outcomes into blocks.
   cluster.run(12_000)
-  expect(sources.filter(({ logs }) => logs[0]!.segments.length > 0)).toHaveLength(2)
+  expect(destinations.filter(({ logs }) => logs[0]!.segments.length > 0)).toHaveLength(2)
   consume(cluster, 'worker', '$queue/ranked', { 1: 0, 5: 0, 13: 0, 2: 0 })
   consume(cluster, 'worker', '$queue/jobs', { failed: 0x80 }, { receiveMaximum: 1 })
   consume(cluster, 'member', '$share/group/$stream/log', { 0: 0, 1: 0, 2: 0 })

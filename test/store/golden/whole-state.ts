@@ -48,7 +48,7 @@ export function expectWhole(cluster: TestCluster, start: () => void = () => star
   }
   boot()
   expectPublishing(cluster)
-  expectSources(cluster)
+  expectDestinations(cluster)
   if (isCluster) expectClusterState(cluster)
   expectNoLoss(cluster)
 
@@ -81,7 +81,7 @@ function expectPublishing(cluster: TestCluster): void {
   expect(consumed(cluster, 'site/#')).toEqual(['retained'])
 }
 
-function expectSources(cluster: TestCluster): void {
+function expectDestinations(cluster: TestCluster): void {
   const from = (first: number) => Array.from({ length: 14 - first }, (_, at) => `${first + at}`)
   expect(consumed(cluster, '$queue/ranked').join()).toBe('3,7,9,11,0,4,6,8,10,12')
   expect(consumed(cluster, '$stream/log')).toEqual(from(0))

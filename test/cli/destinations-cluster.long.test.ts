@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { TestBroker } from '../support/broker.ts'
 import { Cluster } from '../support/cluster.ts'
 import { godwit } from './godwit.ts'
-import { lastColumn, patient, publish, received, shell, subscriber } from './sources.ts'
+import { lastColumn, patient, publish, received, shell, subscriber } from './destinations.ts'
 
 test('each node of a cluster answers for all queues and streams', { timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b', 'c'])

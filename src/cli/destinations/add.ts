@@ -1,14 +1,14 @@
 import { type Command, Option } from 'commander'
 import { z } from 'zod'
 import { api } from '../../api/index.ts'
-import { definitionSchemas, settingShapes, type SourceKind } from '../../api/source-settings.ts'
+import { definitionSchemas, settingShapes, type DestinationKind } from '../../api/destination-settings.ts'
 import { flagName } from '../../api/units.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { note, usageError, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
-import { sourceCommand } from './command.ts'
+import { destinationCommand } from './command.ts'
 
-type AddSourceFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
+type AddDestinationFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
 
 const examples = {
   queue: ["jobs --filter 'job/#' --ack-seconds 120", 'jobs --max-bytes 2G --unset max-messages'],
@@ -23,18 +23,18 @@ const placeholders: Readonly<Record<string, string>> = {
 }
 
 /** `godwit queues add` and `godwit streams add`, with a flag for each setting. */
-export function addCommand(kind: SourceKind, io: Io): Command {
-  const command = sourceCommand(kind, 'add', `create a ${kind}, or change the given settings`, ...examples[kind])
+export function addCommand(kind: DestinationKind, io: Io): Command {
+  const command = destinationCommand(kind, 'add', `create a ${kind}, or change the given settings`, ...examples[kind])
   const shape: Readonly<Record<string, z.ZodType>> = settingShapes[kind]
   for (const [key, field] of Object.entries(shape))
     for (const option of optionsOf(key, field)) command.addOption(option)
   const unset = new Option('--unset <setting...>', 'return settings to their defaults')
   return command
     .addOption(unset.choices(Object.keys(shape).map(flagName)))
-    .action((name: string, flags: AddSourceFlags) => add(kind, name, flags, io))
+    .action((name: string, flags: AddDestinationFlags) => add(kind, name, flags, io))
 }
 
-async function add(kind: SourceKind, name: string, flags: AddSourceFlags, io: Io): Promise<void> {
+async function add(kind: DestinationKind, name: string, flags: AddDestinationFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const routes = api[`${kind}s`]
   const before = await client.call(routes.show, { name }).catch((fault: unknown) => {

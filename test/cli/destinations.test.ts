@@ -1,12 +1,12 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { parsePosition } from '../../src/cli/sources/position.ts'
+import { parsePosition } from '../../src/cli/destinations/position.ts'
 import { createBroker } from '../../src/index.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { startAdministered } from './administered.ts'
 import { godwit } from './godwit.ts'
-import { lastColumn, patient, publish, received, shell, subscriber } from './sources.ts'
+import { lastColumn, patient, publish, received, shell, subscriber } from './destinations.ts'
 
 test('queues creates, changes, shows, purges and deletes a queue', async () => {
   const broker = await startAdministered()

@@ -17,10 +17,10 @@ import { convertSession } from './format-4.ts'
 import {
   addressOfKey,
   keyOfSession,
-  openSourceTables,
-  type SourceOrigin,
-  sourcePrefix,
-  type SourceState,
+  openDestinationTables,
+  type DestinationOrigin,
+  destinationPrefix,
+  type DestinationState,
 } from './tables.ts'
 import { StoredMessages } from '../services/stored/stored-messages.ts'
 import { Tasks } from '../services/tasks.ts'
@@ -29,11 +29,11 @@ import { anonymous, type Quota } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import { Directory } from './remote/directory.ts'
 import { type Attach, type Attached, Frame } from './remote/frames.ts'
-import { type HostContext, HostedSource, type HostedSourceParts } from './hosted-source.ts'
+import { type HostContext, HostedDestination, type HostedDestinationParts } from './hosted-destination.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
-import { RemoteSources } from './remote/remote-sources.ts'
+import { RemoteDestinations } from './remote/remote-destinations.ts'
 
-interface DestinationParts extends HostedSourceParts {
+interface DestinationParts extends HostedDestinationParts {
   readonly host: Host
   readonly clock: Clock
   readonly cluster: Cluster
@@ -43,15 +43,15 @@ interface DestinationParts extends HostedSourceParts {
   readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
 }
 
-/** Time in which all nodes learn of a new source. */
+/** Time in which all nodes learn of a new destination. */
 const announceMs = 2000
-/** More sources take turns, so that the cost of a tick does not grow with their number. */
-const sourcesPerTick = 1000
+/** More destinations take turns, so that the cost of a tick does not grow with their number. */
+const destinationsPerTick = 1000
 
 /** The queues and streams of this node, and access to those of other nodes. Each is stored on one node. */
-export class Sources {
+export class Destinations {
   /** By address. */
-  readonly hosted = new Map<string, HostedSource>()
+  readonly hosted = new Map<string, HostedDestination>()
   readonly directory: Directory
   /** The name of this node; empty without a cluster. */
   readonly self: string
@@ -59,8 +59,8 @@ export class Sources {
   readonly #parts: DestinationParts
   readonly #context: HostContext
   readonly #channel: Channel
-  readonly #remote: RemoteSources
-  /** Since when a configured source is missing, or a hosted one is outranked. */
+  readonly #remote: RemoteDestinations
+  /** Since when a configured destination is missing, or a hosted one is outranked. */
   readonly #conditionSinceMs = new Map<string, number>()
   #rotation = this.hosted.values()
 
@@ -85,17 +85,17 @@ export class Sources {
     this.directory = new Directory(channel, parts.fullQueues)
     this.#context = {
       parts,
-      sources: sourceContext(parts),
+      destinations: destinationContext(parts),
       directory: this.directory,
       space: spaceQuota(parts),
-      clientSources: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
+      clientDestinations: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
     }
-    parts.deadLetters.ownerOfSource = (source) => this.#ownerOf(source)
-    this.#remote = new RemoteSources(channel, this.#context.sources)
-    parts.stored.onRestore(sourcePrefix, (sessions) => this.#restore(sessions))
+    parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
+    this.#remote = new RemoteDestinations(channel, this.#context.destinations)
+    parts.stored.onRestore(destinationPrefix, (sessions) => this.#restore(sessions))
   }
 
-  /** Creates and changes the sources of a configuration. One that is no longer in it stays, with its messages. */
+  /** Creates and changes the destinations of a configuration. One that is no longer in it stays, with its messages. */
   configure(configured: Definitions = new Map()): void {
     this.configured = configured
     for (const [address, hosted] of this.hosted) {
@@ -112,36 +112,36 @@ export class Sources {
     this.#createConfigured()
   }
 
-  /** Creates a source on this node, or changes it. */
-  declare(address: string, definition: Definition, origin: SourceOrigin, owner?: string): HostedSource {
+  /** Creates a destination on this node, or changes it. */
+  declare(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
     const known = this.hosted.get(address)
     known?.update({ definition, origin })
     const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
     return known ?? this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false }, [])
   }
 
-  /** Deletes a source of this node with its messages. False: there is none. */
+  /** Deletes a destination of this node with its messages. False: there is none. */
   delete(address: string): boolean {
     this.hosted.get(address)?.delete()
     this.#conditionSinceMs.delete(address)
     return this.hosted.delete(address)
   }
 
-  /** Adds a message to a source of this node, without publishing it. */
-  add(hosted: HostedSource, message: Message): void {
-    if (hosted.source.append(message)) this.#parts.store.endMessage(message)
+  /** Adds a message to a destination of this node, without publishing it. */
+  add(hosted: HostedDestination, message: Message): void {
+    if (hosted.destination.append(message)) this.#parts.store.endMessage(message)
   }
 
-  /** Calls `then` when the changes of a source are durable, and the other nodes send it their messages. */
-  whenEffective({ source }: HostedSource, then: () => void): void {
-    source.whenRecorded(() => {
+  /** Calls `then` when the changes of a destination are durable, and the other nodes send it their messages. */
+  whenEffective({ destination }: HostedDestination, then: () => void): void {
+    destination.whenRecorded(() => {
       const wait = this.#parts.cluster.subscribeBarrier()
       if (wait === undefined || wait.over) then()
       else wait.waiter = { over: then }
     })
   }
 
-  /** The node that creates a source. All nodes select the same one, so that it is not created twice. */
+  /** The node that creates a destination. All nodes select the same one, so that it is not created twice. */
   creatorOf(address: string): string {
     const named = this.#parts.cluster.alone ? undefined : this.configured.get(address)?.node
     return named ?? this.#candidates(address)[0]!
@@ -161,17 +161,17 @@ export class Sources {
   tick(nowMs: number): void {
     this.#createConfigured()
     for (const hosted of this.#nextToTick()) {
-      hosted.source.tick(nowMs)
+      hosted.destination.tick(nowMs)
       hosted.checkFull()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
       else if (this.#parts.cluster.ready) this.#resolveRank(hosted)
     }
   }
 
-  #nextToTick(): Iterable<HostedSource> {
-    if (this.hosted.size <= sourcesPerTick) return this.hosted.values()
-    const next: HostedSource[] = []
-    while (next.length < sourcesPerTick) {
+  #nextToTick(): Iterable<HostedDestination> {
+    if (this.hosted.size <= destinationsPerTick) return this.hosted.values()
+    const next: HostedDestination[] = []
+    while (next.length < destinationsPerTick) {
       const { value } = this.#rotation.next()
       if (value === undefined) this.#rotation = this.hosted.values()
       else next.push(value)
@@ -180,13 +180,13 @@ export class Sources {
   }
 
   stop(): void {
-    for (const { source } of this.hosted.values()) source.flush()
-    this.#context.sources.tasks.stop()
+    for (const { destination } of this.hosted.values()) destination.flush()
+    this.#context.destinations.tasks.stop()
   }
 
   readonly #attachHere: Attach = (consumer, request, attached) => {
     const hosted = this.hosted.get(request.address) ?? this.#createFor(request)
-    const [attachment, offset] = hosted.source.attach(consumer, request)
+    const [attachment, offset] = hosted.destination.attach(consumer, request)
     hosted.markUsed()
     // Consumers must be able to empty a full disk.
     if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset))
@@ -194,18 +194,22 @@ export class Sources {
     return attachment
   }
 
-  #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedSource {
+  #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedDestination {
     const { limits, store } = this.#parts
     const configured = this.configured.get(address)
     if (configured !== undefined && this.directory.nodesOf(address).length === 0)
       return this.declare(address, configured, 'configuration')
-    if (filter === undefined) throw noSuchSource(address)
+    if (filter === undefined) throw noSuchDestination(address)
     if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(store))
-    const { clientSources } = this.#context
-    const share = clientSources.refuse(owner)
+    const { clientDestinations } = this.#context
+    const share = clientDestinations.refuse(owner)
     const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
     if (share !== undefined)
-      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', clientSources.used < limits.clientQueues ? share : total)
+      throw new MqttError(
+        Reason.quotaExceeded,
+        'MQTT-3.9.3',
+        clientDestinations.used < limits.clientQueues ? share : total,
+      )
     // With `reject`, a subscriber could stop all publishers of a topic.
     const defaults: Definition = address.startsWith('$queue/')
       ? { ...queueDefaults, overflow: 'drop-oldest' }
@@ -213,12 +217,12 @@ export class Sources {
     return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner)
   }
 
-  #deleteAbandoned({ source }: HostedSource): void {
-    const { address, messages } = source
+  #deleteAbandoned({ destination }: HostedDestination): void {
+    const { address, messages } = destination
     const why = 'a queue or stream that a client has created is deleted: nobody has read it for limits.unusedSeconds'
     this.#parts.host.log.warn({ address, messages }, why)
-    if (!(source instanceof MessageStream))
-      for (let count = 0; count < messages; count++) source.lose('expired', undefined)
+    if (!(destination instanceof MessageStream))
+      for (let count = 0; count < messages; count++) destination.lose('expired', undefined)
     this.delete(address)
   }
 
@@ -226,7 +230,7 @@ export class Sources {
   #ownerOf(name: string): string {
     const [, group, ...address] = name.split('/')
     const hosted = this.hosted.get(name) ?? this.hosted.get(address.join('/'))
-    const reader = hosted?.source instanceof MessageStream ? hosted.source.group(group!) : undefined
+    const reader = hosted?.destination instanceof MessageStream ? hosted.destination.group(group!) : undefined
     return reader?.owner ?? hosted?.shareOwner ?? name
   }
 
@@ -235,26 +239,26 @@ export class Sources {
     for (const [address, definition] of this.configured) {
       if (this.hosted.has(address)) continue
       const isMissing = ready && definition.node === undefined && this.directory.nodesOf(address).length === 0
-      // The nodes before this one may not have the source in their configuration.
+      // The nodes before this one may not have the destination in their configuration.
       const waitMs = isMissing ? this.#candidates(address).indexOf(this.self) * announceMs : 0
       if (this.#hasHeldFor(address, isMissing, waitMs) || alone || definition.node === this.self)
         this.declare(address, definition, 'configuration')
     }
   }
 
-  /** Two nodes have a source after it was moved, or after it was created on both sides of a partition. */
-  #resolveRank(hosted: HostedSource): void {
-    const { source, state } = hosted
-    const isOutranked = this.directory.isOutranked(source.address, state)
+  /** Two nodes have a destination after it was moved, or after it was created on both sides of a partition. */
+  #resolveRank(hosted: HostedDestination): void {
+    const { destination, state } = hosted
+    const isOutranked = this.directory.isOutranked(destination.address, state)
     const mayRetire = isOutranked && !state.isRetired && this.#channel.reachesAll()
-    if (this.#hasHeldFor(source.address, mayRetire, announceMs)) this.#retire(hosted)
+    if (this.#hasHeldFor(destination.address, mayRetire, announceMs)) this.#retire(hosted)
     else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
-    else if (state.isRetired && source.messages === 0) this.delete(source.address)
+    else if (state.isRetired && destination.messages === 0) this.delete(destination.address)
   }
 
   /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
-  #retire(hosted: HostedSource): void {
-    const { address } = hosted.source
+  #retire(hosted: HostedDestination): void {
+    const { address } = hosted.destination
     this.#channel.whenForwarded(() => {
       if (this.hosted.get(address) === hosted && this.directory.isOutranked(address, hosted.state))
         hosted.update({ isRetired: true })
@@ -275,15 +279,15 @@ export class Sources {
     return rankedNodes([this.self, ...this.#channel.nodes()], address)
   }
 
-  #host(address: string, state: SourceState, sessions: readonly RecoveredSession[]): HostedSource {
-    const hosted = new HostedSource(address, state, this.#context, sessions)
+  #host(address: string, state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination {
+    const hosted = new HostedDestination(address, state, this.#context, sessions)
     this.hosted.set(address, hosted)
     return hosted
   }
 
   /** Also deletes the parts that a crash during a deletion, or damage, has left. */
   #restore(recovered: readonly RecoveredSession[]): void {
-    const { tables } = this.#context.sources
+    const { tables } = this.#context.destinations
     const sessions = recovered.filter((session) => convertSession(session, this.#parts.store, tables))
     const byAddress = new Map<string, RecoveredSession[]>([...tables.states.keys()].map((address) => [address, []]))
     const unusedRows = new Set(tables.segments.keys())
@@ -295,7 +299,7 @@ export class Sources {
     for (const key of unusedRows) tables.segments.delete(key)
     for (const [address, state] of [...tables.states]) this.#host(address, state, byAddress.get(address)!)
     for (const [key, offset] of [...tables.offsets]) {
-      const stream = this.hosted.get(addressOfKey(key))?.source
+      const stream = this.hosted.get(addressOfKey(key))?.destination
       if (stream instanceof MessageStream) stream.restoreReader(key, offset)
       else tables.offsets.delete(key)
     }
@@ -303,13 +307,13 @@ export class Sources {
   }
 
   #deleteStored(session: RecoveredSession): void {
-    const stored = new StoredMessages(session.clientId, this.#context.sources)
+    const stored = new StoredMessages(session.clientId, this.#context.destinations)
     stored.restore(session)
     stored.delete()
   }
 }
 
-export function noSuchSource(address: string): MqttError {
+export function noSuchDestination(address: string): MqttError {
   return new MqttError(
     Reason.topicFilterInvalid,
     'MQTT-3.9.3',
@@ -317,7 +321,7 @@ export function noSuchSource(address: string): MqttError {
   )
 }
 
-/** The limit follows the free space, so sources are refused before the disk is full, whatever else is on it. */
+/** The limit follows the free space, so destinations are refused before the disk is full, whatever else is on it. */
 function spaceQuota({ sessions: { quotas }, store, limits }: DestinationParts): Quota {
   if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
   const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
@@ -326,11 +330,11 @@ function spaceQuota({ sessions: { quotas }, store, limits }: DestinationParts): 
   return quota
 }
 
-function sourceContext({ sessions, stored, topics, clock, deadLetters, limits }: DestinationParts): StreamContext {
+function destinationContext({ sessions, stored, topics, clock, deadLetters, limits }: DestinationParts): StreamContext {
   const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
   return {
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
-    tables: openSourceTables(store),
+    tables: openDestinationTables(store),
     ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
     ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
   }

@@ -1,14 +1,19 @@
 import type { Command } from 'commander'
-import type { SourceKind } from '../../api/source-settings.ts'
-import { isSourceName, sourceNameRule } from '../../destinations/address.ts'
+import type { DestinationKind } from '../../api/destination-settings.ts'
+import { isDestinationName, destinationNameRule } from '../../destinations/address.ts'
 import { adminCommand } from '../admin/client.ts'
 import { flagParser } from '../flags.ts'
 
 /** A command for one queue or stream. @param examples arguments */
-export function sourceCommand(kind: SourceKind, verb: string, description: string, ...examples: string[]): Command {
+export function destinationCommand(
+  kind: DestinationKind,
+  verb: string,
+  description: string,
+  ...examples: string[]
+): Command {
   const nameOf = (text: string): string => {
     const name = text.startsWith(`$${kind}/`) ? text.slice(kind.length + 2) : text
-    if (!isSourceName(name)) throw new Error(`A name has ${sourceNameRule}`)
+    if (!isDestinationName(name)) throw new Error(`A name has ${destinationNameRule}`)
     return name
   }
   return adminCommand(verb, description)

@@ -1,17 +1,17 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { KeyQueue } from '../../../src/destinations/dispatch/key-queues.ts'
-import { SourceSegment } from '../../../src/destinations/log/segment.ts'
-import { Source } from '../../../src/destinations/source.ts'
+import { LogSegment } from '../../../src/destinations/log/segment.ts'
+import { Destination } from '../../../src/destinations/destination.ts'
 import { StreamReader } from '../../../src/destinations/stream/reader.ts'
 import { patch } from '../patch.ts'
-import { SourceSimulation } from './simulation.ts'
+import { DestinationSimulation } from './simulation.ts'
 
 const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () => void][] = [
   [
     'PUBREL before the removal is durable',
     /released twice/,
     0,
-    () => patch(Source.prototype, 'whenRecorded', () => (then) => then()),
+    () => patch(Destination.prototype, 'whenRecorded', () => (then) => then()),
   ],
   [
     'a failed message goes behind later ones',
@@ -33,10 +33,10 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
     0,
     () =>
       patch(
-        SourceSegment.prototype,
+        LogSegment.prototype,
         'restore',
         (restore) =>
-          function (this: SourceSegment, session) {
+          function (this: LogSegment, session) {
             restore.call(this, session)
             this.remove(this.head)
           },
@@ -54,6 +54,6 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
 test.each(bugs)('finds an inserted bug: %s', { timeout: 300_000 }, (_name, finding, firstSeed, insert) => {
   onTestFinished(insert())
   expect(() => {
-    for (let seed = firstSeed; seed < firstSeed + 100; seed++) new SourceSimulation(seed, ['a']).run()
+    for (let seed = firstSeed; seed < firstSeed + 100; seed++) new DestinationSimulation(seed, ['a']).run()
   }).toThrow(finding)
 })

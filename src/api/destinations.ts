@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import { isSourceName, sourceNameRule } from '../destinations/address.ts'
+import { isDestinationName, destinationNameRule } from '../destinations/address.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import { int, payloadFlag } from './fields.ts'
 import { bodyBytes, messageContent, shownContent } from './messages.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
-import { definitionSchemas, type SourceKind } from './source-settings.ts'
+import { definitionSchemas, type DestinationKind } from './destination-settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.
 
@@ -19,7 +19,7 @@ const deliveryFields = {
   redelivered: int.describe('Since the start of the node.'),
 }
 
-const sourceSummary = z.object({
+const destinationSummary = z.object({
   name: z.string(),
   node: z.string(),
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
@@ -31,7 +31,7 @@ const sourceSummary = z.object({
   ...deliveryFields,
 })
 
-const sourceDetails = sourceSummary.extend({
+const destinationDetails = destinationSummary.extend({
   createdAt: z.iso.datetime(),
   storedBytes: int.describe('After compression.'),
   firstOffset: int.optional().describe('Of a stream.'),
@@ -56,8 +56,8 @@ const groupSummary = z.object({
   ...deliveryFields,
 })
 
-export type SourceSummary = z.output<typeof sourceSummary>
-export type SourceDetails = z.output<typeof sourceDetails>
+export type SourceSummary = z.output<typeof destinationSummary>
+export type SourceDetails = z.output<typeof destinationDetails>
 export type GroupSummary = z.output<typeof groupSummary>
 
 export const peekQuery = z.object({
@@ -83,9 +83,9 @@ const item = z.object({
   ...shownContent,
 })
 export const peekPage = pageSchema(item)
-export type SourceItem = z.output<typeof item>
+export type DestinationItem = z.output<typeof item>
 
-const parameters = z.object({ name: z.string().refine(isSourceName, `must be ${sourceNameRule}`) })
+const parameters = z.object({ name: z.string().refine(isDestinationName, `must be ${destinationNameRule}`) })
 const removed = z.object({ messages: int.describe('Messages that were deleted.') })
 
 export type Removed = z.output<typeof removed>
@@ -116,15 +116,15 @@ const change = { parameters, nodes: 'first', scope: 'operate' } as const
 const peek = { ...read, payloadScope: 'operate', answer: peekPage } as const
 
 /** The routes that queues and streams have in common. */
-function commonSpecs<Kind extends SourceKind>(kind: Kind) {
+function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
   return {
-    list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: {}, item: sourceSummary }),
-    show: { ...read, summary: `A ${kind} with its settings and consumers`, answer: sourceDetails },
+    list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: {}, item: destinationSummary }),
+    show: { ...read, summary: `A ${kind} with its settings and consumers`, answer: destinationDetails },
     set: {
       ...change,
       summary: `Creates a ${kind}, or replaces all its settings`,
       body: definitionSchemas[kind],
-      answer: sourceDetails,
+      answer: destinationDetails,
     },
     delete: { ...change, summary: `Deletes a ${kind} with its messages`, answer: removed },
     add: {
@@ -137,7 +137,7 @@ function commonSpecs<Kind extends SourceKind>(kind: Kind) {
   }
 }
 
-export type CommonSourceSpecs = ReturnType<typeof commonSpecs<SourceKind>>
+export type CommonDestinationSpecs = ReturnType<typeof commonSpecs<DestinationKind>>
 
 export const workQueueContract = contractOf(paths.queues, () => ({
   ...commonSpecs('queue'),

@@ -12,7 +12,7 @@ const common = { filter: 't/#', ackSeconds: 1, maxDeliveries: 1000, maxRetrySeco
 const reserveBytes = 32_768
 
 /** A queue and a stream with publishers, consumers and random faults. */
-export class SourceSimulation {
+export class DestinationSimulation {
   readonly random: SimulationRandom
   readonly cluster: TestCluster
   readonly offsets = new Offsets()
@@ -32,13 +32,13 @@ export class SourceSimulation {
   ) {
     const random = (this.random = new SimulationRandom(seed).fork(9))
     const strategy = random.pick([...strategies, 'key'] as const)
-    const sources = new Map<string, Definition>([
+    const destinations = new Map<string, Definition>([
       ['$queue/q', { ...queueDefaults, ...common, strategy, retrySeconds: random.below(2) }],
       ['$stream/s', { ...streamDefaults, ...common, compress: random.chance(0.5) }],
     ])
     const keeps = { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192, reserveBytes }
     const networkConditions = { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 } as const
-    this.cluster = new TestCluster(nodes, { sources, keeps, networkConditions, joinsAll: true }, seed)
+    this.cluster = new TestCluster(nodes, { destinations, keeps, networkConditions, joinsAll: true }, seed)
     this.#tailOffsets = random.pick([3, 10, 40])
     const queue = new Consumption(
       'queue',
@@ -63,7 +63,8 @@ export class SourceSimulation {
   run(): number {
     this.cluster.run(4000)
     for (let step = 0; step < 80; step++) {
-      for (const source of this.#sources()) Object.assign(source.tailLimit, { offsets: this.#tailOffsets })
+      for (const destination of this.#destinations())
+        Object.assign(destination.tailLimit, { offsets: this.#tailOffsets })
       this.#connect(0.4)
       this.#act()
       this.cluster.run(this.random.below(this.random.pick([5, 30, 100, 600])))
@@ -182,13 +183,13 @@ export class SourceSimulation {
     const accepted = [...this.#accepted.keys()]
     return (
       this.#consumers.every(({ role }) => accepted.every((message) => role.seen.acknowledged.has(message))) &&
-      this.#sources().every(({ definition, messages }) => definition.kind === 'stream' || messages === 0)
+      this.#destinations().every(({ definition, messages }) => definition.kind === 'stream' || messages === 0)
     )
   }
 
-  #sources() {
+  #destinations() {
     return [...this.cluster.machines.values()].flatMap(({ broker }) =>
-      [...broker.sources.hosted.values()].map(({ source }) => source),
+      [...broker.destinations.hosted.values()].map(({ destination }) => destination),
     )
   }
 

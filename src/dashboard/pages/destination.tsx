@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { api } from '../../api/index.ts'
-import type { SourceKind } from '../../api/source-settings.ts'
-import type { GroupSummary, SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
+import type { DestinationKind } from '../../api/destination-settings.ts'
+import type { GroupSummary, SourceDetails, DestinationItem, SourceSummary } from '../../api/destinations.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/display.tsx'
@@ -19,7 +19,7 @@ const consumerColumns: Column<SourceDetails['clients'][number]>[] = [
   { head: 'In flight', cell: (row) => row.inFlight, right: true },
 ]
 
-const messageColumns: Column<SourceItem>[] = [
+const messageColumns: Column<DestinationItem>[] = [
   { head: 'Offset', cell: (row) => String(row.offset) },
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
@@ -30,26 +30,26 @@ const messageColumns: Column<SourceItem>[] = [
 const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
 
 /** One queue or stream. */
-export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: SourceKind }): VNode {
+export function DestinationPage({ kind, query: { name = '' } }: PageProps & { kind: DestinationKind }): VNode {
   const routes = api[`${kind}s`]
   const address = `$${kind}/${name}`
   const payload = useScope('operate')
   return (
     <Loaded from={useAnswer(routes.show, { name })}>
-      {(source) => (
+      {(destination) => (
         <>
           <Card title={address} actions={kind === 'stream' && <Replay name={name} />}>
-            <Summary {...source} />
+            <Summary {...destination} />
           </Card>
           {kind === 'stream' && <Groups name={name} address={address} />}
           <Card title="Consumers">
-            <Table columns={consumerColumns} rows={source.clients}>
+            <Table columns={consumerColumns} rows={destination.clients}>
               No consumers. Subscribe to <Code text={address} />.
             </Table>
           </Card>
           <Card title="Messages">
             <PagedTable route={routes.peek} query={{ name, payload }} columns={messageColumns}>
-              No messages. Publish to <Code text={source.filter ?? address} />.
+              No messages. Publish to <Code text={destination.filter ?? address} />.
             </PagedTable>
           </Card>
         </>
@@ -58,16 +58,16 @@ export function SourcePage({ kind, query: { name = '' } }: PageProps & { kind: S
   )
 }
 
-function Summary(source: SourceSummary): VNode {
+function Summary(destination: SourceSummary): VNode {
   const facts = {
-    State: <Badge state={source.state} />,
-    Node: source.node,
-    Filter: <Code text={source.filter} />,
-    Messages: source.messages,
-    Size: bytes(source.bytes),
-    Received: source.received,
-    Acknowledged: source.acknowledged,
-    Redelivered: source.redelivered,
+    State: <Badge state={destination.state} />,
+    Node: destination.node,
+    Filter: <Code text={destination.filter} />,
+    Messages: destination.messages,
+    Size: bytes(destination.bytes),
+    Received: destination.received,
+    Acknowledged: destination.acknowledged,
+    Redelivered: destination.redelivered,
   }
   return <Facts of={facts} />
 }

@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
 import { api } from '../../api/index.ts'
-import type { SourceKind } from '../../api/source-settings.ts'
-import type { SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
+import type { DestinationKind } from '../../api/destination-settings.ts'
+import type { SourceDetails, DestinationItem, SourceSummary } from '../../api/destinations.ts'
 import { adminCommand, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
 import { type Column, jsonLines, numbers, rowsText, shortened } from '../output.ts'
 import type { Io } from '../io.ts'
 import { bytesText } from '../text.ts'
-import { exampleNames, partFlag, sourceCommand } from './command.ts'
+import { exampleNames, partFlag, destinationCommand } from './command.ts'
 
 const columns: readonly Column<SourceSummary>[] = [
   'name',
@@ -29,27 +29,29 @@ const consumerColumns: readonly Column<SourceDetails['clients'][number]>[] = [
   numbers('PREFETCH', ({ prefetch }) => prefetch),
 ]
 
-const messageColumns: readonly Column<SourceItem>[] = [
+const messageColumns: readonly Column<DestinationItem>[] = [
   numbers('OFFSET', ({ offset }) => offset, String),
   { head: 'TIME', plain: ({ at }) => at },
   shortened('TOPIC', ({ topic }) => topic),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
 ]
 
-const deliveryColumns: readonly Column<SourceItem>[] = [
+const deliveryColumns: readonly Column<DestinationItem>[] = [
   numbers('PRIORITY', ({ priority = 0 }) => priority),
   numbers('FAILURES', ({ failures = 0 }) => failures),
   shortened('CONSUMER', ({ consumer }) => consumer),
 ]
 
-export function listCommand(kind: SourceKind, io: Io): Command {
+export function listCommand(kind: DestinationKind, io: Io): Command {
   return listFlags(adminCommand('ls', `list the ${kind}s of all nodes`))
     .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
     .action((flags: ListFlags) => showList(api[`${kind}s`].list, {}, columns, flags, io))
 }
 
-export function showCommand(kind: SourceKind, io: Io): Command {
-  return partFlag(sourceCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]))
+export function showCommand(kind: DestinationKind, io: Io): Command {
+  return partFlag(
+    destinationCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]),
+  )
     .option('--json', 'print JSON')
     .action(async (name: string, flags: AdminFlags) => {
       const details = await callAdmin(flags, io, api[`${kind}s`].show, { name, node: flags.node })
@@ -57,9 +59,9 @@ export function showCommand(kind: SourceKind, io: Io): Command {
     })
 }
 
-export function peekCommand(kind: SourceKind, io: Io): Command {
+export function peekCommand(kind: DestinationKind, io: Io): Command {
   const example = `${exampleNames[kind]} --payload --limit 10`
-  return listFlags(sourceCommand(kind, 'peek', 'list messages without consuming them', example))
+  return listFlags(destinationCommand(kind, 'peek', 'list messages without consuming them', example))
     .option('--payload', 'also show the payloads')
     .action((name: string, flags: ListFlags & { readonly payload?: true; readonly from?: string }) => {
       const { payload, from } = flags

@@ -9,7 +9,7 @@ queues:
   plain: {}
 streams:
   jobs: { maxAge: 7d, maxBytes: 1.5 GiB }`
-  expect(Object.fromEntries(load({ file }).sources!)).toEqual({
+  expect(Object.fromEntries(load({ file }).destinations!)).toEqual({
     '$queue/jobs': { ...queueDefaults, filter: 'job/#', maxBytes: 1000 },
     '$queue/plain': queueDefaults,
     '$stream/jobs': { ...streamDefaults, maxAgeSeconds: 604_800, maxBytes: 1.5 * 2 ** 30 },

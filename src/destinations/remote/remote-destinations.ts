@@ -2,7 +2,7 @@ import type { Message } from '../../mqtt/message.ts'
 import { MqttError, type Reason } from '../../mqtt/reason.ts'
 import type { Channel } from '../../services/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, Outcome, type Ticket } from '../consumer.ts'
-import type { SourceContext } from '../source.ts'
+import type { DestinationContext } from '../destination.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import { type Attached, Frame, frameSender, type SendFrame } from './frames.ts'
@@ -11,15 +11,15 @@ interface RemoteTicket extends Ticket {
   readonly tag: number
 }
 
-/** Attaches the consumers of this node to sources on other nodes. */
-export class RemoteSources {
+/** Attaches the consumers of this node to destinations on other nodes. */
+export class RemoteDestinations {
   readonly #attachments = new Map<number, RemoteAttachment>()
   readonly #channel: Channel
-  readonly #context: SourceContext
+  readonly #context: DestinationContext
   readonly #reader = new MessageReader()
   #id = 0
 
-  constructor(channel: Channel, context: SourceContext) {
+  constructor(channel: Channel, context: DestinationContext) {
     this.#channel = channel
     this.#context = context
   }
@@ -77,7 +77,7 @@ class RemoteAttachment implements Attachment {
 
   constructor(
     readonly options: RemoteAttachmentOptions,
-    { tasks }: SourceContext,
+    { tasks }: DestinationContext,
   ) {
     this.wake = tasks.create(() => {
       while (this.#waiting.length > 0 && this.#isReady()) this.#passToConsumer(...this.#waiting.shift()!)

@@ -8,36 +8,36 @@ export const persistent = { clean: false, expirySeconds: 1000 }
 export const earliest = { with: { 'stream-offset': 'earliest' } }
 
 /** Simulated nodes with disks, whose configuration has queues and streams for the topics `t/#`. */
-export class SourceCluster extends TestCluster {
-  readonly #sources: Map<string, Definition>
+export class DestinationCluster extends TestCluster {
+  readonly #destinations: Map<string, Definition>
   #clients = 0
 
   /** @param nodes one letter for each */
   constructor(nodes: string, options: TestClusterOptions = {}) {
-    const sources = new Map<string, Definition>()
-    super(nodes.split(''), { joinsAll: true, ...options, sources })
-    this.#sources = sources
+    const destinations = new Map<string, Definition>()
+    super(nodes.split(''), { joinsAll: true, ...options, destinations })
+    this.#destinations = destinations
   }
 
   configure(address: string, settings: Partial<Definition> = {}): this {
     const defaults = address === queue ? queueDefaults : streamDefaults
-    this.#sources.set(address, { ...defaults, filter: 't/#', ...settings } as Definition)
-    for (const { broker, isUp } of this.machines.values()) if (isUp) broker.sources.configure(this.#sources)
+    this.#destinations.set(address, { ...defaults, filter: 't/#', ...settings } as Definition)
+    for (const { broker, isUp } of this.machines.values()) if (isUp) broker.destinations.configure(this.#destinations)
     this.run(6000)
     return this
   }
 
   hostsOf(address: string): string[] {
-    return [...this.machines.keys()].filter((node) => this.machine(node).broker.sources.hosted.has(address))
+    return [...this.machines.keys()].filter((node) => this.machine(node).broker.destinations.hosted.has(address))
   }
 
-  source(address: string) {
-    return this.machine(this.hostsOf(address)[0]!).broker.sources.hosted.get(address)!.source
+  destination(address: string) {
+    return this.machine(this.hostsOf(address)[0]!).broker.destinations.hosted.get(address)!.destination
   }
 
   /** Packs the messages into segments early. */
   withSmallTail(address: string): this {
-    Object.assign(this.source(address).tailLimit, { offsets: 2 })
+    Object.assign(this.destination(address).tailLimit, { offsets: 2 })
     return this
   }
 

@@ -1,38 +1,38 @@
-import type { SourceSummary } from '../../api/sources.ts'
-import type { HostedSource } from '../../destinations/hosted-source.ts'
+import type { SourceSummary } from '../../api/destinations.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import { groupsOf, groupSummaryOf, summaryOf } from '../sources/figures.ts'
+import { groupsOf, groupSummaryOf, summaryOf } from '../destinations/figures.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
 /** Clients can create queues, streams and groups, so the number and the length of labels are limited. */
 const maxLabels = 200
 const maxGroupLength = 256
 
-interface SourceFigures {
-  readonly sources: readonly (readonly [address: string, summary: SourceSummary])[]
+interface DestinationFigures {
+  readonly destinations: readonly (readonly [address: string, summary: SourceSummary])[]
   readonly lags: readonly (readonly [group: string, lag: number])[]
 }
 
 /** Of the queues and streams with the most messages, and their groups with the largest lag. */
-export function sourceFigures(hosted: Iterable<HostedSource>): SourceFigures {
-  const largest = [...hosted].sort((a, b) => b.source.messages - a.source.messages).slice(0, maxLabels)
-  const lags = largest.flatMap(({ source }) => (source instanceof MessageStream ? lagsOf(source) : []))
+export function destinationFigures(hosted: Iterable<HostedDestination>): DestinationFigures {
+  const largest = [...hosted].sort((a, b) => b.destination.messages - a.destination.messages).slice(0, maxLabels)
+  const lags = largest.flatMap(({ destination }) => (destination instanceof MessageStream ? lagsOf(destination) : []))
   return {
-    sources: largest.map((one) => [one.source.address, summaryOf(one, '')]),
+    destinations: largest.map((one) => [one.destination.address, summaryOf(one, '')]),
     lags: lags.sort((a, b) => b[1] - a[1]).slice(0, maxLabels),
   }
 }
 
-function lagsOf(stream: MessageStream): SourceFigures['lags'] {
+function lagsOf(stream: MessageStream): DestinationFigures['lags'] {
   return groupsOf(stream)
     .map((reader) => groupSummaryOf(stream, reader))
     .filter(({ group }) => group.length <= maxGroupLength)
     .map(({ group, lag }) => [`$share/${group}/${stream.address}`, lag])
 }
 
-const { counter, gauge } = metricsFrom<SourceFigures>()
+const { counter, gauge } = metricsFrom<DestinationFigures>()
 
-const bySource = [
+const byDestination = [
   [gauge, 'messages', 'messages', 'Messages in a queue or stream, including those in flight.'],
   [gauge, 'bytes', 'bytes', 'Size of the messages in a queue or stream, before compression.'],
   [gauge, 'inflight_messages', 'inFlight', 'Messages that consumers have not acknowledged yet.'],
@@ -48,12 +48,12 @@ const bySource = [
 ] as const
 
 /** Metrics of a node that has queues or streams. */
-export const sourceMetrics: readonly Metric<SourceFigures>[] = [
-  ...bySource.map(([define, name, field, help]) =>
+export const destinationMetrics: readonly Metric<DestinationFigures>[] = [
+  ...byDestination.map(([define, name, field, help]) =>
     define(
       `godwit_source_${name}`,
       help,
-      ({ sources }) => sources.map(([address, summary]) => [address, summary[field]]),
+      ({ destinations }) => destinations.map(([address, summary]) => [address, summary[field]]),
       'source',
     ),
   ),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import type { IPublishPacket } from 'mqtt-packet'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { type Consumption, numberOf } from './model.ts'
-import type { SourceSimulation } from './simulation.ts'
+import type { DestinationSimulation } from './simulation.ts'
 
 export interface Role {
   readonly filter: string
@@ -21,7 +21,7 @@ export class SimulatedConsumer {
   constructor(
     readonly id: string,
     readonly role: Role,
-    readonly simulation: SourceSimulation,
+    readonly simulation: DestinationSimulation,
   ) {}
 
   /** An earlier connection stays open until the broker closes it. */

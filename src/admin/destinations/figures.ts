@@ -1,24 +1,24 @@
-import { settingsOf } from '../../api/source-settings.ts'
-import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/sources.ts'
-import type { HostedSource } from '../../destinations/hosted-source.ts'
+import { settingsOf } from '../../api/destination-settings.ts'
+import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/destinations.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { timeText } from '../../platform/host.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
-import type { Source } from '../../destinations/source.ts'
+import type { Destination } from '../../destinations/destination.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
 
-export function summaryOf({ source, state }: HostedSource, node: string): SourceSummary {
-  const { address, definition, messages, bytes, received } = source
-  const readers = readersOf(source)
+export function summaryOf({ destination, state }: HostedDestination, node: string): SourceSummary {
+  const { address, definition, messages, bytes, received } = destination
+  const readers = readersOf(destination)
   // Readers without a group are temporary. Counters that included them could decrease.
-  const permanent = source instanceof MessageStream ? groupsOf(source) : readers
+  const permanent = destination instanceof MessageStream ? groupsOf(destination) : readers
   return {
     name: address.slice(address.indexOf('/') + 1),
     node,
     origin: state.origin,
-    state: state.isRetired ? 'moved' : source.rejects ? 'full' : 'active',
+    state: state.isRetired ? 'moved' : destination.rejects ? 'full' : 'active',
     ...{ filter: definition.filter, messages, bytes, received },
     consumers: sum(readers, ({ members }) => members.all.length),
     inFlight: sum(readers, ({ inFlight }) => inFlight),
@@ -27,14 +27,14 @@ export function summaryOf({ source, state }: HostedSource, node: string): Source
   }
 }
 
-export function detailsOf(hosted: HostedSource, node: string): SourceDetails {
-  const { source, state } = hosted
-  const members = readersOf(source).flatMap(({ dispatcher }) => dispatcher.members.all)
+export function detailsOf(hosted: HostedDestination, node: string): SourceDetails {
+  const { destination, state } = hosted
+  const members = readersOf(destination).flatMap(({ dispatcher }) => dispatcher.members.all)
   return {
     ...summaryOf(hosted, node),
     createdAt: timeText(state.createdSeconds * 1000),
-    storedBytes: source.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
-    ...(source instanceof MessageStream && { firstOffset: source.offsetOf('earliest') }),
+    storedBytes: destination.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
+    ...(destination instanceof MessageStream && { firstOffset: destination.offsetOf('earliest') }),
     settings: settingsOf(state.definition),
     clients: members.slice(0, maxConsumers).map(({ request, inFlight }) => ({
       client: clientIdOf(request.client),
@@ -58,8 +58,8 @@ export function groupSummaryOf({ log }: MessageStream, { group = '', offset, dis
 
 type Readers = readonly { readonly dispatcher: Dispatcher }[]
 
-function readersOf(source: Source): Readers {
-  return source instanceof MessageStream ? [...source.readers] : [source as WorkQueue]
+function readersOf(destination: Destination): Readers {
+  return destination instanceof MessageStream ? [...destination.readers] : [destination as WorkQueue]
 }
 
 function sum(readers: Readers, count: (dispatcher: Dispatcher) => number): number {

@@ -1,6 +1,6 @@
 import { api } from '../../api/index.ts'
-import type { SourceKind } from '../../api/source-settings.ts'
-import type { Removed } from '../../api/sources.ts'
+import type { DestinationKind } from '../../api/destination-settings.ts'
+import type { Removed } from '../../api/destinations.ts'
 import { AdminClient, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note } from '../io.ts'
@@ -8,7 +8,7 @@ import { plural } from '../text.ts'
 
 /** Checks that the queue or stream exists, and asks for confirmation. */
 export async function confirmedClient(
-  kind: SourceKind,
+  kind: DestinationKind,
   name: string,
   question: string,
   flags: AdminFlags,
@@ -20,7 +20,7 @@ export async function confirmedClient(
   return client
 }
 
-export async function removeSource(kind: SourceKind, name: string, flags: AdminFlags, io: Io): Promise<void> {
+export async function removeDestination(kind: DestinationKind, name: string, flags: AdminFlags, io: Io): Promise<void> {
   const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
   const { messages } = await client.call(api[`${kind}s`].delete, { name, node: flags.node })
   note(io, `${kind} ${name} was deleted with ${plural(messages, 'message')}`)

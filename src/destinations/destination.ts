@@ -2,20 +2,20 @@ import type { Message } from '../mqtt/message.ts'
 import type { LossCounts, MessageLoss } from '../sessions/losses.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import type { AddedProperties } from './added-properties.ts'
-import { sourceKey } from './address.ts'
+import { destinationKey } from './address.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import { type LogContext, type LogOwner, MessageLog } from './log/message-log.ts'
 import { keyOfSession } from './tables.ts'
 
-export interface SourceContext extends LogContext {
+export interface DestinationContext extends LogContext {
   readonly deadLetters: DeadLetters
   readonly properties: AddedProperties
 }
 
 /** What queues and streams have in common. */
-export abstract class Source<Kind extends Definition = Definition> implements LogOwner {
+export abstract class Destination<Kind extends Definition = Definition> implements LogOwner {
   /** By priority. A stream has one. */
   readonly logs: MessageLog[] = []
   /** For the ledger, which counts the losses here. */
@@ -28,9 +28,9 @@ export abstract class Source<Kind extends Definition = Definition> implements Lo
   constructor(
     readonly address: string,
     public definition: Kind,
-    readonly context: SourceContext,
+    readonly context: DestinationContext,
   ) {
-    this.clientId = sourceKey(address)
+    this.clientId = destinationKey(address)
     this.#record = context.tasks.create(() => this.#recordNow())
   }
 

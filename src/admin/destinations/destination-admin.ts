@@ -1,11 +1,11 @@
 import type { MessageContent } from '../../api/messages.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
-import type { SourceDetails, SourceSummary } from '../../api/sources.ts'
+import type { SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import type { Broker } from '../../broker/broker.ts'
-import type { HostedSource } from '../../destinations/hosted-source.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import type { Definition } from '../../destinations/definition.ts'
-import type { Source } from '../../destinations/source.ts'
+import type { Destination } from '../../destinations/destination.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
@@ -13,7 +13,7 @@ import { whyFull } from '../../store/port.ts'
 import { detailsOf, summaryOf } from './figures.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
-export class SourceAdmin<Kind extends Source = Source> {
+export class DestinationAdmin<Kind extends Destination = Destination> {
   readonly #node: string
 
   constructor(
@@ -37,21 +37,23 @@ export class SourceAdmin<Kind extends Source = Source> {
 
   /** The nodes that must get a definition. The old ones come first, so nothing changes while they are down. */
   nodesToDeclare(name: string, named: string | undefined): string[] {
-    const { parts, sources } = this.broker
+    const { parts, destinations } = this.broker
     this.#refuseConfigured(name)
     if (parts.cluster.alone) return [this.#node]
     const nodes = this.#knownNodes(name)
-    const last = named ?? nodes.at(-1) ?? sources.creatorOf(this.addressOf(name))
+    const last = named ?? nodes.at(-1) ?? destinations.creatorOf(this.addressOf(name))
     return [...nodes.filter((node) => node !== last), last]
   }
 
   list(request: PageRequest): Page<SourceSummary> {
     const order = {
-      value: ({ source }: HostedSource) => source.address,
-      id: ({ source }: HostedSource) => `${source.address} ${this.#node}`,
-      where: ({ source }: HostedSource) => source.definition.kind === this.kind,
+      value: ({ destination }: HostedDestination) => destination.address,
+      id: ({ destination }: HostedDestination) => `${destination.address} ${this.#node}`,
+      where: ({ destination }: HostedDestination) => destination.definition.kind === this.kind,
     }
-    return selectPage(this.broker.sources.hosted.values(), request, order, (hosted) => summaryOf(hosted, this.#node))
+    return selectPage(this.broker.destinations.hosted.values(), request, order, (hosted) =>
+      summaryOf(hosted, this.#node),
+    )
   }
 
   show(name: string): SourceDetails {
@@ -59,13 +61,13 @@ export class SourceAdmin<Kind extends Source = Source> {
   }
 
   find(name: string): Kind {
-    return this.#hosted(name).source as Kind
+    return this.#hosted(name).destination as Kind
   }
 
   async declare(name: string, definition: Definition): Promise<SourceDetails> {
     this.#refuseConfigured(name)
     this.#refuseFullDisk()
-    const hosted = this.broker.sources.declare(this.addressOf(name), definition, 'api')
+    const hosted = this.broker.destinations.declare(this.addressOf(name), definition, 'api')
     await this.#effective(hosted)
     return detailsOf(hosted, this.#node)
   }
@@ -74,52 +76,53 @@ export class SourceAdmin<Kind extends Source = Source> {
   delete(name: string): Promise<number> {
     this.#refuseConfigured(name)
     return this.change(name, ({ address, messages }) => {
-      this.broker.sources.delete(address)
+      this.broker.destinations.delete(address)
       return messages
     })
   }
 
   /** Adds a message without publishing it. */
   add(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): Promise<void> {
-    const { parts, sources } = this.broker
+    const { parts, destinations } = this.broker
     const hosted = this.#hosted(name)
     this.#refuseFullDisk()
-    if (hosted.source.rejects || hosted.isFull) throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
+    if (hosted.destination.rejects || hosted.isFull)
+      throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
     const named = parseField('topic', () => parts.topics.named(topic))
     const message = new RequestMessageReader(this.broker).message(named, false, content)
     if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
     message.persistent = parts.store.hasDisk
-    return this.change(name, () => sources.add(hosted, message))
+    return this.change(name, () => destinations.add(hosted, message))
   }
 
   /** Resolves when what `apply` has changed is on disk, and the other nodes know of it. */
-  async change<Result>(name: string, apply: (source: Kind) => Result): Promise<Result> {
+  async change<Result>(name: string, apply: (destination: Kind) => Result): Promise<Result> {
     const hosted = this.#hosted(name)
-    const result = apply(hosted.source as Kind)
+    const result = apply(hosted.destination as Kind)
     hosted.checkFull()
     await this.#effective(hosted)
     return result
   }
 
-  #effective(hosted: HostedSource): Promise<void> {
-    return new Promise((resolve) => this.broker.sources.whenEffective(hosted, resolve))
+  #effective(hosted: HostedDestination): Promise<void> {
+    return new Promise((resolve) => this.broker.destinations.whenEffective(hosted, resolve))
   }
 
-  #hosted(name: string): HostedSource {
-    const hosted = this.broker.sources.hosted.get(this.addressOf(name))
+  #hosted(name: string): HostedDestination {
+    const hosted = this.broker.destinations.hosted.get(this.addressOf(name))
     if (hosted === undefined) throw missing(this.kind, name)
     return hosted
   }
 
   /** Without a cluster, the directory has no name for this node. */
   #knownNodes(name: string): string[] {
-    const nodes = this.broker.sources.directory.nodesOf(this.addressOf(name))
+    const nodes = this.broker.destinations.directory.nodesOf(this.addressOf(name))
     return nodes.map((node) => node || this.#node).reverse()
   }
 
   #refuseConfigured(name: string): void {
-    if (!this.broker.sources.configured.has(this.addressOf(name))) return
+    if (!this.broker.destinations.configured.has(this.addressOf(name))) return
     const advice = 'change it there, or remove it there and reload first'
     throw new AdminProblem(409, 'configured', `the ${this.kind} ${name} is defined in the configuration: ${advice}`)
   }

@@ -1,11 +1,11 @@
 import type { z } from 'zod'
 import { Slices } from '../../access/steps.ts'
-import type { peekPage, peekQuery, SourceItem } from '../../api/sources.ts'
+import type { peekPage, peekQuery, DestinationItem } from '../../api/destinations.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { timeText } from '../../platform/host.ts'
 import type { OpenMessage } from '../../destinations/dispatch/lane.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
-import type { Source } from '../../destinations/source.ts'
+import type { Destination } from '../../destinations/destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { contentOf, RequestMessageReader } from '../messages.ts'
@@ -16,18 +16,21 @@ const pageBytes = 512 * 1024
 /** Reads messages without changing anything: the highest priority first, then the oldest. @param first offset in a stream */
 export async function peek(
   broker: Broker,
-  source: Source,
+  destination: Destination,
   { limit, cursor, payload }: z.output<typeof peekQuery>,
   first = 0,
 ): Promise<z.output<typeof peekPage>> {
   const slices = new Slices(broker.parts.clock, 1)
   const reader = new RequestMessageReader(broker)
-  const deliveryOf = source instanceof WorkQueue ? deliveriesOf(source) : undefined
-  const items: SourceItem[] = []
+  const deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
+  const items: DestinationItem[] = []
   let bytes = 0
-  for (const { log, priority, offset } of positions(source.logs, cursor ?? `${source.logs.length - 1}-${first}`)) {
+  for (const { log, priority, offset } of positions(
+    destination.logs,
+    cursor ?? `${destination.logs.length - 1}-${first}`,
+  )) {
     if (items.length === limit || bytes >= pageBytes)
-      return { items, total: source.messages, next: `${priority}-${offset}` }
+      return { items, total: destination.messages, next: `${priority}-${offset}` }
     const message = log.read(offset, true)
     if (message === undefined) continue
     bytes += message.bytes
@@ -40,7 +43,7 @@ export async function peek(
     })
     if (slices.isOver()) await slices.next()
   }
-  return { items, total: source.messages }
+  return { items, total: destination.messages }
 }
 
 /** @param cursor `PRIORITY-OFFSET` */
@@ -57,7 +60,7 @@ function deliveriesOf({ dispatcher }: WorkQueue) {
   const byPriority = dispatcher.lanes
     .toReversed()
     .map((lane) => new Map<number, OpenMessage>(lane.select(() => true).map((open) => [open.offset, open])))
-  return (priority: number, offset: number): Pick<SourceItem, 'priority' | 'failures' | 'consumer'> => {
+  return (priority: number, offset: number): Pick<DestinationItem, 'priority' | 'failures' | 'consumer'> => {
     const { failures = 0, member } = byPriority[priority]?.get(offset) ?? {}
     return { priority, failures, ...(member && { consumer: clientIdOf(member.request.client) }) }
   }

@@ -6,7 +6,7 @@ import { formatDuration, parseDuration, parseSize } from './units.ts'
 
 // The settings of queues and streams, in the configuration and in the admin API.
 
-export type SourceKind = Definition['kind']
+export type DestinationKind = Definition['kind']
 
 const daySeconds = 86_400
 const flag = z.boolean('must be true or false')
@@ -98,7 +98,7 @@ export const definitionSchemas = {
     .transform(({ maxAge, ...settings }): Definition => ({ kind: 'stream', ...settings, maxAgeSeconds: maxAge })),
 }
 
-export type Settings<Kind extends SourceKind = SourceKind> = z.input<(typeof definitionSchemas)[Kind]>
+export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(typeof definitionSchemas)[Kind]>
 
 /** The inverse of `definitionSchemas`. */
 export function settingsOf(definition: Definition): Settings {

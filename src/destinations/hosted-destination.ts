@@ -5,17 +5,17 @@ import type { Limits } from '../services/limits.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { FullQueues } from './full-queues.ts'
-import type { Source } from './source.ts'
-import type { SourceState } from './tables.ts'
+import type { Destination } from './destination.ts'
+import type { DestinationState } from './tables.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { sourceKey } from './address.ts'
+import { destinationKey } from './address.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import type { Directory } from './remote/directory.ts'
 
-export interface HostedSourceParts {
+export interface HostedDestinationParts {
   readonly now: () => number
   readonly store: Store
   readonly limits: Limits
@@ -26,12 +26,12 @@ export interface HostedSourceParts {
 }
 
 export interface HostContext {
-  readonly parts: HostedSourceParts
-  readonly sources: StreamContext
-  /** The bytes of all sources. */
+  readonly parts: HostedDestinationParts
+  readonly destinations: StreamContext
+  /** The bytes of all destinations. */
   readonly space: Quota
-  /** The number of sources that clients have created. */
-  readonly clientSources: Quota
+  /** The number of destinations that clients have created. */
+  readonly clientDestinations: Quota
   readonly directory: Directory
 }
 
@@ -41,9 +41,9 @@ const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId
  * A queue or stream on this node. To the router and the cluster it is a persistent subscriber that has subscribed to its
  * address and its filter. So it gets each message once, from all nodes, also those published while this node is down.
  */
-export class HostedSource extends InternalSubscriber {
-  readonly source: Source
-  state: SourceState
+export class HostedDestination extends InternalSubscriber {
+  readonly destination: Destination
+  state: DestinationState
   readonly #context: HostContext
   /** The size of its messages in the store. */
   readonly #stored = { bytes: 0 }
@@ -56,18 +56,18 @@ export class HostedSource extends InternalSubscriber {
   #usedMs: number
 
   /** @param sessions those of its logs */
-  constructor(address: string, state: SourceState, context: HostContext, sessions: readonly RecoveredSession[]) {
-    super(sourceKey(address), true)
+  constructor(address: string, state: DestinationState, context: HostContext, sessions: readonly RecoveredSession[]) {
+    super(destinationKey(address), true)
     this.#context = context
     this.state = state
     this.#usedMs = context.parts.now()
-    const sources = { ...context.sources, queues: { ...context.sources.queues, queued: this.#stored } }
+    const destinations = { ...context.destinations, queues: { ...context.destinations.queues, queued: this.#stored } }
     const { definition } = state
-    this.source =
+    this.destination =
       definition.kind === 'queue'
-        ? new WorkQueue(address, definition, sources, sessions)
-        : new MessageStream(address, definition, sources, sessions)
-    if (this.source instanceof WorkQueue) this.source.sizeChanged = () => this.checkFull()
+        ? new WorkQueue(address, definition, destinations, sessions)
+        : new MessageStream(address, definition, destinations, sessions)
+    if (this.destination instanceof WorkQueue) this.destination.sizeChanged = () => this.checkFull()
     this.update({})
   }
 
@@ -79,16 +79,18 @@ export class HostedSource extends InternalSubscriber {
   /** Whose share its messages and dead letters use: that of the client that has created it, or else one of its own. */
   get shareOwner(): string {
     const { origin, owner = anonymous } = this.state
-    return origin === 'client' ? owner : this.source.address
+    return origin === 'client' ? owner : this.destination.address
   }
 
   /** A client has created it, and nobody has read it for `limits.unusedSeconds`. Call it regularly. */
   isAbandoned(nowMs: number): boolean {
-    const { source, state } = this
+    const { destination, state } = this
     if (state.origin !== 'client' || state.owner === undefined) return false
     const { unusedSeconds } = this.#context.parts.limits
     const isUsed =
-      source instanceof WorkQueue ? source.dispatcher.members.all.length > 0 : (source as MessageStream).isRead
+      destination instanceof WorkQueue
+        ? destination.dispatcher.members.all.length > 0
+        : (destination as MessageStream).isRead
     if (isUsed) this.#usedMs = nowMs
     return unusedSeconds !== 0 && nowMs - this.#usedMs >= unusedSeconds * 1000
   }
@@ -98,18 +100,18 @@ export class HostedSource extends InternalSubscriber {
     this.#usedMs = this.#context.parts.now()
   }
 
-  update(changes: Partial<SourceState>): void {
-    const { source } = this
+  update(changes: Partial<DestinationState>): void {
+    const { destination } = this
     this.#setFull(false)
     this.#releaseShares()
     const { definition, isRetired } = (this.state = { ...this.state, ...changes })
     this.#takeShares()
-    if (JSON.stringify(definition) !== JSON.stringify(source.definition)) source.configure(definition)
-    const { states } = source.context.tables
-    if (JSON.stringify(this.state) !== JSON.stringify(states.get(source.address)))
-      states.set(source.address, this.state)
-    this.#subscribeTo(isRetired ? [] : [source.address, definition.filter ?? source.address])
-    this.#context.directory.publish(source.address, this.state)
+    if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
+    const { states } = destination.context.tables
+    if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
+      states.set(destination.address, this.state)
+    this.#subscribeTo(isRetired ? [] : [destination.address, definition.filter ?? destination.address])
+    this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
   }
 
@@ -117,9 +119,9 @@ export class HostedSource extends InternalSubscriber {
   delete(): void {
     this.#setFull(false)
     this.#subscribeTo([])
-    this.#context.directory.publish(this.source.address, undefined)
-    this.source.context.tables.states.delete(this.source.address)
-    this.source.delete()
+    this.#context.directory.publish(this.destination.address, undefined)
+    this.destination.context.tables.states.delete(this.destination.address)
+    this.destination.delete()
     this.#countBytes()
     this.#releaseShares()
   }
@@ -133,11 +135,11 @@ export class HostedSource extends InternalSubscriber {
         ? message.qos === 0 || fullQueues.dropsAll || this.#dropsMatch(message)
         : message.qos === 0 && store.full
     ) {
-      ledger.lose('queue-full', this.source, message)
+      ledger.lose('queue-full', this.destination, message)
       return false
     }
     ledger.delivered++
-    const isRecorded = this.source.append(message)
+    const isRecorded = this.destination.append(message)
     this.checkFull()
     return isRecorded
   }
@@ -149,12 +151,12 @@ export class HostedSource extends InternalSubscriber {
     // A full disk refuses all messages, with its own reason.
     const lacksSpace = share.isFull && !this.#context.parts.store.full
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
-    this.#setFull(this.subscriptions.size > 0 && (lacksSpace || this.source.rejects))
+    this.#setFull(this.subscriptions.size > 0 && (lacksSpace || this.destination.rejects))
   }
 
-  /** A subscriber must not stop the publishers of a topic, so its source refuses only its own address. */
+  /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */
   #dropsMatch({ topic }: Message): boolean {
-    return this.#isOfClient && topic.name !== this.source.address
+    return this.#isOfClient && topic.name !== this.destination.address
   }
 
   #countBytes(): void {
@@ -166,24 +168,24 @@ export class HostedSource extends InternalSubscriber {
   }
 
   #takeShares(): void {
-    const { space, clientSources } = this.#context
+    const { space, clientDestinations } = this.#context
     this.#share = space.take(this.shareOwner, this.#countedBytes)
     this.#isOfClient = this.state.origin === 'client'
-    if (this.#isOfClient) clientSources.take(this.shareOwner, 1)
+    if (this.#isOfClient) clientDestinations.take(this.shareOwner, 1)
   }
 
   #releaseShares(): void {
     if (this.#share === undefined) return
-    const { space, clientSources } = this.#context
+    const { space, clientDestinations } = this.#context
     space.release(this.#share.owner, this.#countedBytes)
-    if (this.#isOfClient) clientSources.release(this.#share.owner, 1)
+    if (this.#isOfClient) clientDestinations.release(this.#share.owner, 1)
     this.#share = undefined
   }
 
   #setFull(isFull: boolean): void {
     if (isFull === this.#isFull) return
     this.#isFull = isFull
-    const { address, definition } = this.source
+    const { address, definition } = this.destination
     const filter = this.#isOfClient ? undefined : definition.filter
     this.#context.directory.publishFull(address, filter ?? address, isFull)
   }

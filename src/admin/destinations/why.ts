@@ -1,17 +1,17 @@
 import type { Check } from '../../api/diagnostics.ts'
-import type { Sources } from '../../destinations/sources.ts'
+import type { Destinations } from '../../destinations/destinations.ts'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
-import { parseSourceFilter } from '../../destinations/address.ts'
+import { parseDestinationFilter } from '../../destinations/address.ts'
 
 /** Whether a message reaches a client through a queue or stream. Undefined: not with this subscription. */
-export function consumerCheck(sources: Sources, subscription: string, topic: string): Check | undefined {
+export function consumerCheck(destinations: Destinations, subscription: string, topic: string): Check | undefined {
   const { filter, group } = parseFilter(subscription)
-  const source = parseSourceFilter(filter)
-  if (source === undefined) return undefined
-  const { kind, address } = source
-  const [node] = sources.directory.nodesOf(address)
+  const destination = parseDestinationFilter(filter)
+  if (destination === undefined) return undefined
+  const { kind, address } = destination
+  const [node] = destinations.directory.nodesOf(address)
   if (node === undefined) return undefined
-  const definition = sources.hosted.get(address)?.state.definition ?? sources.configured.get(address)
+  const definition = destinations.hosted.get(address)?.state.definition ?? destinations.configured.get(address)
   const matches = topic === address || topicMatches(definition?.filter ?? address, topic)
   if (!matches && definition !== undefined) return undefined
   const condition = matches ? '' : `if it matches the filter on node ${node} (see godwit ${kind}s ls), `

@@ -1,8 +1,8 @@
 import type { AlarmNames } from '../../api/status.ts'
-import type { Sources } from '../../destinations/sources.ts'
+import type { Destinations } from '../../destinations/destinations.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
-import type { Source } from '../../destinations/source.ts'
+import type { Destination } from '../../destinations/destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
@@ -16,8 +16,8 @@ const retentionRemedy =
   'nobody uses (godwit streams rm NAME --group GROUP)'
 
 /** Alarms for queues, streams and their consumers. */
-export class SourceAlarms {
-  readonly #sources: Sources
+export class DestinationAlarms {
+  readonly #destinations: Destinations
   readonly #increases = new Increases()
   readonly #withoutNode = new Lasting(graceMs)
   readonly #overtaken = new RecentEvents((count) => ({
@@ -26,19 +26,19 @@ export class SourceAlarms {
     remedy: retentionRemedy,
   }))
 
-  constructor(sources: Sources) {
-    this.#sources = sources
+  constructor(destinations: Destinations) {
+    this.#destinations = destinations
   }
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    for (const { source, isFull } of this.#sources.hosted.values()) {
-      if (isFull) yield full(source)
-      if (source instanceof WorkQueue && hasOverdue(source.dispatcher))
-        yield* stalled(source.dispatcher, source.address, undefined)
-      if (!(source instanceof MessageStream)) continue
-      for (const reader of source.readers) {
-        this.#countMissed(reader, source.address)
-        if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, source.address, reader.group)
+    for (const { destination, isFull } of this.#destinations.hosted.values()) {
+      if (isFull) yield full(destination)
+      if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
+        yield* stalled(destination.dispatcher, destination.address, undefined)
+      if (!(destination instanceof MessageStream)) continue
+      for (const reader of destination.readers) {
+        this.#countMissed(reader, destination.address)
+        if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, destination.address, reader.group)
       }
     }
     yield* this.#overtaken.problems(nowMs)
@@ -57,7 +57,7 @@ export class SourceAlarms {
   }
 
   *#configuredWithoutNode(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    const { configured, hosted, directory } = this.#sources
+    const { configured, hosted, directory } = this.#destinations
     const running = new Set(nodes.filter((one) => isRunning(one)).map(({ node }) => node))
     const missing = [...configured.keys()].filter(
       (address) => !hosted.has(address) && !running.has(directory.nodesOf(address)[0] ?? ''),
@@ -79,7 +79,7 @@ export class SourceAlarms {
   }
 }
 
-function full({ address: source, rejects }: Source): AlarmCause {
+function full({ address: source, rejects }: Destination): AlarmCause {
   return {
     ...{ alarm: 'limit', reason: 'queue-full', names: { source } },
     text: `${source} is full, and refuses messages`,

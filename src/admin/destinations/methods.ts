@@ -1,7 +1,7 @@
 import { api, type ApiCall } from '../../api/index.ts'
 import type { ListPage } from '../../api/pages.ts'
-import type { Settings, SourceKind } from '../../api/source-settings.ts'
-import type { GroupSummary, SourceDetails, SourceItem, SourceSummary } from '../../api/sources.ts'
+import type { Settings, DestinationKind } from '../../api/destination-settings.ts'
+import type { GroupSummary, SourceDetails, DestinationItem, SourceSummary } from '../../api/destinations.ts'
 import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../requests.ts'
 
@@ -11,11 +11,11 @@ type Position = string | number
 type RemovalResult = Promise<{ readonly messages: number }>
 
 /** A message of a queue or stream. */
-export interface SourceMessage extends Omit<SourceItem, 'payload' | 'encoding'> {
+export interface SourceMessage extends Omit<DestinationItem, 'payload' | 'encoding'> {
   readonly payload: Uint8Array
 }
 
-interface SourceMethods<Kind extends SourceKind> {
+interface DestinationMethods<Kind extends DestinationKind> {
   list(options?: PageOptions): Promise<ListPage<SourceSummary>>
   /** Undefined: there is none. */
   get(name: string): Promise<SourceDetails | undefined>
@@ -26,12 +26,12 @@ interface SourceMethods<Kind extends SourceKind> {
   peek(name: string, options?: PageOptions): Promise<ListPage<SourceMessage>>
 }
 
-export interface WorkQueueMethods extends SourceMethods<'queue'> {
+export interface WorkQueueMethods extends DestinationMethods<'queue'> {
   /** Deletes all messages, also those in flight. */
   purge(name: string): RemovalResult
 }
 
-export interface StreamMethods extends SourceMethods<'stream'> {
+export interface StreamMethods extends DestinationMethods<'stream'> {
   peek(name: string, options?: PageOptions & { readonly from?: Position }): Promise<ListPage<SourceMessage>>
   trim(name: string, before: Position): RemovalResult
   offsets(name: string, options?: PageOptions): Promise<ListPage<GroupSummary>>
@@ -49,7 +49,7 @@ export interface StreamMethods extends SourceMethods<'stream'> {
 
 export function workQueueMethods(call: ApiCall): WorkQueueMethods {
   return {
-    ...sourceMethods(call, api.queues),
+    ...destinationMethods(call, api.queues),
     set: (name, settings) => call(api.queues.set, { ...settings, name }),
     purge: (name) => call(api.queues.purge, { name }),
   }
@@ -58,7 +58,7 @@ export function workQueueMethods(call: ApiCall): WorkQueueMethods {
 export function streamMethods(call: ApiCall): StreamMethods {
   const { streams } = api
   return {
-    ...sourceMethods(call, streams),
+    ...destinationMethods(call, streams),
     set: (name, settings) => call(streams.set, { ...settings, name }),
     trim: (name, before) => call(streams.trim, { name, before }),
     offsets: (name, options) => call(streams.groups, { ...options, name }),
@@ -69,10 +69,10 @@ export function streamMethods(call: ApiCall): StreamMethods {
   }
 }
 
-function sourceMethods(
+function destinationMethods(
   call: ApiCall,
   routes: typeof api.queues | typeof api.streams,
-): Omit<SourceMethods<SourceKind>, 'set'> {
+): Omit<DestinationMethods<DestinationKind>, 'set'> {
   return {
     list: (options = {}) => call(routes.list, options),
     get: (name) => unlessMissing(call(routes.show, { name })),
@@ -84,6 +84,6 @@ function sourceMethods(
   }
 }
 
-function withBytes({ payload = '', encoding, ...rest }: SourceItem): SourceMessage {
+function withBytes({ payload = '', encoding, ...rest }: DestinationItem): SourceMessage {
   return { ...rest, payload: Buffer.from(payload, encoding) }
 }
