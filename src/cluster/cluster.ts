@@ -7,7 +7,7 @@ import {
   RemoteAckCounter,
 } from '../services/cluster-port.ts'
 import { isRouted } from '../broker/session-tree.ts'
-import type { ByteStream, StreamEvents } from '../host.ts'
+import type { ByteStream, StreamEvents, Host } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter } from '../mqtt/topic.ts'
@@ -23,7 +23,7 @@ import { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
 import { LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
-import { Gossip } from './gossip/gossip.ts'
+import { Gossip, type GossipOptions } from './gossip/gossip.ts'
 import { clientAddressKey, isSubscriptionKey, KeyKind, keyName, NodeState, nodeStateKey } from './gossip/keys.ts'
 import { SessionClaims } from './handover/claims.ts'
 import { Epochs } from './handover/epochs.ts'
@@ -77,6 +77,10 @@ export class ClusterNode implements Cluster {
   retained!: RetainedReplication
   readonly #options: ClusterOptions
   readonly #settings: ClusterSettings
+  /** What most modules need. */
+  readonly #shared: Host &
+    Pick<ClusterOptions, 'store' | 'topics'> &
+    Pick<GossipOptions, 'self' | 'incarnation' | 'peers'>
   /** Filled by `setBroker`. */
   readonly #modules: ClusterModule[] = []
   readonly #storedTables: ClusterTables
@@ -96,8 +100,10 @@ export class ClusterNode implements Cluster {
     convertClusterState(store, tables, recovered.sessions)
     this.incarnation = Math.max(Math.floor(host.clock.wall()), (tables.node.get('incarnation') ?? 0) + 1)
     tables.node.set('incarnation', this.incarnation)
-    this.links = this.#createLinks()
-    this.membership = this.#createMembership()
+    const { incarnation } = this
+    this.links = new Links({ ...options, self: node, incarnation, wire: wireVersions, modules: this.#modules })
+    this.#shared = { ...host, self: node, incarnation, peers: this.links, store, topics: options.topics }
+    this.membership = new Membership({ ...this.#shared, address: options.address })
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
@@ -114,9 +120,8 @@ export class ClusterNode implements Cluster {
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
     const { links, membership, nodes, persistedTables } = this
-    const { clock, log } = host
     const joins = options.join.length > 0
-    this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, joins })
+    this.#readiness = new Readiness({ ...host, links, membership, nodes, persistedTables, joins })
     this.#listen()
   }
 
@@ -214,16 +219,9 @@ export class ClusterNode implements Cluster {
   // ── the broker's port ──────────────────────────────────────────────────────────────────────────────────────────
 
   setBroker(broker: BrokerSide): void {
-    const { host, store, topics } = this.#options
     this.broker = this.forwarding.broker = broker
     this.retained = new RetainedReplication({
-      self: this.node,
-      clock: host.clock,
-      random: host.random,
-      log: host.log,
-      peers: this.links,
-      store,
-      topics,
+      ...this.#shared,
       retained: broker.retained,
       durability: (topic) => broker.durabilityOf(topic),
       members: () => this.nodes.all(),
@@ -317,32 +315,9 @@ export class ClusterNode implements Cluster {
 
   // ── creating the modules ───────────────────────────────────────────────────────────────────────────────────────
 
-  #createLinks(): Links {
-    const { node, address, clusterId, host, net, limits } = this.#options
-    return new Links({
-      self: node,
-      incarnation: this.incarnation,
-      address,
-      clusterId,
-      wire: wireVersions,
-      host,
-      net,
-      modules: this.#modules,
-      ...(limits && { limits }),
-    })
-  }
-
-  #createMembership(): Membership {
-    const { node, address, host } = this.#options
-    const { clock, random } = host
-    return new Membership({ self: node, incarnation: this.incarnation, address, clock, random, peers: this.links })
-  }
-
   #createGossip(): Gossip {
-    const { node, clusterId, clientAddress, host } = this.#options
-    const { clock, random } = host
-    const { incarnation, links: peers } = this
-    const gossip = new Gossip({ self: node, incarnation, clock, random, peers, key: clusterId })
+    const { clusterId, clientAddress } = this.#options
+    const gossip = new Gossip({ ...this.#shared, key: clusterId })
     // An empty table would not be sent, and other nodes would wait for it.
     gossip.own.set(nodeStateKey, NodeState.serving)
     if (clientAddress !== undefined) gossip.own.set(clientAddressKey(clientAddress), 1)
@@ -350,17 +325,12 @@ export class ClusterNode implements Cluster {
   }
 
   #createForwarding(): Forwarding {
-    const { node, host, store, topics } = this.#options
-    const { random } = host
-    const { links, membership, incarnation } = this
+    const { random } = this.#shared
+    const { node, links, membership } = this
     return new Forwarding({
-      peers: links,
-      clock: host.clock,
-      store,
+      ...this.#shared,
       storedTables: this.#storedTables,
-      incarnation,
       settings: this.#settings,
-      topics,
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
       keepsRemoved: (other) => this.#missedMoves.isFrom(other),
       fenceLsn: () => Math.max(this.persistedTables.fenceLsn, this.handover.exportedAt),
@@ -369,32 +339,23 @@ export class ClusterNode implements Cluster {
   }
 
   #createHandover(): Handover {
-    const { node, clusterId, host, store, topics } = this.#options
+    const { node, clusterId, host } = this.#options
     const { gossip, forwarding, nodes } = this
     return new Handover({
-      peers: this.links,
-      clock: host.clock,
-      log: host.log,
-      store,
-      topics,
+      ...this.#shared,
       storedTables: this.#storedTables,
       epochs: new Epochs(node, host.random, () => nodes.all()),
       claims: new SessionClaims(gossip.own, clusterId),
       absentOwner: this.#settings.absentOwner,
       broker: () => this.broker,
       accepts: () => this.#drain === undefined,
-      live: () => this.reachable(),
-      members: () => nodes.all(),
       nodes,
+      gossip,
+      forwarding,
       missedMoves: this.#missedMoves,
-      tables: (key) => nodes.valuesOf(key),
       changeSubscription: (session, filter, present) => {
         if (isRouted(filter.filter)) this.#subscriptions.changed(filter, session.persistent, present)
       },
-      confirm: (others, timeoutMs, then) => gossip.whenConfirmed(others, timeoutMs, then),
-      fence: (other, extent, then) => forwarding.fence(other, extent, then),
-      lastReceived: () => forwarding.lastReceived(),
-      published: () => forwarding.serial,
     })
   }
 

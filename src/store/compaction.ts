@@ -68,10 +68,6 @@ export class SegmentCompaction {
     this.#context = context
   }
 
-  get running(): boolean {
-    return this.#running
-  }
-
   /** Estimate of the log's bytes that are still needed. */
   liveBytes(): number {
     let live = 0

@@ -7,17 +7,13 @@ import { Confirmations } from './confirmations.ts'
 import { KeyedHash } from './hash.ts'
 import { type GossipCounts, type GossipListener, GossipReceiver } from './receiver.ts'
 import { compareReplicas, RemoteTables, RemoteTable, type ReplicaView, type TableVersion } from './remote-tables.ts'
-import { GossipSender, readTableRequest } from './sender.ts'
+import { GossipSender, readTableRequest, type GossipSenderSettings } from './sender.ts'
 import { readIncarnation } from './table-digest.ts'
 import { RecentChanges, ReplicatedTable } from './table.ts'
 import { TimeSlice } from './time-slice.ts'
 import type { TableComparison } from './verification.ts'
 
-export interface GossipSettings {
-  /** A frame is sent when it has reached this size. The last key may exceed it. */
-  readonly frameBytes: number
-  /** Limit of unconfirmed frames for each node and table. */
-  readonly windowFrames: number
+export interface GossipSettings extends GossipSenderSettings {
   /** Number of recent changes that are kept of our own table, and of each other one. Nodes that lack older ones get a snapshot. */
   readonly ownChanges: number
   readonly otherChanges: number
@@ -102,7 +98,7 @@ export class Gossip implements ClusterModule {
     })
     this.#antiEntropy = new AntiEntropy(options, this.#replicas, this.#receiver)
     this.#confirmations = new Confirmations(clock, (node, version) => this.#sender.hasConfirmed(node, version))
-    this.own = new LocalReplica(this.#replicas.own, () => this.#ownChanged())
+    this.own = Object.assign(this.#replicas.own, { set: (key: string, value: number) => this.#setOwn(key, value) })
     this.#stopTicking = clock.every(settings.digestMs, () => this.#tick())
   }
 
@@ -197,9 +193,13 @@ export class Gossip implements ClusterModule {
     }
   }
 
-  #ownChanged(): void {
+  #setOwn(key: string, value: number): void {
+    const { own } = this.#replicas
+    if (own.table.set(key, value) === value) return
+    own.version++
+    own.recentChanges.push(key, value)
     this.#hasOwnChanges = true
-    this.#replicas.changed(this.#replicas.own)
+    this.#replicas.changed(own)
     this.#timeSlice.begin()
   }
 
@@ -254,50 +254,4 @@ function createReplicas({ self, incarnation, key = '' }: GossipOptions, settings
   })
   replicas.own.incarnation = incarnation
   return replicas
-}
-
-class LocalReplica implements LocalTable {
-  readonly #replica: RemoteTable
-  readonly #changed: () => void
-
-  constructor(replica: RemoteTable, changed: () => void) {
-    this.#replica = replica
-    this.#changed = changed
-  }
-
-  get incarnation(): number {
-    return this.#replica.incarnation
-  }
-
-  get version(): number {
-    return this.#replica.version
-  }
-
-  get isComplete(): boolean {
-    return this.#replica.isComplete
-  }
-
-  get size(): number {
-    return this.#replica.size
-  }
-
-  get hash(): string {
-    return this.#replica.hash
-  }
-
-  get(key: string): number {
-    return this.#replica.get(key)
-  }
-
-  entries(): IterableIterator<[key: string, value: number]> {
-    return this.#replica.entries()
-  }
-
-  set(key: string, value: number): void {
-    const replica = this.#replica
-    if (replica.table.set(key, value) === value) return
-    replica.version++
-    replica.recentChanges.push(key, value)
-    this.#changed()
-  }
 }

@@ -16,6 +16,17 @@ export interface GossipListener {
   superseded?(incarnation: number): void
 }
 
+interface GossipReceiverParts {
+  readonly peers: Peers
+  readonly replicas: RemoteTables
+  readonly sender: GossipSender
+  readonly timeSlice: TimeSlice
+  readonly now: () => number
+  readonly maxPendingBytes: number
+  readonly maxOwners: number
+  readonly listeners: readonly GossipListener[]
+}
+
 /** Counted since the start. */
 export class GossipCounts {
   /** Complete snapshots, and those whose contents did not match their hash. */
@@ -45,14 +56,7 @@ const maxEvicted = 10_000
  */
 export class GossipReceiver {
   readonly counts = new GossipCounts()
-  readonly #peers: Peers
-  readonly #replicas: RemoteTables
-  readonly #sender: GossipSender
-  readonly #timeSlice: TimeSlice
-  readonly #now: () => number
-  readonly #maxPendingBytes: number
-  readonly #maxOwners: number
-  readonly #listeners: readonly GossipListener[]
+  readonly #parts: GossipReceiverParts
   readonly #reader = new RecordReader()
   #pendingBytes = 0
   /** Tables with pending frames or a sweep. */
@@ -61,39 +65,23 @@ export class GossipReceiver {
   /** The last incarnation of evicted nodes, by the hash of their name. */
   readonly #evicted = new Map<number, number>()
 
-  constructor(options: {
-    peers: Peers
-    replicas: RemoteTables
-    sender: GossipSender
-    timeSlice: TimeSlice
-    now: () => number
-    maxPendingBytes: number
-    maxOwners: number
-    listeners: readonly GossipListener[]
-  }) {
-    this.#peers = options.peers
-    this.#replicas = options.replicas
-    this.#sender = options.sender
-    this.#timeSlice = options.timeSlice
-    this.#now = options.now
-    this.#maxPendingBytes = options.maxPendingBytes
-    this.#maxOwners = options.maxOwners
-    this.#listeners = options.listeners
+  constructor(parts: GossipReceiverParts) {
+    this.#parts = parts
   }
 
   /** Takes a frame with changes or a part of a snapshot. @throws WireError, CorruptRecordError */
   frame(from: NodeId, type: FrameType, reader: RecordReader): void {
     const start = reader.at
     const { replica, incarnation } = this.#readHeader(type, reader)
-    const { own } = this.#replicas
+    const { own } = this.#parts.replicas
     if (replica === undefined) return this.#reject(from, start, reader)
     if (replica === own) {
       if (incarnation > own.incarnation) this.raiseIncarnation(incarnation)
       return
     }
-    this.#timeSlice.begin()
-    if (!isBusy(replica) && !this.#timeSlice.isOver) return this.#apply(from, type, replica, incarnation, reader)
-    if (this.#pendingBytes > 0 && this.#pendingBytes + reader.end - start > this.#maxPendingBytes) {
+    this.#parts.timeSlice.begin()
+    if (!isBusy(replica) && !this.#parts.timeSlice.isOver) return this.#apply(from, type, replica, incarnation, reader)
+    if (this.#pendingBytes > 0 && this.#pendingBytes + reader.end - start > this.#parts.maxPendingBytes) {
       this.counts.overruns++
       return this.#confirm(from, replica)
     }
@@ -108,10 +96,10 @@ export class GossipReceiver {
     for (const replica of this.#busy) {
       while (isBusy(replica)) {
         this.#continue(replica)
-        if (this.#timeSlice.isOver) break
+        if (this.#parts.timeSlice.isOver) break
       }
       if (!isBusy(replica)) this.#busy.delete(replica)
-      if (this.#timeSlice.isOver) break
+      if (this.#parts.timeSlice.isOver) break
     }
     return this.#busy.size > 0
   }
@@ -129,16 +117,16 @@ export class GossipReceiver {
     for (const { to, replica } of confirmations)
       if (to === node && replica.confirmation?.to === to) replica.confirmation = undefined
     // The others may have waited for the frames that were dropped.
-    if (this.#confirmations.length > 0) this.#timeSlice.begin()
+    if (this.#confirmations.length > 0) this.#parts.timeSlice.begin()
   }
 
   // ── requests and confirmations ─────────────────────────────────────────────────────────────────────────────────
 
   /** Requests the changes that follow our version of a table, at most once per `requestIntervalMs` from the same node. */
   requestMissing(to: NodeId, replica: RemoteTable): void {
-    const nowMs = this.#now()
+    const nowMs = this.#parts.now()
     if (replica.isEvicted || (replica.requestedFrom === to && nowMs - replica.requestedMs < requestIntervalMs)) return
-    const writer = this.#peers.begin(to, FrameType.tableRequest)
+    const writer = this.#parts.peers.begin(to, FrameType.tableRequest)
     if (writer === undefined) return
     replica.requestedFrom = to
     replica.requestedMs = nowMs
@@ -146,23 +134,23 @@ export class GossipReceiver {
     writeTableDigest(writer, replica)
     writer.varint(replica.snapshot?.position ?? 0)
     writer.varint(replica.snapshot?.version ?? 0)
-    this.#peers.end()
+    this.#parts.peers.end()
   }
 
   /** Requests a table of which nothing is known here. */
   requestAll(to: NodeId, nodeHash: number): void {
-    const writer = this.#peers.begin(to, FrameType.tableRequest)
+    const writer = this.#parts.peers.begin(to, FrameType.tableRequest)
     if (writer === undefined) return
     writeTableDigest(writer, { nodeHash, incarnation: 0, version: 0, table: { low: 0, high: 0 } })
     writer.varint(0)
     writer.varint(0)
-    this.#peers.end()
+    this.#parts.peers.end()
   }
 
   /** False also if the snapshot has made no progress for some time. */
   isReceivingSnapshot({ snapshot, requestedMs }: RemoteTable): boolean {
-    if (snapshot === undefined || this.#peers.version(snapshot.from) === 0) return false
-    return this.#now() - requestedMs < 3 * requestIntervalMs
+    if (snapshot === undefined || this.#parts.peers.version(snapshot.from) === 0) return false
+    return this.#parts.now() - requestedMs < 3 * requestIntervalMs
   }
 
   /** Sends the confirmations that are due. */
@@ -178,7 +166,7 @@ export class GossipReceiver {
   }
 
   #confirm(to: NodeId, replica: RemoteTable, frames = 1): void {
-    this.#timeSlice.begin()
+    this.#parts.timeSlice.begin()
     if (replica.confirmation?.to === to) replica.confirmation.frames += frames
     else this.#confirmations.push((replica.confirmation = { to, replica, frames }))
   }
@@ -193,32 +181,32 @@ export class GossipReceiver {
   }
 
   #writeConfirmation(to: NodeId, nodeHash: number, incarnation: number, version: number, frames: number): void {
-    const writer = this.#peers.begin(to, FrameType.tableConfirmation)
+    const writer = this.#parts.peers.begin(to, FrameType.tableConfirmation)
     if (writer === undefined) return
     writer.varint(nodeHash)
     writer.varint(incarnation)
     writer.varint(version)
     writer.varint(frames)
-    this.#peers.end()
+    this.#parts.peers.end()
   }
 
   /** The table belongs to an evicted node or exceeds `maxOwners`: the sender shall stop. */
   #reject(from: NodeId, start: number, reader: RecordReader): void {
     reader.at = start
-    this.#writeConfirmation(from, this.#replicas.hashOf(reader.text()), 0, 0, 1)
+    this.#writeConfirmation(from, this.#parts.replicas.hashOf(reader.text()), 0, 0, 1)
   }
 
   // ── evicted nodes and incarnations ─────────────────────────────────────────────────────────────────────────────
 
   /** Removes the table of an evicted node, and ignores it until the node starts again. */
   forget(node: NodeId, incarnation: number): void {
-    const replica = this.#replicas.get(node)
-    if (replica === this.#replicas.own) return
-    this.#rememberEvicted(this.#replicas.hashOf(node), Math.max(incarnation, replica?.incarnation ?? 0))
+    const replica = this.#parts.replicas.get(node)
+    if (replica === this.#parts.replicas.own) return
+    this.#rememberEvicted(this.#parts.replicas.hashOf(node), Math.max(incarnation, replica?.incarnation ?? 0))
     if (replica === undefined || replica.isEvicted) return
     for (const { bytes } of replica.pendingFrames ?? []) this.#pendingBytes -= bytes.length
     this.#busy.add(replica)
-    this.#sender.drop(replica)
+    this.#parts.sender.drop(replica)
     this.#markIncomplete(replica)
     replica.isEvicted = true
     replica.pendingFrames = undefined
@@ -227,7 +215,7 @@ export class GossipReceiver {
     const keys = keysBetween(replica, snapshot, positions)
     snapshot.sweep = { to: positions, keys, nextReceivedKeys: undefined, hash: { low: 0, high: 0 } }
     replica.snapshot = snapshot
-    this.#timeSlice.begin()
+    this.#parts.timeSlice.begin()
   }
 
   #rememberEvicted(nodeHash: number, incarnation: number): void {
@@ -242,17 +230,17 @@ export class GossipReceiver {
 
   /** Another process has our name, or this node had this incarnation before. Chooses a higher one. */
   raiseIncarnation(incarnation: number): void {
-    const { own } = this.#replicas
+    const { own } = this.#parts.replicas
     own.incarnation = incarnation + 1
     own.recentChanges.restart(own.version)
-    this.#replicas.changed(own)
-    this.#sender.changed(own)
-    for (const listener of this.#listeners) listener.superseded?.(incarnation)
+    this.#parts.replicas.changed(own)
+    this.#parts.sender.changed(own)
+    for (const listener of this.#parts.listeners) listener.superseded?.(incarnation)
   }
 
   /** No more tables are accepted. */
   get isFull(): boolean {
-    return this.#replicas.size >= this.#maxOwners
+    return this.#parts.replicas.size >= this.#parts.maxOwners
   }
 
   // ── applying frames ────────────────────────────────────────────────────────────────────────────────────────────
@@ -264,11 +252,11 @@ export class GossipReceiver {
     if (node === '') throw new WireError('a table without an owner')
     if (incarnation === 0) throw new WireError('a table without an incarnation')
     checkBody(type, reader)
-    if (this.#evicted.size > 0 && this.isEvicted(this.#replicas.hashOf(node), incarnation))
+    if (this.#evicted.size > 0 && this.isEvicted(this.#parts.replicas.hashOf(node), incarnation))
       return { replica: undefined, incarnation }
-    let replica = this.#replicas.get(node)
+    let replica = this.#parts.replicas.get(node)
     if (replica === undefined && this.isFull) this.counts.rejectedOwners++
-    else replica ??= this.#replicas.getOrCreate(node)
+    else replica ??= this.#parts.replicas.getOrCreate(node)
     return { replica: replica?.isEvicted ? undefined : replica, incarnation }
   }
 
@@ -313,7 +301,7 @@ export class GossipReceiver {
   }
 
   #startEmpty(replica: RemoteTable, incarnation: number): void {
-    this.#sender.drop(replica)
+    this.#parts.sender.drop(replica)
     this.#markIncomplete(replica)
     replica.incarnation = incarnation
     replica.snapshot = undefined
@@ -345,7 +333,7 @@ export class GossipReceiver {
     const snapshot = begins ? this.#beginSnapshot(from, replica, incarnation, version, start) : replica.snapshot
     if (snapshot === undefined || snapshot.from !== from || incarnation !== replica.incarnation) return
     if (snapshot.position !== start || snapshot.version !== version) return this.requestMissing(from, replica)
-    replica.requestedMs = this.#now()
+    replica.requestedMs = this.#parts.now()
     // A snapshot in several parts is swept by position, which requires a sharded table.
     replica.table.reserve(end < positions && end > 0 ? Infinity : size)
     const nextReceivedKeys = this.#setEntries(replica, snapshot, start, end, count, reader)
@@ -394,7 +382,7 @@ export class GossipReceiver {
       const isRepair = from === replica.node && version === replica.version
       if (version <= replica.version && !isRepair) return undefined
     }
-    this.#sender.drop(replica)
+    this.#parts.sender.drop(replica)
     replica.incarnation = incarnation
     this.#markIncomplete(replica)
     const receivedKeys = replica.size > 0 ? new Set<string>() : undefined
@@ -405,7 +393,7 @@ export class GossipReceiver {
     replica.isComplete = false
     replica.version = 0
     replica.recentChanges.restart(0)
-    this.#replicas.changed(replica)
+    this.#parts.replicas.changed(replica)
   }
 
   /** Removes old keys until the time slice is over. */
@@ -413,7 +401,7 @@ export class GossipReceiver {
     const { to, keys, nextReceivedKeys, hash } = snapshot.sweep!
     for (let steps = 1, next = keys.next(); !next.done; next = keys.next(), steps++) {
       if (!snapshot.receivedKeys!.has(next.value)) this.#set(replica, next.value, 0)
-      if (steps % 64 === 0 && this.#timeSlice.isOver) return
+      if (steps % 64 === 0 && this.#parts.timeSlice.isOver) return
     }
     snapshot.sweep = undefined
     snapshot.position = to
@@ -437,23 +425,23 @@ export class GossipReceiver {
   }
 
   #remove(replica: RemoteTable): void {
-    this.#replicas.remove(replica)
-    for (const listener of this.#listeners) listener.reset?.(replica.node)
+    this.#parts.replicas.remove(replica)
+    for (const listener of this.#parts.listeners) listener.reset?.(replica.node)
     // The node may have returned meanwhile, and sends its table only on request.
     this.requestAll(replica.node, replica.nodeHash)
   }
 
   /** The replica has a newer version: informs its owner, and nodes that receive it from us. */
   #advanced(replica: RemoteTable): void {
-    this.#replicas.changed(replica)
-    this.#sender.changed(replica)
+    this.#parts.replicas.changed(replica)
+    this.#parts.sender.changed(replica)
     this.#confirm(replica.node, replica, 0)
   }
 
   #set(replica: RemoteTable, key: string, value: number): void {
     const before = replica.table.set(key, value)
     if (before === value) return
-    for (const listener of this.#listeners) listener.changed(replica.node, key, value, before)
+    for (const listener of this.#parts.listeners) listener.changed(replica.node, key, value, before)
   }
 }
 

@@ -49,7 +49,7 @@ interface ReplicaFeed {
 }
 
 export interface GossipSenderSettings {
-  /** A frame is sent when it has reached this size. */
+  /** A frame is sent when it has reached this size. The last key may exceed it. */
   readonly frameBytes: number
   /** Limit of unconfirmed frames for each node and table. */
   readonly windowFrames: number

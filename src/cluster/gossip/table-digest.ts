@@ -13,10 +13,7 @@ export interface TableDigest {
   readonly high: number
 }
 
-interface DigestSource {
-  readonly nodeHash: number
-  readonly incarnation: number
-  readonly version: number
+interface DigestSource extends Omit<TableDigest, 'low' | 'high'> {
   readonly table: { readonly low: number; readonly high: number }
 }
 

@@ -14,10 +14,13 @@ import { type Epochs, isLater } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
 import { NoteTable } from './session-notes.ts'
 import type { ClusterTables, ReceivedNote } from '../tables.ts'
-import type { FenceExtent, FenceListener, LastReceived } from './snapshot-frame.ts'
+import type { FenceExtent } from './snapshot-frame.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
+import type { Gossip } from '../gossip/gossip.ts'
+import type { Forwarding } from '../forwarding/forwarding.ts'
+import { ExportWindow } from './export-window.ts'
 
 export interface HandoverParts {
   readonly peers: Peers
@@ -29,27 +32,15 @@ export interface HandoverParts {
   readonly storedTables: ClusterTables
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
+  readonly gossip: Pick<Gossip, 'whenConfirmed'>
+  readonly forwarding: Pick<Forwarding, 'fence' | 'lastReceived' | 'serial'>
   readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
   readonly broker: () => BrokerSide
   /** False while this node is drained: then it refuses invitations. */
   readonly accepts: () => boolean
-  /** Nodes that have a link and are not known to be dead. */
-  readonly live: () => Iterable<NodeId>
-  /** All other nodes of the cluster, reachable or not. */
-  readonly members: () => Iterable<NodeId>
-  /** The value of a key in the table of each other node. */
-  readonly tables: (key: string) => Iterable<readonly [NodeId, number]>
   /** Adds a subscription to this node's table, or removes it. */
   readonly changeSubscription: (session: Session, filter: ParsedFilter, present: boolean) => void
-  /** Calls `then` when `nodes` have the current version of this node's table, or with false after `timeoutMs`. */
-  readonly confirm: (nodes: Iterable<NodeId>, timeoutMs: number, then: (confirmed: boolean) => void) => void
-  /** Calls `then` when everything that a node has sent to this one is stored here. */
-  readonly fence: (node: NodeId, extent: FenceExtent, then: FenceListener) => void
-  /** The last message of each node that was received here. */
-  readonly lastReceived: () => Iterable<LastReceived>
-  /** The serial of the last message that was published here. */
-  readonly published: () => number
 }
 
 /** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */
@@ -93,6 +84,7 @@ export class HandoverContext {
   readonly counts = { arrived: 0, left: 0, merged: 0, mergedMessages: 0 }
   readonly notes: NoteTable<ReceivedNote>
   readonly duplicates: DuplicateFilter
+  readonly exportWindow = new ExportWindow()
   /** For imported sessions: the serial of each node after which all its messages come directly to this node. */
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
   /** Sessions whose subscriptions are not in this node's table. */
@@ -101,14 +93,14 @@ export class HandoverContext {
   #lastId = 0
 
   constructor(readonly parts: HandoverParts) {
-    const { store, members } = parts
+    const { store, nodes } = parts
     this.#startedMs = this.now
     this.notes = new NoteTable(parts.storedTables.received)
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
       store,
       notes: this.notes,
-      members,
+      members: () => nodes.all(),
       directSince: this.directSince,
     })
   }
@@ -153,9 +145,9 @@ export class HandoverContext {
 
   /** The highest claim of another node for a client id; undefined if there is none. */
   bestClaim(clientId: string): SessionClaim | undefined {
-    const { claims, tables } = this.parts
+    const { claims, nodes } = this.parts
     let best: SessionClaim | undefined
-    for (const [node, value] of tables(claims.keyOf(clientId))) {
+    for (const [node, value] of nodes.valuesOf(claims.keyOf(clientId))) {
       const epoch = claimedEpoch(value)
       if (value > 0 && (best === undefined || beats(epoch, node, best.epoch, best.node)))
         best = { node, epoch, persistent: value % 2 === 1 }
@@ -165,7 +157,7 @@ export class HandoverContext {
 
   /** Does another node relay late messages for the session of this claim key? */
   isRelayed(key: string): boolean {
-    for (const [, value] of this.parts.tables(relayKeyOf(key))) if (value > 0) return true
+    for (const [, value] of this.parts.nodes.valuesOf(relayKeyOf(key))) if (value > 0) return true
     return false
   }
 
@@ -180,9 +172,9 @@ export class HandoverContext {
    * all messages directly, also after a restart.
    */
   directSinceOf(session: Session): ReadonlyMap<NodeId, number> {
-    const { peers, members } = this.parts
+    const { peers, nodes } = this.parts
     if (this.duplicates.has(session)) return this.directSince.get(session) ?? new Map<NodeId, number>()
-    return new Map([peers.self, ...members()].map((node) => [node, 0]))
+    return new Map([peers.self, ...nodes.all()].map((node) => [node, 0]))
   }
 
   /** A node relays messages for the session that it had with `epoch`. */
@@ -206,24 +198,23 @@ export class HandoverContext {
 
   /** Nodes of the cluster that cannot be reached now, and so may still hold messages for this node. */
   unreachable(): NodeId[] {
-    const live = new Set(this.parts.live())
-    return [...this.parts.members()].filter((node) => !live.has(node))
+    const live = new Set(this.parts.nodes.reachable())
+    return [...this.parts.nodes.all()].filter((node) => !live.has(node))
   }
 
   isLive(node: NodeId): boolean {
-    for (const live of this.parts.live()) if (live === node) return true
+    for (const live of this.parts.nodes.reachable()) if (live === node) return true
     return false
   }
 
   /** Calls `then` when everything that the live nodes have sent to this one is stored here. */
   fenceAll(extent: FenceExtent, then: (fenced: boolean) => void): void {
-    const { live, fence } = this.parts
-    const nodes = [...live()]
+    const nodes = [...this.parts.nodes.reachable()]
     let left = nodes.length
     let all = true
     if (left === 0) return then(true)
     for (const node of nodes)
-      fence(node, extent, (fenced) => {
+      this.parts.forwarding.fence(node, extent, (fenced) => {
         all &&= fenced
         if (--left === 0) then(all)
       })

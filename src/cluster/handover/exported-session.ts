@@ -1,28 +1,15 @@
 import type { Message } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
 import type { Session } from '../../sessions/session.ts'
-import { Entry, type Lsn, type Store } from '../../store/port.ts'
+import { Entry, type Lsn } from '../../store/port.ts'
 import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
-import type { ExportWindow } from './export-window.ts'
 import { ExportStatus } from './states.ts'
-import type { NodeId, Peers } from '../transport/peers.ts'
+import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
+import type { HandoverContext } from './context.ts'
 
 /** Limits of what was sent and not yet reported as received. */
 const windowEntries = 2048
 const windowBytes = 4 * 1024 * 1024
-
-export interface ExportedSessionContext {
-  readonly peers: Peers
-  readonly store: Store
-  readonly topics: TopicTable
-  readonly window: ExportWindow
-  readonly now: () => number
-  /** Nodes that cannot be reached now, and may hold messages for this node. */
-  readonly unreachable: () => readonly NodeId[]
-  /** `complete` was sent: the receiver may own the session from now on. */
-  readonly completed: (exported: ExportedSession) => void
-}
 
 /** The fields of a `progress` frame. */
 export interface ExportProgress {
@@ -61,20 +48,24 @@ export class ExportedSession {
   #receivedBytes = 0
   #isFetching = false
   readonly #entries: EntryWriter
-  readonly #context: ExportedSessionContext
+  readonly #context: HandoverContext
+  /** `complete` was sent: the receiver may own the session from now on. */
+  readonly #completed: (exported: ExportedSession) => void
 
   constructor(
     { to, id, session, isOffer }: Pick<ExportedSession, 'to' | 'id' | 'session' | 'isOffer'>,
-    context: ExportedSessionContext,
+    context: HandoverContext,
+    completed: (exported: ExportedSession) => void,
   ) {
     this.to = to
     this.id = id
     this.session = session
     this.isOffer = isOffer
     this.#context = context
-    this.#entries = new EntryWriter(context.peers.self)
+    this.#completed = completed
+    this.#entries = new EntryWriter(context.parts.peers.self)
     this.#next = session.outbox?.head ?? 0
-    this.progressMs = context.now()
+    this.progressMs = context.now
   }
 
   /** `complete` was sent. This stays true after the export has ended. */
@@ -85,7 +76,7 @@ export class ExportedSession {
   progress(entries: number, bytes: number): void {
     this.#receivedEntries = entries
     this.#setReceivedBytes(bytes)
-    this.progressMs = this.#context.now()
+    this.progressMs = this.#context.now
     this.pump()
   }
 
@@ -99,11 +90,11 @@ export class ExportedSession {
   stop(): void {
     this.state.advance('end')
     this.#setReceivedBytes(this.#sentBytes)
-    this.#context.window.waiting.delete(this)
+    this.#context.exportWindow.waiting.delete(this)
   }
 
   #setReceivedBytes(bytes: number): void {
-    this.#context.window.bytes -= bytes - this.#receivedBytes
+    this.#context.exportWindow.bytes -= bytes - this.#receivedBytes
     this.#receivedBytes = bytes
   }
 
@@ -111,7 +102,7 @@ export class ExportedSession {
   pump(): void {
     if (this.state.is('ended') || this.isComplete) return
     const { outbox } = this.session
-    const { window } = this.#context
+    const { exportWindow: window } = this.#context
     while (outbox !== undefined && this.#next < outbox.next) {
       if (this.#isWindowFull) return
       if (window.isFull) return void window.waiting.add(this)
@@ -128,7 +119,7 @@ export class ExportedSession {
   }
 
   #complete(): void {
-    const writer = this.#context.peers.begin(this.to, FrameType.complete)
+    const writer = this.#context.parts.peers.begin(this.to, FrameType.complete)
     if (writer === undefined) return
     this.state.advance('sentAll')
     this.unreachable = [...new Set([...this.unreachable, ...this.#context.unreachable()])]
@@ -138,14 +129,14 @@ export class ExportedSession {
     for (const node of this.unreachable) writer.text(node)
     // `released` will follow.
     writer.u8(1)
-    this.#context.peers.end()
+    this.#context.parts.peers.end()
     this.completedTo = this.#next
-    this.#context.completed(this)
+    this.#completed(this)
   }
 
   /** False if the entry cannot be sent now. */
   #send(seq: number): boolean {
-    const { peers, store, now, topics, window } = this.#context
+    const { peers, store, topics } = this.#context.parts
     const outbox = this.session.outbox!
     const entry = outbox.entryOf(seq)
     if ((entry & Entry.stateBits) === Entry.gone) return true
@@ -163,18 +154,18 @@ export class ExportedSession {
     writer.varint(this.id)
     const options = copy ?? held?.options ?? noOptions
     const { subscriptionIds } = options
-    this.#entries.write(writer, seq, entry, message, { subscriptionIds, shared: groupOf(options) }, now())
+    this.#entries.write(writer, seq, entry, message, { subscriptionIds, shared: groupOf(options) }, this.#context.now)
     peers.end()
     this.#sentEntries++
     this.#sentBytes += message.bytes
-    window.bytes += message.bytes
+    this.#context.exportWindow.bytes += message.bytes
     return true
   }
 
   #fetch(lsn: Lsn, seq: number): void {
     if (this.#isFetching) return
     this.#isFetching = true
-    const { store } = this.#context
+    const { store } = this.#context.parts
     store.fetch(lsn, (found) => {
       this.#isFetching = false
       const { outbox, number } = this.session

@@ -5,8 +5,7 @@ import { resumedEpoch } from './epochs.ts'
 import { NoteTable, SessionNotes } from './session-notes.ts'
 import { type FenceExtent, writeSessionSnapshot } from './snapshot-frame.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
-import { ExportWindow } from './export-window.ts'
-import { ExportedSession, type ExportedSessionContext, type ExportProgress } from './exported-session.ts'
+import { ExportedSession, type ExportProgress } from './exported-session.ts'
 import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
 import type { ExportNote } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -56,7 +55,6 @@ export class SessionExporter {
   readonly #effects: ExporterEffects
   readonly #exports = new Map<string, ExportedSession>()
   readonly #bySession = new Map<Session, ExportedSession>()
-  readonly #window = new ExportWindow()
   readonly #invitations = new Map<Session, PendingInvitation>()
   /** Nodes that were sent all of a session and have not confirmed that they own it. */
   readonly #results = new Map<Session, Map<NodeId, ExportResult>>()
@@ -89,7 +87,7 @@ export class SessionExporter {
   }
 
   /** `complete` was sent: stores that the receiver may own the session from now on. */
-  #storeResult(exported: ExportedSession): void {
+  readonly #storeResult = (exported: ExportedSession): void => {
     const { session, to, isOffer, receivedUpTo } = exported
     if (isOffer || !session.persistent || session.number === 0) return
     const notes = this.#notes.get(session) ?? new SessionNotes(this.#noteTable, session.number)
@@ -153,7 +151,9 @@ export class SessionExporter {
       if (this.#context.parts.broker().requiresLogIn && session.username !== undefined)
         writeOwner(writer, session.username)
     })
-    return isSent ? new ExportedSession({ to, id, session, isOffer: true }, this.#exportContext) : undefined
+    return isSent
+      ? new ExportedSession({ to, id, session, isOffer: true }, this.#context, this.#storeResult)
+      : undefined
   }
 
   onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
@@ -187,14 +187,14 @@ export class SessionExporter {
         now,
       ),
     )
-    const exported = new ExportedSession({ to, id, session, isOffer: false }, this.#exportContext)
+    const exported = new ExportedSession({ to, id, session, isOffer: false }, this.#context, this.#storeResult)
     exported.receivedUpTo = receivedUpTo
     this.add(exported)
   }
 
   /** The last message of each node up to which the session has received everything, here or on earlier nodes. */
   #receivedUpTo(session: Session): ReadonlyMap<NodeId, number> {
-    const all = new Map(this.#context.parts.lastReceived())
+    const all = new Map(this.#context.parts.forwarding.lastReceived())
     for (const [node, serial] of this.#context.duplicates.floorsOf(session))
       all.set(node, Math.max(serial, all.get(node) ?? 0))
     return all
@@ -216,7 +216,7 @@ export class SessionExporter {
   onProgress(exported: ExportedSession, { entries, bytes, confirmed, uninformed }: ExportProgress): void {
     this.progressMs = this.#context.now
     exported.progress(entries, bytes)
-    this.#window.resume()
+    this.#context.exportWindow.resume()
     if (confirmed && !exported.isOffer && exported.state.is('sending')) this.fence(exported, 'sent', uninformed)
   }
 
@@ -243,7 +243,7 @@ export class SessionExporter {
     const [least] = [...(all?.values() ?? [])].sort((a, b) => a.completedTo - b.completedTo)
     if (least) return all!.get(node) ?? least
     // The session had moved before this node restarted: all messages since then are new.
-    return { completedTo: session.outbox?.recoveredTo ?? Infinity, missingNodes: [...this.#context.parts.members()] }
+    return { completedTo: session.outbox?.recoveredTo ?? Infinity, missingNodes: [...this.#context.parts.nodes.all()] }
   }
 
   /** The receiver owns the session, and all nodes know its claim. */
@@ -375,20 +375,7 @@ export class SessionExporter {
     for (const [session, { deadlineMs }] of this.#invitations) if (deadlineMs < now) this.#invitations.delete(session)
     for (const [key, { deadlineMs }] of this.#heldClaims) if (deadlineMs < now) this.#releaseClaim(key)
     this.#noteTable.deleteUnused()
-    this.#window.resume()
-  }
-
-  get #exportContext(): ExportedSessionContext {
-    const { peers, store, topics } = this.#context.parts
-    return {
-      peers,
-      store,
-      topics,
-      window: this.#window,
-      now: () => this.#context.now,
-      unreachable: () => this.#context.unreachable(),
-      completed: (exported) => this.#storeResult(exported),
-    }
+    this.#context.exportWindow.resume()
   }
 }
 

@@ -173,16 +173,17 @@ export class SessionImporter {
 
   /** Waits until the live nodes know the subscriptions, and asks each for its last message before that. */
   #informNodes(pending: PendingImport): void {
-    const { peers, live, confirm, fence, published } = this.#context.parts
+    const { peers, nodes, gossip, forwarding } = this.#context.parts
     const { directSince } = pending
-    directSince.set(peers.self, published())
-    const nodes = (pending.informedNodes = [...live()])
-    confirm(nodes, confirmTimeoutMs, (confirmed) => {
+    directSince.set(peers.self, forwarding.serial)
+    const live = (pending.informedNodes = [...nodes.reachable()])
+    gossip.whenConfirmed(live, confirmTimeoutMs, (confirmed) => {
       if (pending.state.is('ended')) return
       if (!confirmed) return this.fail(pending)
       pending.state.advance('informed')
       pending.progress.report()
-      for (const node of nodes) fence(node, 'sent', (_, serial) => void (serial > 0 && directSince.set(node, serial)))
+      for (const node of live)
+        forwarding.fence(node, 'sent', (_, serial) => void (serial > 0 && directSince.set(node, serial)))
     })
   }
 
@@ -257,14 +258,14 @@ export class SessionImporter {
   }
 
   #onDurable(pending: PendingImport, session: Session): void {
-    const { confirm, live } = this.#context.parts
+    const { gossip, nodes } = this.#context.parts
     pending.state.advance('synced')
     this.#undurable.delete(session)
     // Otherwise it has ended meanwhile.
     if (this.#context.sessions.get(pending.clientId) === session) this.#effects.durable(session)
     // The other nodes must know the new claim before the old one is withdrawn, and the shared subscriptions before the old owner
     // returns messages for them.
-    confirm(live(), confirmTimeoutMs, (confirmed) => {
+    gossip.whenConfirmed(nodes.reachable(), confirmTimeoutMs, (confirmed) => {
       this.#context.sendCommitted(pending.from, pending.id, confirmed)
       this.#effects.hasRoom()
     })
@@ -301,7 +302,7 @@ export class SessionImporter {
 
   /** Nodes that may not know the new subscriptions, and so send messages to the old owner. */
   #uninformedNodes({ informedNodes }: PendingImport): NodeId[] {
-    return [...this.#context.parts.members()].filter((node) => !informedNodes.includes(node))
+    return [...this.#context.parts.nodes.all()].filter((node) => !informedNodes.includes(node))
   }
 
   onRefused(pending: PendingImport, reason: number): void {

@@ -220,7 +220,7 @@ export class LateMessageRelay {
 
   #queryNodes(relayed: RelayedSession): void {
     const { pendingNodes, fencedNodes } = relayed
-    const members = new Set(this.#context.parts.members())
+    const members = new Set(this.#context.parts.nodes.all())
     if (fencedNodes) for (const node of members) if (!fencedNodes.has(node)) pendingNodes.add(node)
     for (const node of pendingNodes) {
       if (members.has(node)) this.#query(relayed, node)
@@ -230,12 +230,12 @@ export class LateMessageRelay {
 
   /** When a node knows that this one has no subscriptions for the session, a fence shows that it has sent everything. */
   #query({ pendingNodes, queriedNodes, fencedNodes }: RelayedSession, node: NodeId): void {
-    const { confirm, fence } = this.#context.parts
+    const { gossip, forwarding } = this.#context.parts
     if (queriedNodes.has(node) || !this.#context.isLive(node)) return
     queriedNodes.add(node)
-    confirm([node], confirmTimeoutMs, (confirmed) => {
+    gossip.whenConfirmed([node], confirmTimeoutMs, (confirmed) => {
       if (!confirmed) return void queriedNodes.delete(node)
-      fence(node, 'withdrawn', (fenced) => {
+      forwarding.fence(node, 'withdrawn', (fenced) => {
         queriedNodes.delete(node)
         if (!fenced) return
         pendingNodes.delete(node)

@@ -55,10 +55,10 @@ export class SessionMerger {
 
   /** Claims an imported session, and compares the claim with those of other nodes. */
   claim(session: Session): void {
-    const { claims, tables } = this.#context.parts
+    const { claims, nodes } = this.#context.parts
     claims.claim(session)
     const key = claims.keyOf(session.clientId)
-    for (const [node, value] of [...tables(key)]) if (value > 0) this.onClaim(node, key, value)
+    for (const [node, value] of [...nodes.valuesOf(key)]) if (value > 0) this.onClaim(node, key, value)
   }
 
   /** The claim of another node has changed. @param value 0: it was withdrawn */
@@ -96,8 +96,8 @@ export class SessionMerger {
     this.#context.hideSubscriptions(session)
     this.#context.sessions.pauseTimers(session)
     this.#exporter.add(exported)
-    const { confirm, live } = this.#context.parts
-    confirm(live(), confirmTimeoutMs, (confirmed) => {
+    const { gossip, nodes } = this.#context.parts
+    gossip.whenConfirmed(nodes.reachable(), confirmTimeoutMs, (confirmed) => {
       if (this.#exporter.bySession(session) !== exported) return
       if (confirmed) this.#exporter.fence(exported, 'withdrawn', [])
       else this.#exporter.cancel(exported)
@@ -127,8 +127,8 @@ export class SessionMerger {
 
   /** The epoch that the session had on a node that relays messages for it; 0 if not known, undefined if the node does not relay. */
   #relayedEpoch(from: NodeId, clientId: string): number | undefined {
-    const { claims, tables } = this.#context.parts
-    for (const [node, value] of tables(relayKeyOf(claims.keyOf(clientId))))
+    const { claims, nodes } = this.#context.parts
+    for (const [node, value] of nodes.valuesOf(relayKeyOf(claims.keyOf(clientId))))
       if (node === from) return value > 0 ? value - 1 : undefined
     return undefined
   }
@@ -227,10 +227,10 @@ export class SessionMerger {
   /** Ends the duplicate filters of sessions that can get no second copies any more. */
   #endFilters(): void {
     const { duplicates, parts } = this.#context
-    duplicates.queryNodes(parts.live(), (node, then) =>
-      parts.confirm([node], confirmTimeoutMs, (confirmed) => {
+    duplicates.queryNodes(parts.nodes.reachable(), (node, then) =>
+      parts.gossip.whenConfirmed([node], confirmTimeoutMs, (confirmed) => {
         if (!confirmed) return then(undefined)
-        parts.fence(node, 'sent', (fenced, serial) => then(fenced ? serial : undefined))
+        parts.forwarding.fence(node, 'sent', (fenced, serial) => then(fenced ? serial : undefined))
       }),
     )
     if (!parts.nodes.hasAllTables()) return
@@ -242,7 +242,7 @@ export class SessionMerger {
 
   /** Does another node claim a session of the client, or relay messages for it? */
   #isElsewhere(key: string): boolean {
-    for (const [, value] of this.#context.parts.tables(key)) if (value > 0) return true
+    for (const [, value] of this.#context.parts.nodes.valuesOf(key)) if (value > 0) return true
     return this.#context.isRelayed(key)
   }
 

@@ -1,4 +1,4 @@
-import type { Clock, Log, Net, Random, ByteStream, StreamEvents } from '../../host.ts'
+import type { Net, ByteStream, StreamEvents, Host } from '../../host.ts'
 import type { NodeId } from './peers.ts'
 
 /** A node or an address to keep a link to. */
@@ -16,8 +16,8 @@ export interface DialTarget {
 
 export interface DialSettings {
   /** First and longest delay between two attempts. Half of each delay is random. */
-  readonly minMs: number
-  readonly maxMs: number
+  readonly dialMinMs: number
+  readonly dialMaxMs: number
   /** Delay after a node was refused, because its configuration must change first. */
   readonly refusedMs: number
 }
@@ -35,22 +35,13 @@ export class Dialer {
   /** By address. */
   readonly #seeds = new Map<string, DialTarget>()
   readonly #settings: DialSettings
-  readonly #clock: Clock
-  readonly #random: Random
-  readonly #log: Log
+  readonly #host: Host
   readonly #net: Net
   readonly #owner: DialerOwner
 
-  constructor(
-    settings: DialSettings,
-    { clock, random, log }: { readonly clock: Clock; readonly random: Random; readonly log: Log },
-    net: Net,
-    owner: DialerOwner,
-  ) {
+  constructor(settings: DialSettings, host: Host, net: Net, owner: DialerOwner) {
     this.#settings = settings
-    this.#clock = clock
-    this.#random = random
-    this.#log = log
+    this.#host = host
     this.#net = net
     this.#owner = owner
   }
@@ -67,7 +58,7 @@ export class Dialer {
       known.address = address
       known.isReported = false
       known.delayMs = 0
-      known.dueMs = this.#clock.now()
+      known.dueMs = this.#host.clock.now()
     }
   }
 
@@ -115,7 +106,7 @@ export class Dialer {
   /** Another node answers at the address. The target may return there, or its new address may become known. */
   foundOther(target: DialTarget, found: NodeId): void {
     const { node, address, isReported } = target
-    this.#log[isReported ? 'debug' : 'warn']({ address, wanted: node, found }, 'another node answers there')
+    this.#host.log[isReported ? 'debug' : 'warn']({ address, wanted: node, found }, 'another node answers there')
     target.isReported = true
     target.state = 'waiting'
     this.#schedule(target, this.#settings.refusedMs)
@@ -132,13 +123,13 @@ export class Dialer {
   }
 
   tick(): void {
-    const nowMs = this.#clock.now()
+    const nowMs = this.#host.clock.now()
     for (const target of this.#seeds.values()) if (isDue(target, nowMs)) this.#dial(target)
     for (const target of this.#targets.values()) if (isDue(target, nowMs)) this.#dial(target)
   }
 
   #createTarget(node: NodeId | undefined, address: string, delayMs: number): DialTarget {
-    return { node, address, state: 'waiting', dueMs: this.#clock.now() + delayMs, delayMs: 0, isReported: false }
+    return { node, address, state: 'waiting', dueMs: this.#host.clock.now() + delayMs, delayMs: 0, isReported: false }
   }
 
   #dial(target: DialTarget): void {
@@ -155,7 +146,10 @@ export class Dialer {
     // The node may have dialled us meanwhile.
     if (target.state !== 'dialling') return
     const { node, isReported } = target
-    this.#log[isReported ? 'debug' : 'warn']({ node, address, err: fault.message }, 'cannot reach a node; trying again')
+    this.#host.log[isReported ? 'debug' : 'warn'](
+      { node, address, err: fault.message },
+      'cannot reach a node; trying again',
+    )
     target.isReported = true
     target.state = 'waiting'
     this.#backOff(target)
@@ -163,14 +157,14 @@ export class Dialer {
   }
 
   #backOff(target: DialTarget): void {
-    const { minMs, maxMs } = this.#settings
-    target.delayMs = Math.min(Math.max(target.delayMs * 2, minMs), maxMs)
+    const { dialMinMs, dialMaxMs } = this.#settings
+    target.delayMs = Math.min(Math.max(target.delayMs * 2, dialMinMs), dialMaxMs)
     this.#schedule(target, target.delayMs)
   }
 
   /** Two nodes that lost their link at the same time would dial each other at the same time, so half of the delay is random. */
   #schedule(target: DialTarget, delayMs: number): void {
-    target.dueMs = this.#clock.now() + delayMs / 2 + this.#random.below(Math.ceil(delayMs / 2))
+    target.dueMs = this.#host.clock.now() + delayMs / 2 + this.#host.random.below(Math.ceil(delayMs / 2))
   }
 }
 

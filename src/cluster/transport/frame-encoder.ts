@@ -79,11 +79,7 @@ export class LinkFrameEncoder {
     const writer = this.#writer
     const { buffer, keep, at } = writer
     if (buffer !== this.#page) this.#movedTo(buffer)
-    const length = at - keep - 4
-    buffer[keep] = length
-    buffer[keep + 1] = length >>> 8
-    buffer[keep + 2] = length >>> 16
-    buffer[keep + 3] = length >>> 24
+    writer.setU32(keep, at - keep - 4)
     return at - keep
   }
 

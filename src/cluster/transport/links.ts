@@ -1,13 +1,13 @@
-import type { Clock, Log, Net, Random, ByteStream, StreamEvents } from '../../host.ts'
+import type { Clock, Log, Net, ByteStream, StreamEvents, Host } from '../../host.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { Dialer, type DialTarget } from './dialer.ts'
+import { Dialer, type DialTarget, type DialSettings } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
 import { Link, type LinkEnd, linkEnds, type LinkOwner } from './link.ts'
 import type { NodeId, ClusterModule, Peers } from './peers.ts'
 import type { FrameType } from './wire.ts'
 
-export interface LinkLimits {
+export interface LinkLimits extends DialSettings {
   /** Longest frame that is accepted. */
   readonly frameBytes: number
   /** Window for publish frames to this node. */
@@ -18,10 +18,6 @@ export interface LinkLimits {
   readonly helloMs: number
   /** The link is closed when nothing was received for this time. */
   readonly silenceMs: number
-  /** See `DialSettings`. */
-  readonly dialMinMs: number
-  readonly dialMaxMs: number
-  readonly refusedMs: number
 }
 
 export const defaultLinkLimits: LinkLimits = {
@@ -45,7 +41,7 @@ export interface LinksOptions {
   readonly address: string
   readonly clusterId: string
   readonly wire: { readonly oldest: number; readonly newest: number }
-  readonly host: { readonly clock: Clock; readonly random: Random; readonly log: Log }
+  readonly host: Host
   readonly net: Net
   /** Read when a link comes up, so modules may be added after `Links` was created. */
   readonly modules: readonly ClusterModule[]
@@ -107,7 +103,7 @@ export class Links implements Peers, LinkOwner {
   constructor(options: LinksOptions) {
     const { self, incarnation, address, clusterId, wire, host, net } = options
     const limits = { ...defaultLinkLimits, ...options.limits }
-    const { creditBytes, frameBytes, dialMinMs, dialMaxMs, refusedMs } = limits
+    const { creditBytes, frameBytes } = limits
     this.#options = options
     this.#limits = limits
     this.#clock = host.clock
@@ -116,7 +112,7 @@ export class Links implements Peers, LinkOwner {
     this.creditBytes = creditBytes
     this.frameBytes = frameBytes
     this.hello = writeHello({ clusterId, ...wire, node: self, incarnation, address, creditBytes })
-    this.#dialer = new Dialer({ minMs: dialMinMs, maxMs: dialMaxMs, refusedMs }, host, net, {
+    this.#dialer = new Dialer(limits, host, net, {
       opened: (target, stream, node) => this.#opened(target, stream, node),
       refused: (node) => this.#refusedListeners.forEach((listener) => listener(node)),
     })
@@ -324,9 +320,7 @@ export class Links implements Peers, LinkOwner {
   }
 
   #openLinksTo(node: NodeId): Link[] {
-    const links: Link[] = []
-    for (const link of this.#open) if (link.node === node) links.push(link)
-    return links
+    return [...this.#open].filter((link) => link.node === node)
   }
 
   // ── turns and ticks ────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,9 +1,8 @@
 import { DamagedIndexError, type Disk, type Log } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
-import type { Checksum } from '../wal/crc.ts'
 import { checkFilter, faultOf } from '../faults.ts'
 import { type FrameKey, keyOf, segmentHead } from '../wal/frame-format.ts'
-import { type LmdbEntry, loadEntry } from '../index/lmdb-entries.ts'
+import { loadEntry } from '../index/lmdb-entries.ts'
 import { findIndex } from '../index/load.ts'
 import { IndexReader } from '../index/reader.ts'
 import { WalReplay } from '../wal/replay.ts'
@@ -16,6 +15,7 @@ import { RecordReplay, type SessionBuilder } from '../recovery/replay-records.ts
 import { logFolder, Segments } from '../wal/segments.ts'
 import { MessagePacker } from '../records/packed-message.ts'
 import type { TableName } from '../tables/names.ts'
+import type { DiskStoreOptions } from '../disk-options.ts'
 
 /** Damaged or missing data. */
 export interface Damage {
@@ -43,14 +43,8 @@ export interface OfflineSession {
   readonly queue: OfflineQueue
 }
 
-export interface OfflineOptions {
-  /** It is not changed. */
-  readonly disk: Disk
-  /** The index of a store of format 1 to 3. It is read if there is no newer one. */
-  readonly lmdb?: Iterable<LmdbEntry> | undefined
-  readonly storeId: number
-  readonly checksum?: Checksum
-}
+/** The disk is not changed. */
+export type OfflineOptions = Pick<DiskStoreOptions, 'disk' | 'lmdb' | 'storeId' | 'checksum'>
 
 /** The state that the store would have if it were opened now. Times are those of the store. */
 export interface OfflineStore {

@@ -67,8 +67,7 @@ class StoreVerification {
     const figures = { name, bytes: end - first, frames: 0, records: 0 }
     this.#figures.push(figures)
     try {
-      const file = this.#segments.use(segment)
-      try {
+      this.#segments.withFile(segment, (file) => {
         const visitor = {
           head: (head: SegmentHead) => {
             // Whole segments between the two may have been removed, but not the end of one.
@@ -88,9 +87,7 @@ class StoreVerification {
         }
         const whole = scanSegment(file, segment, this.#store.key, visitor)
         this.#unread(whole, end, 'not as it was written')
-      } finally {
-        this.#segments.release(segment)
-      }
+      })
     } catch (fault) {
       if ((fault as DiskFault).code === undefined) throw fault
       this.#damaged(first, end, `cannot be read: ${(fault as DiskFault).message}`)

@@ -92,15 +92,12 @@ export class WalReader {
     if (!segment || this.#cache.has(lsn)) return this.#cache.find(lsn)
     const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
     try {
-      const file = this.#segments.use(segment)
-      try {
+      this.#segments.withFile(segment, (file) => {
         for (let more = true; more;) {
           const into = this.#cache.buffers.take(read.length)
           more = read.take(into, file.readNow(into.subarray(0, read.length), read.position))
         }
-      } finally {
-        this.#segments.release(segment)
-      }
+      })
     } catch (fault) {
       this.#options.log.error({ fault, file: segment.name }, 'the log could not be read')
     }
@@ -142,16 +139,13 @@ export class WalReader {
     segment.isExamined = true
     const { first, end } = segment
     try {
-      const file = this.#segments.use(segment)
-      try {
+      this.#segments.withFile(segment, (file) => {
         const gap = (from: Lsn, to: Lsn) => this.#reportDamage(from, to, bytesAt(file, first, from, to))
         const visitor = { head: () => undefined, frame: () => undefined, gap }
         const whole = scanSegment(file, segment, this.#options.key, visitor)
         const complete = Math.min(end, this.#options.written())
         if (whole < complete) gap(whole, complete)
-      } finally {
-        this.#segments.release(segment)
-      }
+      })
     } catch (fault) {
       this.#options.log.error({ fault, file: segment.name }, 'a segment of the log could not be read')
       this.#reportDamage(first, end, Buffer.alloc(0))

@@ -173,17 +173,14 @@ export class WalReplay implements ScanVisitor {
     // The file has a name, so its first frame was synced.
     this.#synced = Math.max(this.#synced, begin + 1)
     this.#visitor.segment(segment.first)
-    const file = this.#segments.use(segment)
-    try {
+    return this.#segments.withFile(segment, (file) => {
       const end = Math.max(begin, scanSegment(file, segment, this.#key, this))
       if (segment.end > end) this.#unclassified.push(this.#read(end, segment.end))
       this.#handledTo ??= begin
       if (end === begin) return false
       segment.end = end
       return true
-    } finally {
-      this.#segments.release(segment)
-    }
+    })
   }
 
   /** An intact frame or the end of a previous segment is at `to`, so everything unreadable before it is damage. */

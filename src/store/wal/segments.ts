@@ -162,6 +162,16 @@ export class Segments {
     return file
   }
 
+  /** Calls `read` with the open file of `segment`. May block. @throws DiskFault */
+  withFile<T>(segment: Segment, read: (file: DiskFile) => T): T {
+    const file = this.use(segment)
+    try {
+      return read(file)
+    } finally {
+      this.release(segment)
+    }
+  }
+
   release(segment: Segment): void {
     if (--segment.users === 0 && segment.isRemoved) this.#close(segment)
   }
