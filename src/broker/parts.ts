@@ -1,5 +1,3 @@
-import type { Hooks } from '../access/hooks.ts'
-import type { Clock, Host } from '../host.ts'
 import { OutputTurn } from '../mqtt/output.ts'
 import { Pace } from '../mqtt/pace.ts'
 import { Slab } from '../mqtt/message.ts'
@@ -9,10 +7,8 @@ import { DelayedMessages } from '../publish/delayed/delayed.ts'
 import { FullQueues } from '../destinations/full-queues.ts'
 import { StoredSessions } from '../services/stored/stored-sessions.ts'
 import { RetainedStore } from '../retain/retained.ts'
-import type { SubscriptionTree } from '../routing/tree.ts'
 import { Ledger } from '../sessions/ledger.ts'
 import type { SessionEffects } from '../sessions/session-context.ts'
-import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { Sessions } from '../sessions/sessions.ts'
 import { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
@@ -21,7 +17,6 @@ import { ClientAudit } from '../services/access/audit.ts'
 import type { Access } from './connect/authentication.ts'
 import { openToAll, SessionPermissions } from '../services/access/authorization.ts'
 import type { Client } from '../services/client.ts'
-import type { Cluster } from '../services/cluster-port.ts'
 import { heldMemory } from './monitoring/figures.ts'
 import { DurabilityRules, type DurabilityPolicy } from '../services/durability.ts'
 import { EventLog } from '../services/monitoring/events.ts'
@@ -30,7 +25,6 @@ import { ClientIdentities } from '../services/access/identities.ts'
 import { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
 import type { Limits } from '../services/limits.ts'
 import { MemoryGuard } from '../services/memory.ts'
-import type { Observer } from '../services/observer.ts'
 import type { BrokerCoreOptions } from './options.ts'
 import { noRates, Throttle } from '../services/rates.ts'
 import { SessionTree } from './session-tree.ts'
@@ -38,52 +32,20 @@ import { noTenants, Tenants } from '../services/tenants.ts'
 import { TopicActivity } from '../services/monitoring/topic-activity.ts'
 import { Tracing } from '../services/monitoring/trace.ts'
 import type { Watchdog } from '../services/watchdog.ts'
+import type { BrokerServices } from '../services/services.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
-/** All shared parts. Each handler gets this object, and declares the members that it uses in an interface of its own. */
-export interface BrokerParts {
-  // From outside.
-  readonly host: Host
-  readonly clock: Clock
-  readonly now: () => number
-  readonly store: Store
-  readonly cluster: Cluster
-  readonly hooks: Hooks
-  readonly observer: Observer
+/** All shared parts. Each handler gets this object, and declares the members that it uses. */
+export interface BrokerParts extends BrokerServices {
   readonly access: Access
-  // A reload changes these two in place.
-  readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
-  readonly durabilityPolicy: Mutable<DurabilityPolicy>
-  // The state of the broker.
-  readonly sessions: Sessions
-  readonly stored: StoredSessions
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly retained: RetainedStore
-  readonly topics: TopicTable
-  readonly tenants: Tenants
-  readonly ledger: Ledger
-  readonly events: EventLog
-  readonly packetTrace: Tracing
-  readonly activity: TopicActivity
-  /** One for each open connection, before CONNECT and after. */
+  // A reload changes these two in place.
+  readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
+  readonly durabilityPolicy: Mutable<DurabilityPolicy>
   readonly watchdogs: Map<Client, Watchdog>
-  // Time and output.
-  readonly wheel: TimingWheel
-  readonly turn: OutputTurn
-  readonly pace: Pace
-  readonly gate: AckGate
-  // Permissions and limits.
-  readonly identities: ClientIdentities
-  readonly permissions: SessionPermissions
-  readonly audit: ClientAudit
-  readonly hookRunner: HookRunner
-  readonly memory: MemoryGuard
-  readonly throttle: Throttle
-  readonly warnings: LimitWarnings
 }
 
 function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy {

@@ -3,22 +3,17 @@ import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
-import type { ClientIdentities } from '../services/access/identities.ts'
-import type { Watchdog } from '../services/watchdog.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../publish/admission/permission-checks.ts'
 import { type PolicySet, SessionPermissions } from '../services/access/authorization.ts'
 import { type Client, lacksLogIn } from '../services/client.ts'
 import type { ConfiguredTenants } from '../services/tenants.ts'
-import type { Sessions } from '../sessions/sessions.ts'
 import type { Access } from './connect/authentication.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-interface ReloadEffectParts {
+interface ReloadEffectParts extends Pick<BrokerServices, 'sessions' | 'watchdogs' | 'identities'> {
   readonly access: Access
-  readonly sessions: Sessions
-  readonly watchdogs: ReadonlyMap<Client, Watchdog>
-  readonly identities: ClientIdentities
 }
 
 /** Log-ins and permissions that a reload would bring. */

@@ -102,7 +102,8 @@ export class ClusterNode implements Cluster {
     tables.node.set('incarnation', this.incarnation)
     const { incarnation } = this
     this.links = new Links({ ...options, self: node, incarnation, wire: wireVersions, modules: this.#modules })
-    this.#shared = { ...host, self: node, incarnation, peers: this.links, store, topics: options.topics }
+    const { clock, random, log } = host
+    this.#shared = { clock, random, log, self: node, incarnation, peers: this.links, store, topics: options.topics }
     this.membership = new Membership({ ...this.#shared, address: options.address })
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
@@ -121,7 +122,7 @@ export class ClusterNode implements Cluster {
     this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
     const { links, membership, nodes, persistedTables } = this
     const joins = options.join.length > 0
-    this.#readiness = new Readiness({ ...host, links, membership, nodes, persistedTables, joins })
+    this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, joins })
     this.#listen()
   }
 

@@ -1,33 +1,29 @@
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
-import type { RetainedStore } from '../retain/retained.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
-import type { SubscriptionTree } from '../routing/tree.ts'
-import type { Cluster, Forwarded, ForwardedMessage } from '../services/cluster-port.ts'
-import type { DurabilityPolicy } from '../services/durability.ts'
-import type { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
-import type { TopicActivity } from '../services/monitoring/topic-activity.ts'
-import type { Tracing } from '../services/monitoring/trace.ts'
-import type { Ledger } from '../sessions/ledger.ts'
+import type { Forwarded, ForwardedMessage } from '../services/cluster-port.ts'
 import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Durability, type Lsn, type Store, whyFull } from '../store/port.ts'
+import { type Durability, type Lsn, whyFull } from '../store/port.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-export interface RouterParts {
-  readonly now: () => number
-  readonly store: Store
-  readonly cluster: Cluster
-  readonly limits: Pick<DurabilityPolicy, 'overflow'>
-  readonly durabilityPolicy: DurabilityPolicy
+export interface RouterParts extends Pick<
+  BrokerServices,
+  | 'now'
+  | 'store'
+  | 'cluster'
+  | 'limits'
+  | 'durabilityPolicy'
+  | 'tree'
+  | 'retained'
+  | 'ledger'
+  | 'packetTrace'
+  | 'activity'
+  | 'warnings'
+> {
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly retained: RetainedStore
-  readonly ledger: Ledger
-  readonly packetTrace: Tracing
-  readonly activity: TopicActivity
-  readonly warnings: LimitWarnings
 }
 
 export const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }

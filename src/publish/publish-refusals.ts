@@ -1,23 +1,15 @@
 import { Denied } from '../access/hooks.ts'
-import type { Host, Clock } from '../host.ts'
 import { LogThrottle } from '../mqtt/log-throttle.ts'
 import type { Message } from '../mqtt/message.ts'
 import { allowedReason, MqttError, publishReasons, Reason } from '../mqtt/reason.ts'
-import type { ClientAudit } from '../services/access/audit.ts'
-import type { AckGate } from '../services/ack-gate.ts'
 import type { StoredPublisher } from '../services/stored/stored-publisher.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import type { MessageProblem, Ledger } from '../sessions/ledger.ts'
+import type { MessageProblem } from '../sessions/ledger.ts'
 import type { Origin } from './admission/origins.ts'
 import type { Client } from '../services/client.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-export interface RefusalParts {
-  readonly host: Host
-  readonly clock: Clock
-  readonly ledger: Ledger
-  readonly audit: ClientAudit
-  readonly gate: AckGate
-}
+export type RefusalParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate'>
 
 export const diskFull = 'the disk is full'
 

@@ -1,16 +1,9 @@
-import type { Clock } from '../host.ts'
-import type { Pace } from '../mqtt/pace.ts'
 import { asError } from '../mqtt/reason.ts'
 import type { Topic } from '../mqtt/topic.ts'
-import type { SubscriptionTree } from '../routing/tree.ts'
 import type { Client } from '../services/client.ts'
-import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-export interface SlowMatchParts {
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly pace: Pace
-  readonly clock: Clock
-}
+export type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>
 
 /**
  * Finds the recipients of a topic in steps, between which other clients are served. The publisher waits.

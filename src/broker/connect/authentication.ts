@@ -1,7 +1,7 @@
 import type { Audit } from '../../access/audit.ts'
 import { Backoff } from '../../access/backoff.ts'
 import type { Chain, LogIn } from '../../access/chain.ts'
-import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError, type Hooks } from '../../access/hooks.ts'
+import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../access/hooks.ts'
 import {
   type Credentials,
   type Denial,
@@ -11,13 +11,8 @@ import {
   sources,
 } from '../../access/identity.ts'
 import { type ScramExchange, scramMethod } from '../../access/scram.ts'
-import type { Pace } from '../../mqtt/pace.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../../mqtt/reason.ts'
-import type { ClientAudit } from '../../services/access/audit.ts'
-import type { SessionPermissions } from '../../services/access/authorization.ts'
-import type { HookRunner } from '../../services/access/hook-runner.ts'
-import type { ClientIdentities } from '../../services/access/identities.ts'
 import {
   addressOf,
   type Client,
@@ -26,18 +21,14 @@ import {
   holdWhileConnected,
   lacksLogIn,
 } from '../../services/client.ts'
-import type { Tenants } from '../../services/tenants.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-interface AuthenticationParts extends PasswordQueueParts {
-  readonly hooks: Hooks
+interface AuthenticationParts
+  extends
+    PasswordQueueParts,
+    Pick<BrokerServices, 'hooks' | 'tenants' | 'pace' | 'identities' | 'permissions' | 'audit' | 'hookRunner'> {
   readonly access: Access
-  readonly tenants: Tenants
-  readonly pace: Pace
-  readonly identities: ClientIdentities
-  readonly permissions: SessionPermissions
-  readonly audit: ClientAudit
-  readonly hookRunner: HookRunner
 }
 
 /** Where log-ins are checked and recorded. A reload replaces both members: read them on each use. */

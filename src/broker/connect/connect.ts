@@ -1,42 +1,36 @@
-import type { ClientAudit } from '../../services/access/audit.ts'
-import type { SessionPermissions } from '../../services/access/authorization.ts'
-import type { AckGate } from '../../services/ack-gate.ts'
-import type { EventLog } from '../../services/monitoring/events.ts'
-import type { Tracing } from '../../services/monitoring/trace.ts'
-import type { Throttle } from '../../services/rates.ts'
-import type { Tenants } from '../../services/tenants.ts'
-import type { Watchdog } from '../../services/watchdog.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
 import type { IConnackPacket } from 'mqtt-packet'
-import type { Clock, Log, Host } from '../../host.ts'
+import type { Clock, Log } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
 import { MqttError, Reason, reasonName } from '../../mqtt/reason.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
-import { type Lsn, skipsWaiting, whyFull, type Store } from '../../store/port.ts'
+import { type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
 import type { ClientAuthentication, Access } from './authentication.ts'
 import { type Client, holdUntilAnswered, holdWhileConnected } from '../../services/client.ts'
-import type { SessionDecision, Cluster } from '../../services/cluster-port.ts'
+import type { SessionDecision } from '../../services/cluster-port.ts'
 import type { Limits } from '../../services/limits.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import type { Wills } from './wills.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-interface HandshakeParts {
-  readonly host: Host
-  readonly store: Store
-  readonly cluster: Cluster
+interface HandshakeParts extends Pick<
+  BrokerServices,
+  | 'host'
+  | 'store'
+  | 'cluster'
+  | 'limits'
+  | 'sessions'
+  | 'tenants'
+  | 'events'
+  | 'packetTrace'
+  | 'watchdogs'
+  | 'gate'
+  | 'permissions'
+  | 'audit'
+  | 'throttle'
+> {
   readonly access: Access
-  readonly limits: Limits
-  readonly sessions: Sessions
-  readonly tenants: Tenants
-  readonly events: EventLog
-  readonly packetTrace: Tracing
-  readonly watchdogs: ReadonlyMap<Client, Watchdog>
-  readonly gate: AckGate
-  readonly permissions: SessionPermissions
-  readonly audit: ClientAudit
-  readonly throttle: Throttle
   readonly authentication: ClientAuthentication
   readonly wills: Wills
   readonly consuming: ConsumerRegistry

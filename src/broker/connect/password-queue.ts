@@ -1,19 +1,12 @@
 import type { Backoff } from '../../access/backoff.ts'
 import type { PasswordTurn } from '../../access/identity.ts'
-import { BusyError, type Host, type Clock } from '../../host.ts'
+import { BusyError } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
-import type { Limits } from '../../services/limits.ts'
-import type { Watchdog } from '../../services/watchdog.ts'
-import { Timer, type TimingWheel } from '../../sessions/wheel.ts'
+import { Timer } from '../../sessions/wheel.ts'
 import type { Client } from '../../services/client.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface PasswordQueueParts {
-  readonly host: Host
-  readonly clock: Clock
-  readonly limits: Limits
-  readonly watchdogs: ReadonlyMap<Client, Watchdog>
-  readonly wheel: TimingWheel
-}
+export type PasswordQueueParts = Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'watchdogs' | 'wheel'>
 
 /** A log-in with a password. */
 export interface PasswordAttempt {

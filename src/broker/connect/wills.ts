@@ -1,22 +1,15 @@
 import { Message } from '../../mqtt/message.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
-import type { ClientAudit } from '../../services/access/audit.ts'
-import type { Observer } from '../../services/observer.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Address } from '../../publish/admission/address.ts'
 import type { MessagePublisher } from '../../publish/admission/publishers.ts'
 import type { Client } from '../../services/client.ts'
 import type { PublishSteps } from '../../publish/publish-steps.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-interface WillParts {
-  readonly now: () => number
-  readonly observer: Observer
-  readonly topics: TopicTable
-  readonly audit: ClientAudit
-}
+type WillParts = Pick<BrokerServices, 'now' | 'observer' | 'topics' | 'audit'>
 
 /** A will is checked when a client leaves it, and again when it is published: the permissions may have changed. */
 export class Wills {

@@ -1,11 +1,7 @@
-import { Traffic, type OutputTurn } from '../../mqtt/output.ts'
-import type { Tenants } from '../../services/tenants.ts'
+import { Traffic } from '../../mqtt/output.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface TrafficParts {
-  readonly now: () => number
-  readonly turn: OutputTurn
-  readonly tenants: Tenants
-}
+export type TrafficParts = Pick<BrokerServices, 'now' | 'turn' | 'tenants'>
 
 /** Per second. */
 export interface TrafficPerSecond {

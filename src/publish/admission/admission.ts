@@ -1,30 +1,24 @@
-import { HookTimeoutError, type Hooks } from '../../access/hooks.ts'
+import { HookTimeoutError } from '../../access/hooks.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import { Message } from '../../mqtt/message.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
-import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import type { Topic } from '../../mqtt/topic.ts'
 import { withoutUserProperties } from '../../mqtt/user-properties.ts'
 import { deadLetterProperties } from '../../destinations/dead-letters.ts'
-import type { SubscriptionTree } from '../../routing/tree.ts'
-import type { Cluster } from '../../services/cluster-port.ts'
-import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { withTopic, type DelayedMessages } from '../delayed/delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
-import { type Durability, whyFull, type Store } from '../../store/port.ts'
+import { type Durability, whyFull } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
 import { type Address, invalidTopic, isForDestination, storedAddress } from './address.ts'
 import { addressFor, type Origin, origins } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface AdmissionParts extends PublisherParts {
-  readonly store: Store
-  readonly cluster: Cluster
-  readonly hooks: Hooks
+export interface AdmissionParts
+  extends PublisherParts, Pick<BrokerServices, 'store' | 'cluster' | 'hooks' | 'tree' | 'topics'> {
   readonly delayed: DelayedMessages
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly topics: TopicTable
 }
 
 /** The last two steps, which `MessageRouter` implements. */

@@ -1,23 +1,15 @@
 import type { ClientInfo, HookResult } from '../../access/hooks.ts'
 import { ClientPermissions, type Holder } from '../../access/permissions.ts'
 import type { Topic } from '../../mqtt/topic.ts'
-import type { SessionPermissions } from '../../services/access/authorization.ts'
-import type { HookRunner } from '../../services/access/hook-runner.ts'
-import type { ClientIdentities } from '../../services/access/identities.ts'
 import type { StoredPublisher } from '../../services/stored/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Client, clientInfo } from '../../services/client.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
 import type { Permitted } from './permission-checks.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface PublisherParts {
-  readonly sessions: Sessions
-  readonly permissions: SessionPermissions
-  readonly identities: ClientIdentities
-  readonly hookRunner: HookRunner
-}
+export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner'>
 
 /** The client that a message is published for. Its `rights` are always the current ones. */
 export interface MessagePublisher extends Permitted {

@@ -1,29 +1,16 @@
-import type { Clock } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
-import type { ClientIdentities } from '../../services/access/identities.ts'
-import type { Limits } from '../../services/limits.ts'
-import type { Observer } from '../../services/observer.ts'
-import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
-import type { TimingWheel } from '../../sessions/wheel.ts'
 import { Deduplication } from './deduplication.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type Lsn, whyFull, type Store } from '../../store/port.ts'
+import { type Lsn, whyFull } from '../../store/port.ts'
 import type { Client } from '../../services/client.ts'
-import { RemoteAckCounter, type Cluster } from '../../services/cluster-port.ts'
+import { RemoteAckCounter } from '../../services/cluster-port.ts'
 import type { PublishSteps } from '../publish-steps.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface PublishOnceParts {
-  readonly clock: Clock
-  readonly store: Store
-  readonly cluster: Cluster
-  readonly observer: Observer
-  readonly limits: Limits
-  readonly sessions: Sessions
-  readonly stored: StoredSessions
-  readonly wheel: TimingWheel
-  readonly identities: ClientIdentities
-}
+export type PublishOnceParts = Pick<
+  BrokerServices,
+  'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities'
+>
 
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`. */
 export class PublishOnce {

@@ -1,42 +1,34 @@
-import type { Clock } from '../../host.ts'
 import { Message } from '../../mqtt/message.ts'
 import { decodeMessageProperties } from '../../mqtt/message-properties.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
-import type { AckGate } from '../../services/ack-gate.ts'
-import type { Cluster } from '../../services/cluster-port.ts'
-import type { Limits } from '../../services/limits.ts'
-import type { Observer } from '../../services/observer.ts'
-import type { StoredSessions } from '../../services/stored/stored-sessions.ts'
-import type { Tenants } from '../../services/tenants.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
-import type { TimingWheel } from '../../sessions/wheel.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import { ClusterTransactions } from './cluster-transactions.ts'
 import { LocalTransactions } from './local-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { parseTransactional } from './topic.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
-import type { Lsn, Store } from '../../store/port.ts'
+import type { Lsn } from '../../store/port.ts'
 import { type Address, isTransactionId } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import { type Client, holdWhileConnected } from '../../services/client.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-steps.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface TransactionalParts {
-  readonly clock: Clock
-  readonly store: Store
-  readonly cluster: Cluster
-  readonly observer: Observer
-  readonly limits: Limits
-  readonly sessions: Sessions
-  readonly stored: StoredSessions
-  readonly topics: TopicTable
-  readonly tenants: Tenants
-  readonly wheel: TimingWheel
-  readonly gate: AckGate
-}
+export type TransactionalParts = Pick<
+  BrokerServices,
+  | 'clock'
+  | 'store'
+  | 'cluster'
+  | 'observer'
+  | 'limits'
+  | 'sessions'
+  | 'stored'
+  | 'topics'
+  | 'tenants'
+  | 'wheel'
+  | 'gate'
+>
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
