@@ -27,12 +27,9 @@ export interface OpenedStore {
   readonly close: () => Promise<void>
 }
 
-interface OpenState {
-  readonly clock: Pick<Clock, 'every'>
+interface OpenState extends Omit<OpenedStore, 'recovered'> {
   readonly state: AedesState
   readonly durable: DurabilityPromises
-  readonly store: DiskStore
-  readonly close: () => Promise<void>
 }
 
 type ReadableStream = ReturnType<typeof readable>
@@ -70,14 +67,9 @@ export class AedesPersistence {
     this.#isSetUp = true
     this.#broker = broker
     const topics = new TopicTable()
-    const { clock, store, recovered, close } = await this.#open(topics)
-    this.#opened = {
-      clock,
-      store,
-      close,
-      durable: new DurabilityPromises(store),
-      state: new AedesState(store, recovered, topics),
-    }
+    const { recovered, ...opened } = await this.#open(topics)
+    const durable = new DurabilityPromises(opened.store)
+    this.#opened = { ...opened, durable, state: new AedesState(opened.store, recovered, topics) }
   }
 
   /**

@@ -1,11 +1,5 @@
-import type { Host, Clock } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { TopicTable } from '../mqtt/topic.ts'
-import type { Cluster } from '../services/cluster-port.ts'
-import type { DurabilityPolicy } from '../services/durability.ts'
-import type { Limits } from '../services/limits.ts'
-import type { StoredSessions } from '../services/stored/stored-sessions.ts'
 import { AddedProperties } from './added-properties.ts'
 import { type Channel, ChannelKind } from '../services/channel.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
@@ -32,15 +26,11 @@ import { type Attach, type Attached, Frame } from './remote/frames.ts'
 import { type HostContext, HostedDestination, type HostedDestinationParts } from './hosted-destination.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteDestinations } from './remote/remote-destinations.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-interface DestinationParts extends HostedDestinationParts {
-  readonly host: Host
-  readonly clock: Clock
-  readonly cluster: Cluster
-  readonly stored: StoredSessions
+interface DestinationParts
+  extends HostedDestinationParts, Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits'> {
   readonly deadLetters: DeadLetters
-  readonly topics: TopicTable
-  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
 }
 
 /** Time in which all nodes learn of a new destination. */

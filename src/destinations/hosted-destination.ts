@@ -1,28 +1,22 @@
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter } from '../mqtt/topic.ts'
-import type { SubscriptionTree } from '../routing/tree.ts'
-import type { Limits } from '../services/limits.ts'
-import type { Ledger } from '../sessions/ledger.ts'
-import type { Sessions } from '../sessions/sessions.ts'
 import type { FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { destinationKey } from './address.ts'
-import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
-import type { RecoveredSession, Store } from '../store/port.ts'
+import { InternalSubscriber } from '../sessions/local-subscriber.ts'
+import type { RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import type { Directory } from './remote/directory.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-export interface HostedDestinationParts {
-  readonly now: () => number
-  readonly store: Store
-  readonly limits: Limits
-  readonly sessions: Sessions
+export interface HostedDestinationParts extends Pick<
+  BrokerServices,
+  'now' | 'store' | 'limits' | 'sessions' | 'tree' | 'ledger'
+> {
   readonly fullQueues: FullQueues
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly ledger: Ledger
 }
 
 export interface HostContext {

@@ -71,10 +71,7 @@ const maxIndirectProbes = 1024
 
 /** Probes the members in random order, and pings on behalf of other nodes. */
 export class Prober {
-  readonly #table: MemberTable
-  readonly #random: Random
-  readonly #health: LocalHealth
-  readonly #settings: ProberSettings
+  readonly #parts: ProberParts
   readonly #effects: ProberEffects
   #ring: MemberRecord[] = []
   #ringIndex = 0
@@ -85,16 +82,13 @@ export class Prober {
   /** By the number of our ping, oldest first. */
   readonly #indirectProbes = new Map<number, IndirectProbe>()
 
-  constructor({ table, random, health, settings }: ProberParts, effects: ProberEffects) {
-    this.#table = table
-    this.#random = random
-    this.#health = health
-    this.#settings = settings
+  constructor(parts: ProberParts, effects: ProberEffects) {
+    this.#parts = parts
     this.#effects = effects
   }
 
   add(member: MemberRecord): void {
-    this.#ring.splice(this.#random.below(this.#ring.length + 1), 0, member)
+    this.#ring.splice(this.#parts.random.below(this.#ring.length + 1), 0, member)
   }
 
   /** Probes the member with the next tick. */
@@ -145,14 +139,14 @@ export class Prober {
     if (!isAlive) return void probe.nacks++
     this.#probes.delete(seq)
     probe.member.isProbed = false
-    this.#health.recover()
+    this.#parts.health.recover()
     // It has not received the suspicion yet, or its refutation has not arrived here.
     if (probe.member.suspicion) this.#prioritized.add(probe.member)
   }
 
   /** Pings `target` for `origin`. */
   probeFor(origin: NodeId, seq: number, target: NodeId, nowMs: number): void {
-    const { ackMs, probeMs } = this.#settings
+    const { ackMs, probeMs } = this.#parts.settings
     const ownSeq = this.nextSeq()
     if (this.#indirectProbes.size >= maxIndirectProbes || !this.#effects.ping(target, ownSeq))
       return this.#effects.report(origin, seq, target, false)
@@ -163,7 +157,7 @@ export class Prober {
 
   /** The member is new, and no other node is likely to have a link to it yet. */
   #isLinkPending(member: MemberRecord, nowMs: number): boolean {
-    return nowMs - member.aliveSinceMs < this.#settings.linkMs && !this.#effects.isLinked(member.node)
+    return nowMs - member.aliveSinceMs < this.#parts.settings.linkMs && !this.#effects.isLinked(member.node)
   }
 
   /** Each member once, then in a new random order: this bounds the time until a member is probed. Undefined: all were forgotten. */
@@ -173,10 +167,10 @@ export class Prober {
   }
 
   #shuffle(): void {
-    const ring = (this.#ring = [...this.#table.all()])
+    const ring = (this.#ring = [...this.#parts.table.all()])
     this.#ringIndex = 0
     for (let at = ring.length - 1; at > 0; at--) {
-      const other = this.#random.below(at + 1)
+      const other = this.#parts.random.below(at + 1)
       const member = ring[at]!
       ring[at] = ring[other]!
       ring[other] = member
@@ -184,8 +178,8 @@ export class Prober {
   }
 
   #probe(member: MemberRecord, nowMs: number): void {
-    const { ackMs, probeMs } = this.#settings
-    const { factor } = this.#health
+    const { ackMs, probeMs } = this.#parts.settings
+    const { factor } = this.#parts.health
     const { incarnation, refutation } = member
     const seq = this.nextSeq()
     const isSent = this.#effects.ping(member.node, seq)
@@ -200,7 +194,7 @@ export class Prober {
   #requestPings(seq: number, probe: Probe): void {
     const { member } = probe
     probe.helpers = 0
-    for (const node of this.#effects.helpers(this.#settings.helpers, member.node))
+    for (const node of this.#effects.helpers(this.#parts.settings.helpers, member.node))
       if (this.#effects.requestPing(node, seq, member)) probe.helpers++
   }
 
@@ -216,7 +210,7 @@ export class Prober {
   #failed({ member, incarnation, refutation, isSent, helpers, nacks }: Probe): void {
     member.isProbed = false
     // Missing nacks of the helpers indicate that this node has the fault.
-    if (helpers > 0 ? nacks < helpers : isSent) this.#health.degrade()
+    if (helpers > 0 ? nacks < helpers : isSent) this.#parts.health.degrade()
     // The member has refuted a suspicion or restarted during the probe.
     if (member.incarnation !== incarnation || member.refutation !== refutation) return
     this.#effects.suspect(member)

@@ -62,7 +62,7 @@ export class RetainedReplication implements ClusterModule {
     this.#options = options
     this.#clock = new HybridClock(self, clock)
     this.#durability = new DurabilityBarrier(store, clock)
-    this.#antiEntropy = new RetainedAntiEntropy({
+    const parts = {
       options,
       counts: this.counts,
       buckets: this.#buckets,
@@ -70,8 +70,9 @@ export class RetainedReplication implements ClusterModule {
       durability: this.#durability,
       clock: this.#clock,
       isFull: () => clock.now() < this.#fullUntilMs,
-    })
-    this.#tombstones = new TombstoneCollector(options, this.#buckets, this.#agreements, this.counts)
+    }
+    this.#antiEntropy = new RetainedAntiEntropy(parts)
+    this.#tombstones = new TombstoneCollector(parts)
   }
 
   /** Call it once, after the broker was restored. */

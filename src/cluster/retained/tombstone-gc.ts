@@ -1,36 +1,24 @@
 import { clearingMessage, type Tombstone } from '../../retain/tombstones.ts'
 import { lowerDurability } from '../../store/port.ts'
-import type { BucketAgreements } from './agreements.ts'
-import { bucketOf, type RetainedBuckets } from './buckets.ts'
+import { bucketOf } from './buckets.ts'
 import type { NodeId } from '../transport/peers.ts'
-import type { RetainedCounts, RetainedOptions } from './options.ts'
+import type { RetainedAntiEntropyParts } from './anti-entropy.ts'
 
 /** Number of tombstones to check in each tick. */
 const tombstonesPerTick = 5000
 
 /** Retires old tombstones, and removes them when all nodes know of them. See `RetainedReplication`. */
 export class TombstoneCollector {
-  readonly #options: RetainedOptions
-  readonly #buckets: RetainedBuckets
-  readonly #agreements: BucketAgreements
-  readonly #counts: RetainedCounts
+  readonly #parts: RetainedAntiEntropyParts
   /** Topic of the last one that was checked. */
   #lastChecked = ''
 
-  constructor(
-    options: RetainedOptions,
-    buckets: RetainedBuckets,
-    agreements: BucketAgreements,
-    counts: RetainedCounts,
-  ) {
-    this.#options = options
-    this.#buckets = buckets
-    this.#agreements = agreements
-    this.#counts = counts
+  constructor(parts: RetainedAntiEntropyParts) {
+    this.#parts = parts
   }
 
   tick(): void {
-    const { retained, members, store } = this.#options
+    const { retained, members, store } = this.#parts.options
     if (retained.tombstones === 0 || store.full) return
     const tombstones = retained.tombstonesAfter(this.#lastChecked, tombstonesPerTick)
     this.#lastChecked = tombstones.length < tombstonesPerTick ? '' : tombstones.at(-1)!.name
@@ -39,19 +27,19 @@ export class TombstoneCollector {
   }
 
   #check(tombstone: Tombstone, members: readonly NodeId[]): void {
-    const { clock, tombstoneSeconds } = this.#options
+    const { clock, tombstoneSeconds } = this.#parts.options
     const { name, stamp, expired, retiredAt } = tombstone
     if (retiredAt === 0) {
-      if (expired || clock.wall() - stamp.ms >= tombstoneSeconds * 1000) this.#buckets.retire(tombstone)
+      if (expired || clock.wall() - stamp.ms >= tombstoneSeconds * 1000) this.#parts.buckets.retire(tombstone)
       return
     }
     const bucket = bucketOf(name)
-    if (members.every((node) => this.#agreements.since(node, bucket, retiredAt))) this.#remove(name)
+    if (members.every((node) => this.#parts.agreements.since(node, bucket, retiredAt))) this.#remove(name)
   }
 
   #remove(name: string): void {
-    const { retained, store, topics } = this.#options
-    this.#counts.collected++
+    const { retained, store, topics } = this.#parts.options
+    this.#parts.counts.collected++
     retained.removeTombstone(name)
     // If this record is lost in a crash, the tombstone is removed again.
     store.message(clearingMessage(topics.named(name), undefined), true, 0, 0, lowerDurability(store))

@@ -1,11 +1,6 @@
-import type { Clock } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { QoS } from '../../mqtt/topic.ts'
-import type { AckGate } from '../../services/ack-gate.ts'
-import type { LimitWarnings } from '../../services/monitoring/limit-warnings.ts'
-import type { Ledger } from '../../sessions/ledger.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { packetIdCount, packetIdOf } from '../../sessions/ring.ts'
@@ -15,14 +10,9 @@ import type { Client } from '../../services/client.ts'
 import { RemoteAckCounter } from '../../services/cluster-port.ts'
 import { Deliveries } from './deliveries.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface ClientFeedParts {
-  readonly clock: Clock
-  readonly sessions: Sessions
-  readonly ledger: Ledger
-  readonly gate: AckGate
-  readonly warnings: LimitWarnings
-}
+export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'ledger' | 'gate' | 'warnings'>
 
 /** How the messages of one subscription are sent. */
 export class ClientTarget implements FeedTarget, DeliveryOptions {

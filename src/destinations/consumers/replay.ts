@@ -1,20 +1,10 @@
 import { Message } from '../../mqtt/message.ts'
-import type { SubscriptionTree } from '../../routing/tree.ts'
-import type { Ledger } from '../../sessions/ledger.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
-import type { Store } from '../../store/port.ts'
 import { Outcome } from '../consumer.ts'
-import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Feed, FeedTarget } from './feed.ts'
+import type { BrokerServices } from '../../services/services.ts'
 
-export interface SessionReplayParts {
-  readonly now: () => number
-  readonly store: Store
-  readonly sessions: Sessions
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly ledger: Ledger
-}
+export type SessionReplayParts = Pick<BrokerServices, 'now' | 'store' | 'sessions' | 'tree' | 'ledger'>
 
 export interface ReplayResult {
   /** Messages that were sent or queued. */

@@ -67,11 +67,8 @@ export interface WalReplayResult {
  * head contains the end of the previous one. So missing, short and empty files are detected.
  */
 export class WalReplay implements ScanVisitor {
-  readonly #segments: Segments
-  readonly #key: FrameKey
+  readonly #options: WalReplayOptions
   readonly #from: Lsn
-  readonly #quarantine: Quarantine
-  readonly #visitor: WalVisitor
   /** Everything before it was read or reported as damage; undefined until the first segment. */
   #handledTo: Lsn | undefined
   /** The segment that is being read, and its part that may not be synced. */
@@ -84,18 +81,16 @@ export class WalReplay implements ScanVisitor {
   /** Unreadable bytes behind `#handledTo`: damage if an intact frame follows, otherwise torn. */
   #unclassified: Buffer[] = []
 
-  constructor({ segments, key, from, quarantine, visitor }: WalReplayOptions) {
-    this.#segments = segments
-    this.#key = key
+  constructor(options: WalReplayOptions) {
+    this.#options = options
+    const { from } = options
     this.#from = this.#synced = from
     this.#handledTo = from === 0 ? undefined : from
-    this.#quarantine = quarantine
-    this.#visitor = visitor
   }
 
   /** @throws LogFormatError, DiskFault */
   run(log: Log): WalReplayResult {
-    const segments = this.#segments.all()
+    const segments = this.#options.segments.all()
     const begin = segments.findLastIndex(({ first }) => first + segmentHead <= this.#from)
     let last: Segment | undefined
     let torn = 0
@@ -119,9 +114,9 @@ export class WalReplay implements ScanVisitor {
     if (empty.length > 0) this.#synced = next
     if (this.#handledTo !== undefined && this.#handledTo < next) this.#report(this.#handledTo, next)
     else if (torn > 0) log.info({ bytes: torn, end }, 'cut off the torn end of the log')
-    this.#visitor.synced(this.#synced)
+    this.#options.visitor.synced(this.#synced)
     const unsynced = last && empty.length === 0 && this.#tail.bytes > 0 ? this.#tail : undefined
-    unsynced?.mark(this.#synced, this.#key)
+    unsynced?.mark(this.#synced, this.#options.key)
     return { end, next, unsynced }
   }
 
@@ -153,13 +148,13 @@ export class WalReplay implements ScanVisitor {
     this.#tail.synced(synced)
     const atMs = (this.#lastMs = frameMs(buffer, at))
     if (end <= this.#from) return
-    if (isTornFrame(buffer, at)) return this.#visitor.torn(lsn, end)
+    if (isTornFrame(buffer, at)) return this.#options.visitor.torn(lsn, end)
     let next: number
     for (let record = at + frameHead; record < at + length; record = next) {
       next = record + buffer.readUInt32LE(record)
       const address = lsn + record - at
       if (address < this.#from) continue
-      this.#visitor.record(address, buffer[record + recordHead - 1]!, buffer, record + recordHead, next, atMs)
+      this.#options.visitor.record(address, buffer[record + recordHead - 1]!, buffer, record + recordHead, next, atMs)
     }
   }
 
@@ -169,12 +164,12 @@ export class WalReplay implements ScanVisitor {
     const begin = segment.first + segmentHead
     // Used if the segment's head is damaged.
     const previous = Math.min(this.#handledTo ?? begin, begin)
-    this.#tail = new WalTail(segment, { previous, before: this.#segments.of(previous - 1)?.first ?? 0 })
+    this.#tail = new WalTail(segment, { previous, before: this.#options.segments.of(previous - 1)?.first ?? 0 })
     // The file has a name, so its first frame was synced.
     this.#synced = Math.max(this.#synced, begin + 1)
-    this.#visitor.segment(segment.first)
-    return this.#segments.withFile(segment, (file) => {
-      const end = Math.max(begin, scanSegment(file, segment, this.#key, this))
+    this.#options.visitor.segment(segment.first)
+    return this.#options.segments.withFile(segment, (file) => {
+      const end = Math.max(begin, scanSegment(file, segment, this.#options.key, this))
       if (segment.end > end) this.#unclassified.push(this.#read(end, segment.end))
       this.#handledTo ??= begin
       if (end === begin) return false
@@ -194,7 +189,7 @@ export class WalReplay implements ScanVisitor {
   #report(from: Lsn, to: Lsn): void {
     const bytes = this.#unclassified.length === 1 ? this.#unclassified[0]! : Buffer.concat(this.#unclassified)
     const records = recordsIn(bytes, from, to)
-    this.#visitor.damaged(from, to, this.#quarantine.save(from, to, bytes), records)
+    this.#options.visitor.damaged(from, to, this.#options.quarantine.save(from, to, bytes), records)
   }
 
   #read(from: Lsn, to: Lsn): Buffer {

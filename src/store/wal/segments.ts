@@ -2,22 +2,17 @@ import type { Disk, DiskFile } from '../../host.ts'
 import { segmentHead } from './frame-format.ts'
 import type { Lsn } from '../port.ts'
 
-/** One file of the log. */
-export interface SegmentInfo {
-  readonly first: Lsn
-  readonly end: Lsn
-  /** Recipients of its messages that still need them. The segment is removed only when this is 0. */
-  readonly neededRecords: number
-  /** Recipients that were counted since the log was opened, whether they still need the message or not. */
-  readonly countedRecords: number
-}
+export type SegmentInfo = Readonly<Pick<Segment, 'first' | 'end' | 'neededRecords' | 'countedRecords'>>
 
-export class Segment implements SegmentInfo {
+/** One file of the log. */
+export class Segment {
   /** Lsn of the file's first byte. Its first frame is at `first + segmentHead`. */
   readonly first: Lsn
   readonly name: string
   end: Lsn
+  /** Recipients of its messages that still need them. The segment is removed only when this is 0. */
   neededRecords = 0
+  /** Recipients that were counted since the log was opened, whether they still need the message or not. */
   countedRecords = 0
   file: DiskFile | undefined
   /** Number of users of `file`, which must stay open while there are any. */

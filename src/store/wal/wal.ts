@@ -1,8 +1,7 @@
-import type { Clock, Disk, DiskFault, Log } from '../../host.ts'
+import type { Clock, DiskFault } from '../../host.ts'
 import type { DurationHistogram } from '../duration-histogram.ts'
 import { keyOf } from './frame-format.ts'
 import { GroupCommit, type GroupCommitSource } from './group-commit.ts'
-import type { Checksum } from './crc.ts'
 import { WalReadCache, type FoundRecord } from './read-cache.ts'
 import { type WalBatch, WalAppendBuffer } from './append-buffer.ts'
 import type { Lsn } from '../port.ts'
@@ -12,25 +11,16 @@ import { WalReplay, type WalVisitor } from './replay.ts'
 import { type SegmentInfo, Segments } from './segments.ts'
 import type { StoreTime } from '../store-time.ts'
 import type { RecordWriter } from '../records/codec.ts'
+import type { DiskStoreOptions } from '../disk-options.ts'
 
 export type { WalVisitor } from './replay.ts'
 export type { SegmentInfo } from './segments.ts'
 
-export interface WalOptions {
-  readonly disk: Disk
-  readonly clock: Clock
+type StoreOption = 'disk' | 'clock' | 'log' | 'storeId' | 'segmentBytes' | 'cacheBytes' | 'batchBytes' | 'checksum'
+
+export interface WalOptions extends Pick<DiskStoreOptions, StoreOption> {
   /** Timestamps of frames. Not used before the end of the replay. */
   readonly time: Pick<StoreTime, 'now'>
-  readonly log: Log
-  /** 32 random bits that distinguish the frames of this store from others. */
-  readonly storeId: number
-  /** A file of this size is followed by a new one. */
-  readonly segmentBytes?: number
-  /** Memory for frames, so that they can be read without the disk. */
-  readonly cacheBytes?: number
-  /** `behind` is true while more than this waits to be written. */
-  readonly batchBytes?: number
-  readonly checksum?: Checksum
 }
 
 const MiB = 1024 * 1024
