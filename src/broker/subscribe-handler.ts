@@ -1,53 +1,41 @@
-import type { Hooks } from '../access/hooks.ts'
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
 import { parseDestinationFilter } from '../destinations/address.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
-import type { RetainedStore } from '../retain/retained.ts'
 import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
-import type { SubscriptionTree } from '../routing/tree.ts'
-import type { ClientAudit } from '../services/access/audit.ts'
-import type { HookRunner } from '../services/access/hook-runner.ts'
-import type { AckGate } from '../services/ack-gate.ts'
-import type { Limits } from '../services/limits.ts'
-import type { MemoryGuard } from '../services/memory.ts'
-import type { EventLog } from '../services/monitoring/events.ts'
-import type { LimitWarnings } from '../services/monitoring/limit-warnings.ts'
-import type { Observer } from '../services/observer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import type { Ledger } from '../sessions/ledger.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
 import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
-import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Sessions } from '../sessions/sessions.ts'
-import { type Lsn, whyFull, type Store } from '../store/port.ts'
+import { type Lsn, whyFull } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import { type Client, clientInfo } from '../services/client.ts'
 import { neededFilters, subscribeDenial } from '../publish/admission/permission-checks.ts'
-import { RemoteAckCounter, type Cluster } from '../services/cluster-port.ts'
+import { RemoteAckCounter } from '../services/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
+import type { BrokerServices } from '../services/services.ts'
 
-interface SubscribeParts {
-  readonly now: () => number
-  readonly store: Store
-  readonly cluster: Cluster
-  readonly hooks: Hooks
-  readonly observer: Observer
-  readonly limits: Limits
-  readonly sessions: Sessions
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly retained: RetainedStore
-  readonly ledger: Ledger
-  readonly events: EventLog
-  readonly gate: AckGate
-  readonly audit: ClientAudit
-  readonly hookRunner: HookRunner
-  readonly memory: MemoryGuard
-  readonly warnings: LimitWarnings
-}
+type SubscribeParts = Pick<
+  BrokerServices,
+  | 'now'
+  | 'store'
+  | 'cluster'
+  | 'hooks'
+  | 'observer'
+  | 'limits'
+  | 'sessions'
+  | 'tree'
+  | 'retained'
+  | 'ledger'
+  | 'events'
+  | 'gate'
+  | 'audit'
+  | 'hookRunner'
+  | 'memory'
+  | 'warnings'
+>
 
 /** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
 const searchStride = 1000

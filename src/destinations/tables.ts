@@ -66,7 +66,8 @@ interface SegmentRow {
 
 export const segmentCodec: Codec<SegmentRow> = {
   write(writer, { summary: { first, end, messages, bytes, lastMs, nextExpiry }, present }) {
-    for (const value of [first, end, messages, bytes, lastMs, nextExpiry]) writer.varint(value)
+    // `bytes` can fall below 0, because the size of a very large message is capped when it is added.
+    for (const value of [first, end, messages, Math.max(0, bytes), lastMs, nextExpiry]) writer.varint(value)
     writer.block(present, 0, present.length)
   },
   read(reader) {
