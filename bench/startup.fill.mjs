@@ -1,4 +1,4 @@
-// Fills a data folder with sessions, subscriptions, queued and retained messages. The clients have no sockets: their packets go to
+// Fills a data directory with sessions, subscriptions, queued and retained messages. The clients have no sockets: their packets go to
 // `broker.accept` in this process. Prints the seconds that the broker took to stop, when it writes its index.
 //   node bench/startup.fill.mjs FOLDER '{"sessions":2000,"subscriptions":20000,"queued":10000,"retained":10000}'
 import { once } from 'node:events'

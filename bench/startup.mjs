@@ -1,4 +1,4 @@
-// Start time, memory and stop time of a broker with a large data folder.
+// Start time, memory and stop time of a broker with a large data directory.
 //   npm run -s build && node bench/startup.mjs [--sessions N] [--subscriptions N] [--queued N] [--retained N] [--rounds N]
 //     [--data FOLDER]     stores the data there, or uses the existing data of an earlier run
 //     [--main FILE]       the dist/main.js of another build; this build still creates the data

@@ -71,7 +71,7 @@ export interface ByteStream {
 export interface StreamEvents {
   data(chunk: Bytes): void
   /** `fault` is undefined after an orderly close. */
-  closed(fault?: Error): void
+  closed(error?: Error): void
 }
 
 /** Opens streams to other nodes. Both ends are authenticated before a stream is reported. */
@@ -84,7 +84,7 @@ export interface Net {
   dial(
     address: string,
     opened: (stream: ByteStream, node: string) => StreamEvents,
-    failed: (fault: Error & { readonly code?: string }) => void,
+    failed: (error: Error & { readonly code?: string }) => void,
   ): void
 }
 
@@ -118,13 +118,13 @@ export interface MemoryGauge {
 }
 
 /** An error of the disk, with the system's code (`ENOSPC`, `EIO` …). */
-export interface DiskFault extends Error {
+export interface DiskError extends Error {
   readonly code?: string
 }
 
 /**
  * One folder on a disk. Names are relative to it, with `/` between folders. Methods without a callback block, and are
- * meant for opening, rolling over and closing. The others never block the event loop. Errors are of type DiskFault.
+ * meant for opening, rolling over and closing. The others never block the event loop. Errors are of type DiskError.
  */
 export interface Disk {
   /** Names of the files in `folder`, in order; none when it does not exist. */
@@ -136,7 +136,7 @@ export interface Disk {
   remove(name: string): void
   rename(from: string, to: string): void
   /** Makes the names in `folder` durable: files that were created, renamed or removed. '' is the folder itself. */
-  syncFolder(folder: string, done: (fault: DiskFault | undefined) => void): void
+  syncFolder(folder: string, done: (error: DiskError | undefined) => void): void
   /** Bytes that can still be written. */
   freeBytes(): number
   /** Size of the volume in bytes, including used space. Without it the volume counts as large. */
@@ -150,11 +150,11 @@ export interface DiskFile {
    * Writes `pieces`, one after the other, at `position`. Reports a fault unless all bytes were written. Nothing is durable
    * before `sync`. The pieces must not change until `done` is called.
    */
-  write(pieces: readonly Uint8Array[], position: number, done: (fault: DiskFault | undefined) => void): void
+  write(pieces: readonly Uint8Array[], position: number, done: (error: DiskError | undefined) => void): void
   /** Makes everything written before this call durable (fdatasync). */
-  sync(done: (fault: DiskFault | undefined) => void): void
+  sync(done: (error: DiskError | undefined) => void): void
   /** Reads up to `into.length` bytes from `position`; fewer only at the end of the file. */
-  read(into: Uint8Array, position: number, done: (fault: DiskFault | undefined, count: number) => void): void
+  read(into: Uint8Array, position: number, done: (error: DiskError | undefined, count: number) => void): void
   /** As `read`, but blocks. */
   readNow(into: Uint8Array, position: number): number
   /** Truncates the file, and makes that durable. Blocks. */

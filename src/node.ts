@@ -25,7 +25,7 @@ import { alone } from './cluster/alone.ts'
 import type { AdminConfig } from './config/admin.ts'
 import type { Config } from './config/config.ts'
 import { hostPortText } from './config/host-port.ts'
-import type { DiskFault, Host, Log } from './host.ts'
+import type { DiskError, Host, Log } from './host.ts'
 import { TopicTable } from './mqtt/topic.ts'
 import { accessInUse, NodeAccess, type OpenHasher } from './node/access.ts'
 import type { OpenCluster, StandIn } from './node/cluster.ts'
@@ -40,7 +40,7 @@ import { nodeMemory } from './platform/memory.ts'
 import { PendingConnections } from './platform/net/pending-connections.ts'
 import { PasswordPool } from './platform/passwords/password-pool.ts'
 import { freeAfterRestore, heapBytes, maxSockets } from './platform/process.ts'
-import { processUsage } from './platform/process-figures.ts'
+import { processUsage } from './platform/process-stats.ts'
 import { QueueEntryPages } from './store/queue-entry-pages.ts'
 import { version } from './version.ts'
 
@@ -71,10 +71,10 @@ export interface RunningNode {
   /** Undefined: the node has no cluster. */
   readonly cluster:
     { readonly node: string; readonly address: string; readonly directory: string | undefined } | undefined
-  /** The data folder; undefined: nothing is stored. */
+  /** The data directory; undefined: nothing is stored. */
   readonly data: string | undefined
   /** Resolves when the disk has failed, or with a ReplicaError when the node was replaced. All clients are disconnected then, and the process should end. */
-  readonly failed: Promise<DiskFault>
+  readonly failed: Promise<DiskError>
   /** Resolves when the node has left its cluster for good. The process should end then. */
   readonly left: Promise<void>
   /** Clients with an accepted CONNECT. */
@@ -91,7 +91,7 @@ export interface RunningNode {
 
 /**
  * Starts a broker with its store, cluster and listeners.
- * @throws DataFolderError when the data folder cannot be used, ClusterIdentityError or JoinError when there is no certificate for
+ * @throws DataFolderError when the data directory cannot be used, ClusterIdentityError or JoinError when there is no certificate for
  * the cluster, ListenError when a listener cannot be opened; nothing runs then
  */
 export async function startNode(config: Config, log: Log, options: NodeOptions = {}): Promise<RunningNode> {
@@ -156,18 +156,18 @@ async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, sta
     const role = standIn ? 'stand-in' : 'node'
     const parts: NodeParts = { ...opened, topics, entryPages, data, cluster, role, access, tracing }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
-  } catch (fault) {
+  } catch (error) {
     await tracing?.close()
     await cluster?.close()
     await closeStore()
-    throw fault
+    throw error
   }
 }
 
 class BrokerNode implements RunningNode {
   readonly broker: Broker
   readonly data: string | undefined
-  readonly failed: Promise<DiskFault>
+  readonly failed: Promise<DiskError>
   readonly left: Promise<void>
   listeners: readonly { readonly url: string }[] = []
   readonly configuration: ConfigurationControl | undefined
@@ -229,7 +229,7 @@ class BrokerNode implements RunningNode {
       policySet,
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
-    const { storeFigures: store, replication: replica } = parts
+    const { storeStats: store, replication: replica } = parts
     this.#alarms = new Alarms({ broker, log: host.log, store, replica, cluster: parts.cluster?.node })
     this.#delays = new LoopDelays(clock)
     broker.restore(parts.recovered)
@@ -276,9 +276,9 @@ class BrokerNode implements RunningNode {
       if (admin) this.#admin = await openAdminListener(admin, this.#adminOptions())
       // The other nodes of a cluster also ask nodes that have no admin listener.
       this.#api = this.#admin?.api ?? (this.#parts.cluster && this.#createApi())
-    } catch (fault) {
+    } catch (error) {
       await this.close()
-      throw fault
+      throw error
     }
     this.#alarms.start()
     // Only the admin API reads them.
@@ -287,12 +287,12 @@ class BrokerNode implements RunningNode {
     replication?.start(cluster, this.#host, (config, standIn) =>
       startStandIn(config, standIn, this.#host.log, this.#hooks),
     )
-    void this.failed.then((fault) => {
-      const isReplaced = fault.name === 'ReplicaError'
+    void this.failed.then((error) => {
+      const isReplaced = error.name === 'ReplicaError'
       // That is the usual end of a stand-in.
       if (isReplaced && this.#parts.role === 'stand-in') return
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
-      this.#host.log.error({ err: fault }, `${what}: all clients are disconnected, as nothing can be stored`)
+      this.#host.log.error({ err: error }, `${what}: all clients are disconnected, as nothing can be stored`)
       void this.#clientListeners.close()
       this.#clientListeners.disconnectAll()
     })
@@ -342,14 +342,14 @@ class BrokerNode implements RunningNode {
   }
 
   #measured(): MetricSources {
-    const { cluster, storeFigures } = this.#parts
+    const { cluster, storeStats } = this.#parts
     return {
       process: () => ({ ...processUsage(), ...this.#delays.read() }),
       certificates: () => [
         ...this.#clientListeners.certificateExpiries(),
         ...(cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
       ],
-      store: storeFigures,
+      store: storeStats,
       handovers: cluster && (() => cluster.node.handover.counts),
     }
   }
@@ -436,10 +436,10 @@ async function openAdminListener(
 ): Promise<OpenAdmin> {
   try {
     return await openAdmin({ ...config, ...options })
-  } catch (fault) {
+  } catch (error) {
     const system =
-      (fault as { syscall?: string }).syscall === 'listen' || (fault as { code?: string }).code === 'ENOTFOUND'
-    throw system ? new ListenError(`http://${hostPortText(config)}`, fault) : fault
+      (error as { syscall?: string }).syscall === 'listen' || (error as { code?: string }).code === 'ENOTFOUND'
+    throw system ? new ListenError(`http://${hostPortText(config)}`, error) : error
   }
 }
 

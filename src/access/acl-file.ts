@@ -1,5 +1,5 @@
 import { parseFilter } from '../mqtt/topic.ts'
-import type { LineFault } from './mosquitto-passwords.ts'
+import type { LineError } from './mosquitto-passwords.ts'
 import { patternOf } from './placeholders.ts'
 import { Act, type Policy, RuleStage, type Statement } from './rules.ts'
 import { finish, itemsPerStep, linesOf, type Steps } from './steps.ts'
@@ -36,12 +36,12 @@ const accesses = new Map([
  * @param source the name of the file, for explanations of decisions
  * @returns undefined when there are `problems`
  */
-export function readAclFile(source: string, text: string, problems: LineFault[]): Policy | undefined {
+export function readAclFile(source: string, text: string, problems: LineError[]): Policy | undefined {
   return finish(readAcl(source, [text], problems))
 }
 
 /** As `readAclFile`, in steps. */
-export function* readAcl(source: string, pieces: readonly string[], problems: LineFault[]): Steps<Policy | undefined> {
+export function* readAcl(source: string, pieces: readonly string[], problems: LineError[]): Steps<Policy | undefined> {
   const topics = new TopicLines(source)
   const patterns: Statement[] = []
   let user = ''
@@ -57,9 +57,9 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Li
       else if (keyword === 'topic') topics.add({ user, text: line, number: at, ...accessOf(rest) })
       else if (keyword === 'pattern') patterns.push(patternLine(rest, { source, line: at }, line))
       else throw new Error(`a line begins with topic, pattern or user${notWith(keyword)}`)
-    } catch (fault) {
+    } catch (error) {
       isValid = false
-      problems.push({ line: at, message: (fault as Error).message })
+      problems.push({ line: at, message: (error as Error).message })
     }
   }
   if (!isValid) return undefined

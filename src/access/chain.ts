@@ -67,9 +67,9 @@ async function answerOf(
 ): Promise<AuthenticationResult> {
   try {
     return await ask()
-  } catch (fault) {
-    if (fault instanceof BusyError) return { denied: fault.message, busy: true }
-    const why = fault instanceof Error ? fault.message : 'something was thrown'
+  } catch (error) {
+    if (error instanceof BusyError) return { denied: error.message, busy: true }
+    const why = error instanceof Error ? error.message : 'something was thrown'
     return { denied: `it cannot be checked: ${why}`, busy: true }
   }
 }

@@ -101,8 +101,8 @@ export function ask<T>(
   let answer: MaybePromise<T>
   try {
     answer = hook()
-  } catch (fault) {
-    then({ denied: denial(fault) })
+  } catch (error) {
+    then({ denied: denial(error) })
     return false
   }
   if (!isThenable(answer)) {
@@ -119,7 +119,7 @@ export function ask<T>(
   const cancelTimeout = delay(() => settle({ denied: new HookTimeoutError() }))
   Promise.resolve(answer).then(
     (value) => settle(resultOf(value)),
-    (fault: unknown) => settle({ denied: denial(fault) }),
+    (error: unknown) => settle({ denied: denial(error) }),
   )
   return true
 }
@@ -133,7 +133,7 @@ function resultOf<T>(value: T): HookResult<T> {
   return value === false ? { denied: new Denied() } : { value }
 }
 
-function denial(fault: unknown): MqttError {
-  if (fault instanceof MqttError) return fault
-  return new Denied(Reason.notAuthorized, fault instanceof Error ? fault.message : String(fault))
+function denial(error: unknown): MqttError {
+  if (error instanceof MqttError) return error
+  return new Denied(Reason.notAuthorized, error instanceof Error ? error.message : String(error))
 }

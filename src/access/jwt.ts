@@ -45,7 +45,7 @@ export class JwtAuthenticator implements Authenticator {
     this.#settings = settings
     this.#now = now
     this.#jose = load().catch(
-      (fault: unknown) => new NoTokenLibraryError('the library that checks tokens cannot be loaded', { cause: fault }),
+      (error: unknown) => new NoTokenLibraryError('the library that checks tokens cannot be loaded', { cause: error }),
     )
   }
 
@@ -62,8 +62,8 @@ export class JwtAuthenticator implements Authenticator {
     try {
       const verified = await this.#verified(jose, token)
       return typeof verified === 'string' ? { denied: verified } : this.#identity(verified.payload, verified.key)
-    } catch (fault) {
-      return { denied: `token: ${faultText(jose, fault)}` }
+    } catch (error) {
+      return { denied: `token: ${faultText(jose, error)}` }
     }
   }
 
@@ -88,8 +88,8 @@ export class JwtAuthenticator implements Authenticator {
           currentDate: this.#now(),
         })
         return { payload, key }
-      } catch (fault) {
-        if (!(fault instanceof errors.JWSSignatureVerificationFailed)) throw fault
+      } catch (error) {
+        if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error
       }
     }
     return possible.length === 0 ? 'token: no configured key matches it' : 'token: the signature is wrong'
@@ -127,9 +127,9 @@ function tokenIn(password: Uint8Array): string | undefined {
 }
 
 /** An error text without values from the token. */
-function faultText({ errors }: Jose, fault: unknown): string {
-  if (fault instanceof errors.JWTExpired) return 'it has expired'
-  if (fault instanceof errors.JWTClaimValidationFailed) return `the claim "${fault.claim}" is missing or wrong`
-  if (fault instanceof errors.JOSEError) return fault.code
+function faultText({ errors }: Jose, error: unknown): string {
+  if (error instanceof errors.JWTExpired) return 'it has expired'
+  if (error instanceof errors.JWTClaimValidationFailed) return `the claim "${error.claim}" is missing or wrong`
+  if (error instanceof errors.JOSEError) return error.code
   return 'it cannot be checked'
 }

@@ -5,7 +5,7 @@ import type { PasswordUser } from './passwords.ts'
 import { finish, itemsPerStep, linesOf, type Steps } from './steps.ts'
 
 /** An error in a configuration file. */
-export interface LineFault {
+export interface LineError {
   readonly line: number
   readonly column?: number
   readonly message: string
@@ -18,8 +18,8 @@ export interface LineFault {
  */
 export function parseMosquittoPasswords(
   text: string,
-  faults: LineFault[],
-  warnings: LineFault[] = [],
+  faults: LineError[],
+  warnings: LineError[] = [],
 ): ReadonlyMap<string, PasswordUser> {
   return finish(readMosquittoPasswords([text], faults, warnings))
 }
@@ -27,8 +27,8 @@ export function parseMosquittoPasswords(
 /** As `parseMosquittoPasswords`, in steps. */
 export function* readMosquittoPasswords(
   pieces: readonly string[],
-  faults: LineFault[],
-  warnings: LineFault[],
+  faults: LineError[],
+  warnings: LineError[],
 ): Steps<ReadonlyMap<string, PasswordUser>> {
   const users = new ShardedMap<PasswordUser>()
   const repeated = new Map<string, number[]>()
@@ -54,7 +54,7 @@ export function* readMosquittoPasswords(
 function* findRepeated(
   pieces: readonly string[],
   repeated: ReadonlyMap<string, number[]>,
-  warnings: LineFault[],
+  warnings: LineError[],
 ): Steps<void> {
   let at = 0
   for (const whole of linesOf(pieces)) {

@@ -52,10 +52,10 @@ export class Rehashing {
       const text = await hashing
       this.#ready.set(username, { old: hash.text, new: text })
       await (this.#saving ??= this.#saveAll())
-    } catch (fault) {
-      if (!(fault instanceof BusyError))
+    } catch (error) {
+      if (!(error instanceof BusyError))
         this.#host.log.warn(
-          { user: username, fault: (fault as Error).message },
+          { user: username, fault: (error as Error).message },
           'a weak password hash could not be replaced',
         )
     } finally {

@@ -4,7 +4,7 @@ import { attempt } from '../platform/attempt.ts'
 import { isName, type Affiliation } from './identity.ts'
 import type { NewHash } from './rehashing.ts'
 import { ShardedMap } from './sharded-map.ts'
-import type { LineFault } from './mosquitto-passwords.ts'
+import type { LineError } from './mosquitto-passwords.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
 import { parseVerifier, type ScramVerifier } from './scram.ts'
 import { finish, itemsPerStep, type Steps } from './steps.ts'
@@ -35,12 +35,12 @@ export interface UserFields extends Affiliation {
 }
 
 /** Parses a users file. The messages in `faults` do not contain values of the file. */
-export function parseUsers(text: string, faults: LineFault[]): ReadonlyMap<string, FileUser> {
+export function parseUsers(text: string, faults: LineError[]): ReadonlyMap<string, FileUser> {
   return finish(readUsersFile([text], faults))
 }
 
 /** As `parseUsers`, in steps. */
-export function* readUsersFile(pieces: readonly string[], faults: LineFault[]): Steps<ReadonlyMap<string, FileUser>> {
+export function* readUsersFile(pieces: readonly string[], faults: LineError[]): Steps<ReadonlyMap<string, FileUser>> {
   return (yield* openUsers(pieces.join(''), faults)).users
 }
 
@@ -48,7 +48,7 @@ export function* readUsersFile(pieces: readonly string[], faults: LineFault[]): 
  * Parses a users file in order to change it.
  * @param faults receives errors; if there are any, the text must not be changed
  */
-export function* openUsers(text: string, faults: LineFault[]): Steps<UsersText> {
+export function* openUsers(text: string, faults: LineError[]): Steps<UsersText> {
   const ended = text === '' || text.endsWith('\n') ? text : `${text}\n`
   const layout = yield* layoutOf(ended)
   const entries = layout && (yield* readEntries(ended, layout, faults))
@@ -65,11 +65,11 @@ export interface UsersText {
 }
 
 /** @returns undefined when entries refer to each other or the YAML is invalid, so that the whole file must be parsed */
-function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<UsersText | undefined> {
+function* readEntries(text: string, layout: Layout, faults: LineError[]): Steps<UsersText | undefined> {
   const { head, starts } = layout
   const users = new ShardedMap<FileUser>()
   const texts = new ShardedMap<string | undefined>()
-  const found: LineFault[] = []
+  const found: LineError[] = []
   let line = text.slice(0, starts[0]).split('\n').length
   for (const [at, start] of starts.entries()) {
     if (at % itemsPerStep === 0) yield
@@ -82,10 +82,10 @@ function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<
       texts.set(known.name, entry)
     } else {
       if (/(^|[\s[{,])[&*]/.test(entry)) return undefined
-      const wrong: LineFault[] = []
+      const wrong: LineError[] = []
       const document = new UsersDocument(`users:\n${entry}`, wrong)
       if (document.isBroken) return undefined
-      for (const fault of wrong) found.push({ ...fault, line: line + fault.line - 2 })
+      for (const error of wrong) found.push({ ...error, line: line + error.line - 2 })
       for (const [name, one] of document.users) {
         if (users.has(name)) found.push({ line, column: layout.indent + 1, message: listedTwice(name) })
         users.set(name, one)
@@ -94,7 +94,7 @@ function* readEntries(text: string, layout: Layout, faults: LineFault[]): Steps<
     }
     line += entry.split('\n').length - 1
   }
-  for (const fault of found) faults.push(fault)
+  for (const error of found) faults.push(error)
   return new UsersEntries(head, layout.indent, users, texts)
 }
 
@@ -155,20 +155,20 @@ class UsersDocument implements UsersText {
   readonly isBroken: boolean
   readonly #document: Document
 
-  constructor(text: string, faults: LineFault[]) {
+  constructor(text: string, faults: LineError[]) {
     const lines = new LineCounter()
     // The library compares each key with all others, which is slow. `readUsers` finds duplicates instead.
     const options = { lineCounter: lines, prettyErrors: false, stringKeys: true, uniqueKeys: false }
     this.#document = parseDocument(text, options)
-    const fault = (offset: number, message: string): void => {
+    const error = (offset: number, message: string): void => {
       const { line, col } = lines.linePos(offset)
       faults.push({ line: Math.max(line, 1), column: Math.max(col, 1), message })
     }
     const broken = [...this.#document.errors, ...this.#document.warnings]
     // The messages of the library quote the text, which may contain hashes.
-    for (const { pos, code } of broken) fault(pos[0], `YAML: ${code.toLowerCase().replaceAll('_', ' ')}`)
+    for (const { pos, code } of broken) error(pos[0], `YAML: ${code.toLowerCase().replaceAll('_', ' ')}`)
     this.isBroken = broken.length > 0
-    this.users = this.isBroken ? new Map() : readUsers(this.#document, fault)
+    this.users = this.isBroken ? new Map() : readUsers(this.#document, error)
   }
 
   set(name: string, fields: UserFields): void {
@@ -192,7 +192,7 @@ class UsersDocument implements UsersText {
 
 /** Replaces password hashes that are still in the file. @returns undefined when nothing was changed */
 export function* withHashes(text: string, hashes: ReadonlyMap<string, NewHash>): Steps<string | undefined> {
-  const faults: LineFault[] = []
+  const faults: LineError[] = []
   const file = yield* openUsers(text, faults)
   if (faults.length > 0) return undefined
   const due = [...hashes].filter(([name, { old }]) => file.users.get(name)?.password?.text === old)
@@ -207,35 +207,35 @@ function nodeOf(document: Document, value: string | readonly string[]): unknown 
   return node
 }
 
-type ReportFault = (offset: number, message: string) => void
+type ReportError = (offset: number, message: string) => void
 
-function readUsers(document: Document, fault: ReportFault): ReadonlyMap<string, FileUser> {
+function readUsers(document: Document, error: ReportError): ReadonlyMap<string, FileUser> {
   const users = new Map<string, FileUser>()
   const top = document.contents
   if (top === null || (isScalar(top) && top.value === null)) return users
   if (!isMap(top)) {
-    fault(top.range?.[0] ?? 0, 'must be a map with users')
+    error(top.range?.[0] ?? 0, 'must be a map with users')
     return users
   }
   const seen = new Set<unknown>()
   for (const { key, value } of top.items) {
-    if (!isScalar(key) || key.value !== 'users') fault(offsetOf(key), 'unknown key: only "users" is allowed here')
-    else if (seen.size === seen.add(key.value).size) fault(offsetOf(key), listedTwice('users'))
-    else if (isMap(value)) readUserMaps(document, value, users, fault)
-    else if (jsOf(value, document) !== null) fault(offsetOf(value), 'users: must be a map of users')
+    if (!isScalar(key) || key.value !== 'users') error(offsetOf(key), 'unknown key: only "users" is allowed here')
+    else if (seen.size === seen.add(key.value).size) error(offsetOf(key), listedTwice('users'))
+    else if (isMap(value)) readUserMaps(document, value, users, error)
+    else if (jsOf(value, document) !== null) error(offsetOf(value), 'users: must be a map of users')
   }
   return users
 }
 
-function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, FileUser>, fault: ReportFault): void {
+function readUserMaps(document: Document, entries: YAMLMap, users: Map<string, FileUser>, error: ReportError): void {
   const seen = new Set<string>()
   for (const { key, value } of entries.items) {
     const name = isScalar(key) ? key.value : undefined
-    if (!isName(name)) fault(offsetOf(key), 'no name of a user, or one that MQTT does not allow')
-    else if (seen.has(name)) fault(offsetOf(key), listedTwice(name))
-    else if (!isMap(value)) fault(offsetOf(value ?? key), `users.${name}: must be a map, written out`)
+    if (!isName(name)) error(offsetOf(key), 'no name of a user, or one that MQTT does not allow')
+    else if (seen.has(name)) error(offsetOf(key), listedTwice(name))
+    else if (!isMap(value)) error(offsetOf(value ?? key), `users.${name}: must be a map, written out`)
     else {
-      const user = readUser(document, value, (offset, message) => fault(offset, `users.${name}${message}`))
+      const user = readUser(document, value, (offset, message) => error(offset, `users.${name}${message}`))
       if (user) users.set(name, user)
     }
     if (isName(name)) seen.add(name)
@@ -246,12 +246,12 @@ function listedTwice(name: string): string {
   return `"${name}" is listed twice`
 }
 
-function readUser(document: Document, map: YAMLMap, fault: ReportFault): FileUser | undefined {
+function readUser(document: Document, map: YAMLMap, error: ReportError): FileUser | undefined {
   const found: ParsedUserFields = {}
   let isValid = true
   const wrong = (node: unknown, message: string): void => {
     isValid = false
-    fault(offsetOf(node), message)
+    error(offsetOf(node), message)
   }
   const seen = new Set<unknown>()
   for (const { key, value: node } of map.items) {

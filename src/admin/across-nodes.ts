@@ -117,11 +117,11 @@ async function firstOf(nodes: readonly string[], answerOf: (node: string) => Pro
   const unlessMissing = async (node: string): Promise<unknown> => {
     try {
       return await answerOf(node)
-    } catch (fault) {
-      const problem = knownProblem(fault)
+    } catch (error) {
+      const problem = knownProblem(error)
       if (problem?.code === 'no-answer') unanswered.push(problem)
       else if (problem?.status === 404) missing = problem
-      else throw fault
+      else throw error
       return undefined
     }
   }
@@ -144,8 +144,8 @@ interface NodeResult {
 async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeResult> {
   try {
     return { node, value: await answer }
-  } catch (fault) {
-    if (knownProblem(fault)?.code !== 'no-answer') throw fault
+  } catch (error) {
+    if (knownProblem(error)?.code !== 'no-answer') throw error
     return { node }
   }
 }
@@ -153,8 +153,8 @@ async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeRes
 async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
   try {
     return { value: await answer() }
-  } catch (fault) {
-    const problem = knownProblem(fault)
+  } catch (error) {
+    const problem = knownProblem(error)
     if (problem) return { problem: { status: problem.status, code: problem.code, detail: problem.message } }
     return { problem: { status: 500, code: 'failed', detail: 'this is a bug in godwit; see its log' } }
   }

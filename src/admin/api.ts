@@ -76,12 +76,12 @@ export class AdminApi {
       const caller = this.#authorize(head, scopeOf(found), audit)
       const { bodyBytes = defaultBodyBytes } = found.route
       return { bodyBytes, answer: (body) => this.#answer(head, () => this.#handle(head, found, body, caller, audit)) }
-    } catch (fault) {
+    } catch (error) {
       // The dashboard asks without a token whether it is logged in.
-      const isProbe = knownProblem(fault)?.status === 401 && head.method === 'GET' && !head.header('authorization')
-      if (!isProbe) audit.failed(fault)
+      const isProbe = knownProblem(error)?.status === 401 && head.method === 'GET' && !head.header('authorization')
+      if (!isProbe) audit.failed(error)
       const refuse = (): never => {
-        throw fault
+        throw error
       }
       return { bodyBytes: defaultBodyBytes, answer: () => this.#answer(head, refuse) }
     }
@@ -90,13 +90,13 @@ export class AdminApi {
   async #answer({ method, target }: HttpRequest, handle: () => Promise<AdminResponse>): Promise<AdminResponse> {
     try {
       return await handle()
-    } catch (fault) {
-      const problem = knownProblem(fault)
+    } catch (error) {
+      const problem = knownProblem(error)
       if (problem) {
         const { status, code, message, headers, fields } = problem
         return errorAnswer(status, code, message, headers, fields)
       }
-      this.#options.log.error({ err: fault, method, target }, 'an admin request failed')
+      this.#options.log.error({ err: error, method, target }, 'an admin request failed')
       return errorAnswer(500, 'failed', 'this is a bug in godwit; see its log')
     }
   }
@@ -140,7 +140,7 @@ export class AdminApi {
     return { scope: cookie.scope, cookie }
   }
 
-  #unauthorized(detail = 'the token is missing or wrong; it is in admin-token in the data folder'): AdminProblem {
+  #unauthorized(detail = 'the token is missing or wrong; it is in admin-token in the data directory'): AdminProblem {
     const { log } = this.#options
     this.#unauthorizedRequests++
     // Logs the 1st, 2nd, 4th, 8th … request, so that clients cannot fill the log.
@@ -153,9 +153,9 @@ export class AdminApi {
   #findFor(head: HttpRequest, audit: RequestAudit): FoundRoute {
     try {
       return this.#find(head, audit)
-    } catch (fault) {
+    } catch (error) {
       this.#authorize(head, 'metrics', audit)
-      throw fault
+      throw error
     }
   }
 
@@ -233,9 +233,9 @@ export class AdminApi {
     if (found.route.direct) throw noSuchPath
     try {
       return await audit.run(() => found.route.handle(inputOf(found, body, remote, audit)))
-    } catch (fault) {
-      if (!knownProblem(fault)) this.#options.log.error({ err: fault, method, target }, 'an admin request failed')
-      throw fault
+    } catch (error) {
+      if (!knownProblem(error)) this.#options.log.error({ err: error, method, target }, 'an admin request failed')
+      throw error
     }
   }
 }

@@ -55,14 +55,14 @@ export class RequestAudit {
       const answer = await handle()
       if (this.#isChange) this.#done(Object(answer) as Fields)
       return answer
-    } catch (fault) {
-      this.failed(fault)
-      throw fault
+    } catch (error) {
+      this.failed(error)
+      throw error
     }
   }
 
-  failed(fault: unknown): void {
-    const { status = 500, code = 'failed', message: why = 'see the log' } = knownProblem(fault) ?? {}
+  failed(error: unknown): void {
+    const { status = 500, code = 'failed', message: why = 'see the log' } = knownProblem(error) ?? {}
     const line = { ...this.#common(), status, error: code, why }
     if (status === 401) this.#write({ event: 'log-in-denied', ...line })
     // Anybody can send requests to a public route, so they are combined like other refusals.

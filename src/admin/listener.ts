@@ -9,10 +9,10 @@ export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> 
   readonly port: number
   /** The port is configured. Otherwise a free one is used when it is taken. */
   readonly chosen: boolean
-  /** Undefined: `admin-token` in the data folder. */
+  /** Undefined: `admin-token` in the data directory. */
   readonly tokenFile: string | undefined
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
-  /** Undefined without a data folder; then `tokenFile` is required. */
+  /** Undefined without a data directory; then `tokenFile` is required. */
   readonly data: string | undefined
 }
 
@@ -24,7 +24,7 @@ export interface OpenAdmin {
 }
 
 /**
- * Opens the admin listener, and writes its URL to the data folder.
+ * Opens the admin listener, and writes its URL to the data directory.
  * @throws AdminTokenError, or the system's error, with `code`, when it cannot listen
  */
 export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
@@ -47,8 +47,8 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       },
       malformed: (status, reason) => errorAnswer(status, 'malformed', reason),
     })
-  const server = await listen(options.port).catch((fault: unknown) => {
-    if (options.chosen || (fault as { code?: string }).code !== 'EADDRINUSE') throw fault
+  const server = await listen(options.port).catch((error: unknown) => {
+    if (options.chosen || (error as { code?: string }).code !== 'EADDRINUSE') throw error
     return listen(0)
   })
   const url = `http://${host.includes(':') ? `[${host}]` : host}:${server.port}`
@@ -63,7 +63,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
   }
 }
 
-/** An error here, such as a full disk, is only logged: commands cannot find the node by its data folder then. */
+/** An error here, such as a full disk, is only logged: commands cannot find the node by its data directory then. */
 function writeUrl(data: string, url: string, log: Log): boolean {
   try {
     writeAdminUrl(data, url)
@@ -71,7 +71,7 @@ function writeUrl(data: string, url: string, log: Log): boolean {
   } catch (err) {
     log.warn(
       { err, url },
-      'the address of the admin listener could not be written to the data folder: godwit commands need --admin and --token-file',
+      'the address of the admin listener could not be written to the data directory: godwit commands need --admin and --token-file',
     )
     return false
   }

@@ -46,8 +46,8 @@ export function malformed(detail: string): AdminProblem {
 export function parseField<T>(field: string, parse: () => T): T {
   try {
     return parse()
-  } catch (fault) {
-    throw fault instanceof MqttError ? malformed(`${field}: ${fault.message}`) : fault
+  } catch (error) {
+    throw error instanceof MqttError ? malformed(`${field}: ${error.message}`) : error
   }
 }
 
@@ -63,10 +63,10 @@ export function checkedBy<Schema extends z.ZodType>(schema: Schema, value: unkno
 }
 
 /** @returns undefined for an error that no request should cause */
-export function knownProblem(fault: unknown): AdminProblem | undefined {
-  if (fault instanceof AdminProblem) return fault
-  if (!(fault instanceof ControlError)) return undefined
-  return new AdminProblem(fault.code === 'no-such-node' ? 404 : 409, fault.code, fault.message)
+export function knownProblem(error: unknown): AdminProblem | undefined {
+  if (error instanceof AdminProblem) return error
+  if (!(error instanceof ControlError)) return undefined
+  return new AdminProblem(error.code === 'no-such-node' ? 404 : 409, error.code, error.message)
 }
 
 const titles: Readonly<Record<number, string>> = {

@@ -88,8 +88,8 @@ export async function acceptAll<T>(
       const message = read(value)
       if (message === undefined) expired++
       else valid.push({ index, message })
-    } catch (fault) {
-      refused.push({ index, reason: reasonOf(fault) })
+    } catch (error) {
+      refused.push({ index, reason: reasonOf(error) })
     }
     if (slices.isOver()) await slices.next()
   }
@@ -101,8 +101,8 @@ export async function acceptAll<T>(
     try {
       last = Math.max(last, accept(message))
       accepted++
-    } catch (fault) {
-      stopped = { index, reason: reasonOf(fault) }
+    } catch (error) {
+      stopped = { index, reason: reasonOf(error) }
       break
     }
     if (slices.isOver()) await slices.next()
@@ -117,7 +117,7 @@ export function untilDurable(log: Pick<Store, 'whenDurable'>, lsn: Lsn): Promise
 }
 
 /** The text of a problem; any other error is a bug, and thrown again. */
-function reasonOf(fault: unknown): string {
-  if (fault instanceof AdminProblem) return fault.message
-  throw fault
+function reasonOf(error: unknown): string {
+  if (error instanceof AdminProblem) return error.message
+  throw error
 }

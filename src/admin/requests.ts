@@ -8,9 +8,9 @@ export type Api = () => Pick<AdminApi, 'call'>
 export async function unlessMissing<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
   try {
     return await answer
-  } catch (fault) {
-    if (fault instanceof AdminProblem && fault.status === 404) return undefined
-    throw fault
+  } catch (error) {
+    if (error instanceof AdminProblem && error.status === 404) return undefined
+    throw error
   }
 }
 

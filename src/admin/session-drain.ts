@@ -51,9 +51,9 @@ export class SessionDrain {
       const stop = clock.every(tickMs, () => {
         try {
           tick()
-        } catch (fault) {
+        } catch (error) {
           stop()
-          reject(fault instanceof Error ? fault : new Error(String(fault)))
+          reject(error instanceof Error ? error : new Error(String(error)))
         }
       })
     })

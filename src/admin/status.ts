@@ -24,7 +24,7 @@ export function overviewOf({ broker, version, sockets, replica, alarms }: Overvi
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),
     ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),
-    ...(replica && { replica: replica.replicator.figures.state }),
+    ...(replica && { replica: replica.replicator.stats.state }),
     alarms: alarms.read(),
   }
 }

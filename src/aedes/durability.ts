@@ -1,4 +1,4 @@
-import type { DiskFault } from '../host.ts'
+import type { DiskError } from '../host.ts'
 import type { DiskStore } from '../store/disk-store.ts'
 import type { Lsn } from '../store/port.ts'
 
@@ -23,7 +23,7 @@ export class DurabilityPromises {
 
   constructor(store: DiskStore) {
     this.#store = store
-    store.onFailure((fault: DiskFault) => this.end(new NotOpenError('the disk has failed', { cause: fault })))
+    store.onFailure((error: DiskError) => this.end(new NotOpenError('the disk has failed', { cause: error })))
   }
 
   /** No promise is pending. */

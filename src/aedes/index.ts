@@ -16,7 +16,7 @@ export { type AedesBroker, type AedesClient, AedesPersistence } from './persiste
 export type { AedesSubscription } from './subscriptions.ts'
 
 export interface AedesPersistenceOptions {
-  /** The data folder. It is created if it does not exist. Only one broker may use it at a time. */
+  /** The data directory. It is created if it does not exist. Only one broker may use it at a time. */
   readonly data: string
   /** For messages of the store, for example `pino()`. Default: none. */
   readonly log?: Log

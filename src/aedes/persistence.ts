@@ -23,7 +23,7 @@ export interface OpenedStore {
   readonly clock: Pick<Clock, 'every'>
   readonly store: DiskStore
   readonly recovered: Recovered
-  /** Releases the data folder after the store is closed. */
+  /** Releases the data directory after the store is closed. */
   readonly close: () => Promise<void>
 }
 

@@ -17,8 +17,8 @@ export function parsedText<T>(rule: string, parse: (text: string) => T) {
   return z.string(rule).transform((text, context) => {
     try {
       return parse(text)
-    } catch (fault) {
-      context.addIssue((fault as Error).message)
+    } catch (error) {
+      context.addIssue((error as Error).message)
       return z.NEVER
     }
   })

@@ -35,7 +35,7 @@ import type { Client } from '../services/client.ts'
 import type { BrokerSide, ForwardedMessage } from '../services/cluster-port.ts'
 import { ConnectHandshake } from './connect/connect.ts'
 import { DisconnectHistory } from './monitoring/disconnects.ts'
-import { readFigures } from './monitoring/figures.ts'
+import { readStats } from './monitoring/stats.ts'
 import type { BrokerCoreOptions } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import type { MessageRouter } from '../publish/message-router.ts'
@@ -44,8 +44,8 @@ import { noRates } from '../services/rates.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { Destinations } from '../destinations/destinations.ts'
 import { SubscribeHandler } from './subscribe-handler.ts'
-import { type SysFigures, SysTopics } from './monitoring/sys.ts'
-import { tenantFigures, type TenantReport } from './monitoring/tenant-figures.ts'
+import { type SysStats, SysTopics } from './monitoring/sys.ts'
+import { tenantStats, type TenantReport } from './monitoring/tenant-stats.ts'
 import type { Tenants } from '../services/tenants.ts'
 import { noTenants } from '../services/tenants.ts'
 import type { Tracing } from '../services/monitoring/trace.ts'
@@ -345,7 +345,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.consuming.feedsOf(from)?.wake()
   }
 
-  closed(from: Client, fault: Error | undefined): void {
+  closed(from: Client, error: Error | undefined): void {
     const { watchdogs, throttle, host, events, now } = this.parts
     watchdogs.get(from)?.connectionClosed()
     watchdogs.delete(from)
@@ -354,13 +354,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#authentication.forget(from)
     throttle.end(from)
     this.consuming.closed(from)
-    if (fault instanceof MqttError) this.ledger.refusal(fault.reason)
+    if (error instanceof MqttError) this.ledger.refusal(error.reason)
     const session = from.session
-    if (this.#packetTrace.active) this.#packetTrace.closed(from, fault?.message ?? 'disconnected')
-    if (session === undefined) events.refused(from, fault)
+    if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
+    if (session === undefined) events.refused(from, error)
     if (session?.connection !== from) return
-    this.sessions.detach(session, fault !== undefined)
-    const reason = fault?.message ?? 'disconnected'
+    this.sessions.detach(session, error !== undefined)
+    const reason = error?.message ?? 'disconnected'
     this.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })
     host.log.debug({ client: from.clientId, remote: from.remote }, reason)
     events.disconnected(from, reason)
@@ -456,7 +456,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.consuming.tick()
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
-    this.#sys.publish(this.figures())
+    this.#sys.publish(this.stats())
   }
 
   // ── reload of the configuration ────────────────────────────────────────────────────────────────────────────────
@@ -498,9 +498,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   // ── figures ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Visits every connection. */
-  figures(): SysFigures {
+  stats(): SysStats {
     const logInsDenied = Object.values(this.logIns.denied).reduce((sum, count) => sum + count, 0)
-    return { ...readFigures(this.parts, this.#options), uptimeSeconds: this.uptimeSeconds, logInsDenied }
+    return { ...readStats(this.parts, this.#options), uptimeSeconds: this.uptimeSeconds, logInsDenied }
   }
 
   get uptimeSeconds(): number {
@@ -512,8 +512,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     return this.#connects
   }
 
-  tenantFigures(): TenantReport {
-    return tenantFigures(this.tenants, this.retained)
+  tenantStats(): TenantReport {
+    return tenantStats(this.tenants, this.retained)
   }
 
   get logIns(): LogInCounts {

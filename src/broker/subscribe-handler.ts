@@ -287,8 +287,8 @@ function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): Req
     if (!topicPrefix) return { entry, filter, parsed: asSent, denied: undefined }
     const within = topicPrefix.filter(filter)
     return { entry, filter: within, parsed: parseFilter(within), denied: undefined }
-  } catch (fault) {
-    return { entry, filter, parsed: undefined, denied: refusalOf(fault, version) }
+  } catch (error) {
+    return { entry, filter, parsed: undefined, denied: refusalOf(error, version) }
   }
 }
 
@@ -322,8 +322,8 @@ function prefixedFilter(filter: string, { topicPrefix, version }: Client): strin
   try {
     parseFilter(filter)
     return topicPrefix ? topicPrefix.filter(filter) : filter
-  } catch (fault) {
-    refusalOf(fault, version)
+  } catch (error) {
+    refusalOf(error, version)
     return undefined
   }
 }
@@ -332,10 +332,10 @@ function prefixedFilter(filter: string, { topicPrefix, version }: Client): strin
  * The error for a filter that is refused while the others of its packet are accepted.
  * @throws the fault if it makes the whole packet invalid [MQTT-4.13.1-1, 3.1.1: MQTT-4.8.0-1]
  */
-function refusalOf(fault: unknown, version: ProtocolVersion): MqttError {
+function refusalOf(error: unknown, version: ProtocolVersion): MqttError {
   // MQTT 3.x has no shared subscriptions: there an invalid one is a valid filter that matches nothing.
   const isRefused = (reason: Reason) =>
     reason === Reason.topicFilterInvalid || (version < 5 && reason === Reason.protocolError)
-  if (fault instanceof MqttError && isRefused(fault.reason)) return fault
-  throw fault
+  if (error instanceof MqttError && isRefused(error.reason)) return error
+  throw error
 }

@@ -120,9 +120,9 @@ async function run(
     if (limits && (limits.low ? limits.critical > limits.warning : limits.critical < limits.warning))
       throw usageError(`the critical threshold must be ${limits.low ? 'below' : 'above'} the one for warnings`)
     measured = await measure()
-  } catch (fault) {
-    if (fault instanceof CliError && fault.exit === Exit.interrupted) throw fault
-    return printResult(io, check, 'unknown', (fault as Error).message)
+  } catch (error) {
+    if (error instanceof CliError && error.exit === Exit.interrupted) throw error
+    return printResult(io, check, 'unknown', (error as Error).message)
   }
   printResult(io, check, stateOf(measured, limits), measured.text, performanceData(measured, limits), measured.details)
 }

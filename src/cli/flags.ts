@@ -67,8 +67,8 @@ export function flagParser<T>(parse: (text: string) => T): (text: string) => T {
   return (text) => {
     try {
       return parse(text)
-    } catch (fault) {
-      throw new InvalidArgumentError(`${(fault as Error).message}.`)
+    } catch (error) {
+      throw new InvalidArgumentError(`${(error as Error).message}.`)
     }
   }
 }
@@ -77,8 +77,8 @@ export function flagParser<T>(parse: (text: string) => T): (text: string) => T {
 export function checkUsage<T>(prefix: string, parse: () => T): T {
   try {
     return parse()
-  } catch (fault) {
-    throw usageError(prefix + (fault as Error).message)
+  } catch (error) {
+    throw usageError(prefix + (error as Error).message)
   }
 }
 

@@ -76,9 +76,9 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
   writeFileSync(users, `users:\n${entry}`, { flag: 'wx', mode: 0o600 })
   try {
     writeFileSync(config, configuration, { flag: 'wx', mode: 0o644 })
-  } catch (fault) {
+  } catch (error) {
     rmSync(users)
-    throw fault
+    throw error
   }
   note(io, `wrote ${config} and ${users}. Next:`)
   if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins --config ${shellWord(config)}`)

@@ -93,7 +93,7 @@ export async function interruptible<T>(io: Io, work: Promise<T>): Promise<T> {
 }
 
 /** Calls `run` at the first Ctrl-C or SIGTERM. @returns a function that stops listening before that */
-export function onInterrupt(io: Io, run: (fault: CliError) => void): () => void {
+export function onInterrupt(io: Io, run: (error: CliError) => void): () => void {
   const { signalled, stop } = interruption(io)
   signalled.finally(stop).catch(run)
   return stop

@@ -77,10 +77,10 @@ export async function run(args: readonly string[], io: Io): Promise<Exit> {
   try {
     await (await program(args, io)).parseAsync(args, { from: 'user' })
     return Exit.ok
-  } catch (fault) {
+  } catch (error) {
     // Monitoring systems take exit code 2 for a critical state.
-    if (args[0] === 'check' && fault instanceof CommanderError && fault.exitCode !== 0) return Exit.config
-    return reportFault(fault, (text) => note(io, withoutSecrets(text, args, io.env)))
+    if (args[0] === 'check' && error instanceof CommanderError && error.exitCode !== 0) return Exit.config
+    return reportFault(error, (text) => note(io, withoutSecrets(text, args, io.env)))
   }
 }
 
@@ -125,20 +125,20 @@ function styled(root: Command, args: readonly string[], io: Io): Command {
 }
 
 /** Prints an error. @returns its exit code */
-function reportFault(fault: unknown, print: (text: string) => void): Exit {
+function reportFault(error: unknown, print: (text: string) => void): Exit {
   // Commander has already printed the error. It also throws after `--help`.
-  if (fault instanceof CommanderError) return fault.exitCode === 0 ? Exit.ok : Exit.usage
-  if (fault instanceof ConfigError) {
-    print(fault.message)
-    const { length } = fault.problems
+  if (error instanceof CommanderError) return error.exitCode === 0 ? Exit.ok : Exit.usage
+  if (error instanceof ConfigError) {
+    print(error.message)
+    const { length } = error.problems
     print(`error: ${length === 1 ? 'a mistake' : `${length} mistakes`} in the configuration`)
     return Exit.config
   }
-  const known = userFault(fault)
+  const known = userFault(error)
   if (known) {
     if (known.message) print(`error: ${known.message}`)
     return known.exit
   }
-  print(`error: this is a bug in godwit, please report it\n${(fault as Error).stack ?? String(fault)}`)
+  print(`error: this is a bug in godwit, please report it\n${(error as Error).stack ?? String(error)}`)
   return Exit.failure
 }

@@ -70,11 +70,11 @@ async function publish(flags: PubFlags, io: Io): Promise<void> {
     publisher = new Publisher(client, publication, maxInflight)
     await (payload ? sendRepeatedly(publisher, payload, flags, ended) : sendLines(publisher, stdinLines(io, ended)))
   }
-  const closeFault = await withConnection(settings, io, { reconnect: false }, send).catch((fault: unknown) => {
+  const closeFault = await withConnection(settings, io, { reconnect: false }, send).catch((error: unknown) => {
     const how = flags.qos === 0 ? 'sent' : 'acknowledged'
     if (flags.stdinLine && publisher) note(io, `${publisher.done} messages were ${how} before this:`)
-    const hint = fault instanceof CliError && fault.exit === Exit.failure ? publisher?.sizeHint : undefined
-    throw hint ? new CliError(Exit.failure, `${(fault as Error).message}${hint}`) : fault
+    const hint = error instanceof CliError && error.exit === Exit.failure ? publisher?.sizeHint : undefined
+    throw hint ? new CliError(Exit.failure, `${(error as Error).message}${hint}`) : error
   })
   // Without acknowledgements, only a reset shows that the broker closed the connection.
   if (closeFault && flags.qos === 0) {

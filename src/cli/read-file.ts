@@ -18,11 +18,11 @@ export function readFile(path: string): string {
 export function readWith<T>(path: string, read: (path: string) => T, exit?: Exit): T {
   try {
     return read(path)
-  } catch (fault) {
-    throw readError(path, fault, exit)
+  } catch (error) {
+    throw readError(path, error, exit)
   }
 }
 
-export function readError(name: string, fault: unknown, exit: Exit = Exit.failure): CliError {
-  return new CliError(exit, `cannot read ${name}: ${faultText(fault)}`)
+export function readError(name: string, error: unknown, exit: Exit = Exit.failure): CliError {
+  return new CliError(exit, `cannot read ${name}: ${faultText(error)}`)
 }

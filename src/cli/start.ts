@@ -37,7 +37,7 @@ async function start(flags: Flags, io: Io): Promise<void> {
   io.stdout.write(startScreen(startedOf(node, config, io)))
 
   await Promise.race([stopped.first, node.failed, node.left])
-  const closeFault = await node.drain().catch((fault: Error) => fault)
+  const closeFault = await node.drain().catch((error: Error) => error)
   log.info({}, 'stopped')
   // Removed last, because SIGHUP without a handler would end the process during the shutdown.
   offReload()
@@ -73,8 +73,8 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
     return shrinkYoungGeneration()
   }
   const node = await startNode(config, log, { restored, configuration, logLevels })
-    .catch((fault: unknown) => {
-      throw startFault(fault, config, io.invocation)
+    .catch((error: unknown) => {
+      throw startFault(error, config, io.invocation)
     })
     .finally(() => useCompilers(true))
   return { node, config, log }

@@ -23,7 +23,7 @@ const heads = {
   refusedPerSecond: 'REFUSED/S',
   droppedPerSecond: 'DROPPED/S',
 } as const
-type WatchFigures = Record<keyof typeof heads, number>
+type WatchStats = Record<keyof typeof heads, number>
 type NodeSample = BrokerStatus['nodes'][number]
 
 const linesPerHeader = 20
@@ -44,18 +44,14 @@ async function watch(flags: WatchFlags, io: Io): Promise<void> {
     const now = { ...(await client.call(api.diagnostics.status, {})), atMs: performance.now() }
     for (const node of now.unreachable ?? [])
       if (!before?.unreachable?.includes(node)) note(io, `node ${escapeControls(node)} does not answer`)
-    if (before) print(figuresBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)
+    if (before) print(statsBetween(before.nodes, now.nodes, (now.atMs - before.atMs) / 1000), lines++, flags, io)
     before = now
     return lines === flags.count
   })
 }
 
 /** A node that is new or has restarted adds nothing to the rates of this interval. */
-export function figuresBetween(
-  before: readonly NodeSample[],
-  now: readonly NodeSample[],
-  seconds: number,
-): WatchFigures {
+export function statsBetween(before: readonly NodeSample[], now: readonly NodeSample[], seconds: number): WatchStats {
   const earlier = new Map(before.map((sample) => [sample.node, sample]))
   const rate = (counter: (messages: NodeSample['messages']) => number): number => {
     const increase = sum(now, ({ node, messages, uptimeSeconds }) => {
@@ -77,15 +73,15 @@ export function figuresBetween(
   }
 }
 
-function print(figures: WatchFigures, index: number, { json, headers }: ShowFlags, { stdout }: Io): void {
+function print(stats: WatchStats, index: number, { json, headers }: ShowFlags, { stdout }: Io): void {
   const now = new Date()
-  if (json) return void stdout.write(jsonLines([{ time: now.toISOString(), ...figures }]))
+  if (json) return void stdout.write(jsonLines([{ time: now.toISOString(), ...stats }]))
   const names = ['TIME', ...Object.values(heads)]
   // Fixed widths, because later lines are not known yet.
   const padded = (text: string, at: number): string => text.padStart(Math.max(8, names[at]!.length))
   const line = (cells: readonly string[]): string =>
     `${stdout.isTTY ? cells.map(padded).join(' ') : cells.join('\t')}\n`
   if (headers && (stdout.isTTY ? index % linesPerHeader : index) === 0) stdout.write(line(names))
-  const values = Object.keys(heads).map((key) => String(figures[key as keyof WatchFigures]))
+  const values = Object.keys(heads).map((key) => String(stats[key as keyof WatchStats]))
   stdout.write(line([stdout.isTTY ? clockText(now) : now.toISOString(), ...values]))
 }

@@ -66,8 +66,8 @@ async function explanationOf(
   try {
     const { recent = [], ...answer } = await request
     return { ...answer, recent }
-  } catch (fault) {
-    if (!(fault instanceof AdminRefusal) || fault.error !== 'no-such-session') throw fault
+  } catch (error) {
+    if (!(error instanceof AdminRefusal) || error.error !== 'no-such-session') throw error
     const missing = `no node has a session of ${client}`
     const change = `connect it; "godwit events --client ${client}" shows refused attempts`
     return { checks: [{ check: 'session', result: 'no', found: missing, change }], recent: [] }

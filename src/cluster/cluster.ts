@@ -390,10 +390,10 @@ export class ClusterNode implements Cluster {
     if (!isSubscriptionKey(key)) return
     try {
       this.forwarding.changeSubscriptions(node, key, value, before)
-    } catch (fault) {
+    } catch (error) {
       // The limits of the other node allow this filter. No topic that is allowed here can match it.
-      if (!(fault instanceof MqttError)) throw fault
-      this.#options.host.log.warn({ node, key, fault: fault.message }, 'ignored an invalid filter of another node')
+      if (!(error instanceof MqttError)) throw error
+      this.#options.host.log.warn({ node, key, fault: error.message }, 'ignored an invalid filter of another node')
     }
   }
 

@@ -19,7 +19,7 @@ interface PendingRequest {
   readonly node: NodeId
   readonly dueMs: number
   readonly resolve: (answer: Bytes) => void
-  readonly reject: (fault: NoAnswerError) => void
+  readonly reject: (error: NoAnswerError) => void
 }
 
 /**

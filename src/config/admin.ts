@@ -9,7 +9,7 @@ import type { Problem } from './problem.ts'
 export interface AdminConfig extends HostPort {
   /** The address is configured. If not, another port is used when this one is taken. */
   readonly chosen: boolean
-  /** Undefined: `admin-token` in the data folder. */
+  /** Undefined: `admin-token` in the data directory. */
   readonly tokenFile: string | undefined
   /** Further tokens. */
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
@@ -22,7 +22,7 @@ interface AdminInput {
   readonly env: Overrides['admin']
   readonly file: ParsedFile | undefined
   readonly allowPublic: boolean
-  /** There is a data folder for the token. */
+  /** There is a data directory for the token. */
   readonly onDisk: boolean
   /** Open it without any configuration. */
   readonly byDefault: boolean

@@ -3,7 +3,7 @@ import type { CertificateName } from '../access/certificate.ts'
 import type { HttpHookSettings } from '../access/http-hook.ts'
 import type { JwtSettings } from '../access/jwt.ts'
 import { type JwtKey, jwtKey, parseJwks, secretKey } from '../access/jwt-keys.ts'
-import { type LineFault, readMosquittoPasswords } from '../access/mosquitto-passwords.ts'
+import { type LineError, readMosquittoPasswords } from '../access/mosquitto-passwords.ts'
 import type { PasswordUser } from '../access/passwords.ts'
 import type { Policy } from '../access/rules.ts'
 import type { Steps } from '../access/steps.ts'
@@ -126,8 +126,8 @@ function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader:
 
 function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): HttpAuth {
   const { url, allowPlaintext, tokenFile, ca, ...numbers } = http
-  const fault = urlFault(url, allowPlaintext)
-  if (fault !== undefined) reader.wrong(['http', 'url'], fault)
+  const error = urlFault(url, allowPlaintext)
+  if (error !== undefined) reader.wrong(['http', 'url'], error)
   return {
     url,
     ...numbers,
@@ -181,8 +181,8 @@ class SecretReader {
     const text = this.#text(path, name, secret)
     if (text === undefined) return []
     const keys = [parsed(parse, text)].flat()
-    for (const fault of keys.filter((key) => typeof key === 'string'))
-      this.wrong(path, `${besideFile(this.#file.source, name)} ${fault}`)
+    for (const error of keys.filter((key) => typeof key === 'string'))
+      this.wrong(path, `${besideFile(this.#file.source, name)} ${error}`)
     return keys.filter((key) => typeof key !== 'string')
   }
 
@@ -207,15 +207,15 @@ class SecretReader {
     path: KeyPath,
     name: string,
     secret: boolean,
-    parse: (pieces: readonly string[], faults: LineFault[], warnings: LineFault[]) => Steps<T>,
+    parse: (pieces: readonly string[], faults: LineError[], warnings: LineError[]) => Steps<T>,
   ): Steps<T | undefined> {
     const pieces = yield* this.#pieces(path, name, secret)
     if (pieces === undefined) return undefined
-    const faults: LineFault[] = []
-    const warnings: LineFault[] = []
+    const faults: LineError[] = []
+    const warnings: LineError[] = []
     const read = yield* parse(pieces, faults, warnings)
     const source = besideFile(this.#file.source, name)
-    for (const fault of faults) this.#problems.push({ source, column: 1, ...fault })
+    for (const error of faults) this.#problems.push({ source, column: 1, ...error })
     for (const warning of warnings) this.warnings.push({ source, column: 1, ...warning })
     return read
   }
@@ -229,8 +229,8 @@ class SecretReader {
         pieces.push(piece)
         yield
       }
-    } catch (fault) {
-      this.wrong(path, `cannot read ${source}: ${faultText(fault)}`)
+    } catch (error) {
+      this.wrong(path, `cannot read ${source}: ${faultText(error)}`)
       return undefined
     }
     if (guesses > 0) this.warnings.push({ source, message: guessedText })
@@ -245,7 +245,7 @@ class SecretReader {
 function parsed(parse: (text: string) => readonly (JwtKey | string)[] | string, text: string) {
   try {
     return parse(text)
-  } catch (fault) {
-    return (fault as Error).message
+  } catch (error) {
+    return (error as Error).message
   }
 }

@@ -84,7 +84,7 @@ export interface TextFile {
 
 export interface AuditConfig {
   readonly file: string
-  /** Fallback in the data folder, when the folder of the configuration is read-only, as in a hardened service. */
+  /** Fallback in the data directory, when the folder of the configuration is read-only, as in a hardened service. */
   readonly inData?: string
 }
 
@@ -124,13 +124,13 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
 
   const wanted = requestedListeners(fromFlags.listeners ?? fromEnv.listeners, file)
   const replicaUrl = replicaUrlOf(sources)
-  const configuresReplica = (replicaUrl.url ?? values?.replica) !== undefined
-  const usesReplica = running ? running.config.replica !== undefined : configuresReplica
+  const constatsReplica = (replicaUrl.url ?? values?.replica) !== undefined
+  const usesReplica = running ? running.config.replica !== undefined : constatsReplica
   const override = {
     name: fromFlags.durability ?? fromEnv.durability,
     source: fromFlags.durability ? nameOf('durability') : 'GODWIT_DURABILITY',
   }
-  const classes = { override, file, listeners: wanted, configuresReplica, usesReplica }
+  const classes = { override, file, listeners: wanted, constatsReplica, usesReplica }
   const { durability, durabilityByTopic, byListener, onDisk } = durabilitiesOf(classes, problems)
   const listeners = wanted.map((listener, at) => openListener(listener, byListener[at]!, readFile, problems))
   const allowPublic = fromFlags.allowPublic ?? fromEnv.allowPublic ?? values?.allowPublic ?? false

@@ -37,9 +37,9 @@ export function parseFile(source: string, text: string, problems: Problem[]): Pa
     return { line, column: col }
   }
   // Warnings too: an unknown tag changes what a value means.
-  const faults = [...document.errors, ...document.warnings].map((fault) => ({
-    offset: fault.pos[0],
-    message: yamlFault(fault),
+  const faults = [...document.errors, ...document.warnings].map((error) => ({
+    offset: error.pos[0],
+    message: yamlFault(error),
   }))
   for (const offset of repeatedKeys(document)) faults.push({ offset, message: 'YAML: Map keys must be unique' })
   if (faults.length > 0) {
@@ -56,9 +56,9 @@ export function parseFile(source: string, text: string, problems: Problem[]): Pa
   let values: unknown
   try {
     values = document.toJS() ?? {}
-  } catch (fault) {
+  } catch (error) {
     // Unresolved or excessively nested aliases.
-    problems.push({ source, line: 1, column: 1, message: yamlFault(fault as Error) })
+    problems.push({ source, line: 1, column: 1, message: yamlFault(error as Error) })
     return undefined
   }
   const result = fileSchema.safeParse(values)

@@ -28,16 +28,16 @@ export function tryRead(
 ): string | undefined {
   try {
     return readFile(path, secret)
-  } catch (fault) {
-    report(`cannot read ${path}: ${faultText(fault)}`)
+  } catch (error) {
+    report(`cannot read ${path}: ${faultText(error)}`)
     return undefined
   }
 }
 
 /** Why a file could not be opened, in words. */
-export function faultText(fault: unknown): string {
-  const { code, message } = fault as { code?: string; message?: string }
-  return (code && words.get(code)) ?? message ?? String(fault)
+export function faultText(error: unknown): string {
+  const { code, message } = error as { code?: string; message?: string }
+  return (code && words.get(code)) ?? message ?? String(error)
 }
 
 const words = new Map([

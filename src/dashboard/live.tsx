@@ -22,7 +22,7 @@ export function useLive(): Live {
 }
 
 /** Receives the figures of all nodes. Hidden tabs do not, as a browser opens only six connections to a server. */
-export function LiveFigures({ children }: Parent): VNode {
+export function LiveStats({ children }: Parent): VNode {
   const [live, setLive] = useState(initial)
   useEffect(() => {
     let source: EventSource | undefined

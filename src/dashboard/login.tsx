@@ -65,10 +65,10 @@ async function logIn(): Promise<Login | undefined> {
   location.replace('#/')
   try {
     return await call(api.logIn.create, { code })
-  } catch (fault) {
+  } catch (error) {
     // This browser may have used the link before.
     const login = await existing()
     if (login) return login
-    throw fault
+    throw error
   }
 }

@@ -1,5 +1,5 @@
 import { render } from 'preact'
-import { LiveFigures } from './live.tsx'
+import { LiveStats } from './live.tsx'
 import { LoggedIn } from './login.tsx'
 import { Shell } from './shell.tsx'
 import { applyTheme } from './theme.tsx'
@@ -7,9 +7,9 @@ import { applyTheme } from './theme.tsx'
 applyTheme()
 render(
   <LoggedIn>
-    <LiveFigures>
+    <LiveStats>
       <Shell />
-    </LiveFigures>
+    </LiveStats>
   </LoggedIn>,
   document.getElementById('app')!,
 )

@@ -206,10 +206,10 @@ export class DeadLetters extends StoredMessages {
     const { topics } = this.#context
     try {
       return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}/${shown}`)
-    } catch (fault) {
+    } catch (error) {
       // The topic is too long with these levels.
-      if (fault instanceof MqttError) return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`)
-      throw fault
+      if (error instanceof MqttError) return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`)
+      throw error
     }
   }
 

@@ -17,5 +17,5 @@ export interface ConnectionEvents<S> {
   /** The socket has taken most of the data that was waiting for it. */
   drained(from: Connection<S>): void
   /** The connection is closed. `fault` is undefined after a DISCONNECT of the client with reason code 0. */
-  closed(from: Connection<S>, fault: Error | undefined): void
+  closed(from: Connection<S>, error: Error | undefined): void
 }

@@ -184,8 +184,8 @@ export class Connection<S> implements StreamEvents {
       this.#lastSeenMs = this.#context.clock.now()
       this.checkHeader(chunk[0]!, chunk.length - body)
       this.frame(chunk, 0, body, chunk.length)
-    } catch (fault) {
-      this.fail(asError(fault))
+    } catch (error) {
+      this.fail(asError(error))
     }
   }
 
@@ -202,9 +202,9 @@ export class Connection<S> implements StreamEvents {
       throw new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', 'incomplete packets use too much memory')
   }
 
-  closed(fault?: Error): void {
+  closed(error?: Error): void {
     this.output.close()
-    const ended = fault ?? closedWithoutDisconnect
+    const ended = error ?? closedWithoutDisconnect
     if (this.#holds === 0 && this.#state !== 'closed' && this.#context.pace.endMustWait(this)) this.hold()
     // Packets that arrived before the end are still handled; one may be a DISCONNECT.
     if (this.#holds === 0) return this.#streamEnded(ended)
@@ -248,8 +248,8 @@ export class Connection<S> implements StreamEvents {
     this.#lastSeenMs = this.#context.clock.now()
     try {
       this.#frames?.release()
-    } catch (fault) {
-      this.fail(asError(fault))
+    } catch (error) {
+      this.fail(asError(error))
     }
     // It may be held again.
     if (this.#holds > 0) return
@@ -440,11 +440,11 @@ export class Connection<S> implements StreamEvents {
   }
 
   /** Closes the connection because of an error of the client (`MqttError`) or of the broker, and logs it. */
-  fail(fault: Error): void {
+  fail(error: Error): void {
     if (this.#state === 'closed') return
     const fields = { client: this.clientId, remote: this.remote }
-    if (fault instanceof MqttError) {
-      const { clause, reason, message } = fault
+    if (error instanceof MqttError) {
+      const { clause, reason, message } = error
       const writeLine = (more: object): void =>
         this.#context.log.warn({ ...fields, clause, reason: reasonName(reason), ...more }, message)
       // Clients that use another protocol often retry, so these lines are limited.
@@ -454,12 +454,12 @@ export class Connection<S> implements StreamEvents {
           `${this.remote.slice(0, this.remote.lastIndexOf(':'))} ${message}`,
           writeLine,
         )
-      this.#sendRefusal(fault.reason, fault.peerMessage)
+      this.#sendRefusal(error.reason, error.peerMessage)
     } else {
-      this.#context.log.error({ ...fields, err: fault }, 'the broker failed; the connection is closed')
+      this.#context.log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
       this.#sendRefusal(Reason.unspecifiedError, undefined)
     }
-    this.#finish(fault)
+    this.#finish(error)
   }
 
   /** Closes the connection with a reason code: in CONNACK before the client is accepted, else in DISCONNECT (v5). */
@@ -518,13 +518,13 @@ export class Connection<S> implements StreamEvents {
     else this.#finish(ended)
   }
 
-  #finish(fault: Error | undefined): void {
+  #finish(error: Error | undefined): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#topicAliases = undefined
     this.#frames?.close()
     this.output.end()
-    this.#context.events.closed(this, fault)
+    this.#context.events.closed(this, error)
   }
 }
 

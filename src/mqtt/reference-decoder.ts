@@ -25,7 +25,7 @@ export class ReferenceDecoder {
   #create(version: number): ReferenceParser {
     const parser = mqttPacket.parser() as unknown as ReferenceParser
     parser.on('packet', (packet) => (this.#decoded = packet))
-    parser.on('error', (fault) => (this.#decoded = fault))
+    parser.on('error', (error) => (this.#decoded = error))
     this.#parsers.set(version, parser)
     return parser
   }

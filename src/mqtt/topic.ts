@@ -101,8 +101,8 @@ function isShared(text: string): boolean {
  * @throws MqttError 0x90
  */
 export function parseTopicName(text: string): string {
-  const fault = topicFault(text)
-  if (fault) throw new MqttError(Reason.topicNameInvalid, fault[0], fault[1])
+  const error = topicFault(text)
+  if (error) throw new MqttError(Reason.topicNameInvalid, error[0], error[1])
   return text
 }
 

@@ -39,7 +39,7 @@ export class NodeAccess {
   #auth: AuthConfig | undefined
   #logIns: LogIns | undefined
 
-  /** @param data the data folder, for secrets that must survive a restart. @throws AuditError, ClusterIdentityError */
+  /** @param data the data directory, for secrets that must survive a restart. @throws AuditError, ClusterIdentityError */
   constructor(config: Config, host: Host, hasher: OpenHasher, data: string | undefined) {
     this.#hasher = hasher
     let key: Bytes | undefined
@@ -86,9 +86,9 @@ export class NodeAccess {
     const { log } = this.#host
     try {
       this.#file?.reopen()
-    } catch (fault) {
+    } catch (error) {
       log.error(
-        { err: (fault as Error).message },
+        { err: (error as Error).message },
         'the audit log cannot be opened again; writing continues in the old file',
       )
     }
@@ -112,16 +112,19 @@ export function accessInUse({ auth, permissions }: Config, policies: readonly Po
   return { methods: auth?.order ?? [], users: auth?.users?.users, mosquitto: auth?.mosquitto, policies, numbered }
 }
 
-/** @param data the data folder, if there is one. @throws AuditError */
+/** @param data the data directory, if there is one. @throws AuditError */
 function openAuditFile({ file, inData }: AuditConfig, data: string | undefined, log: Log): AuditFile {
   try {
     return new AuditFile(file, log)
-  } catch (fault) {
-    const { code = '', message } = fault as NodeJS.ErrnoException
+  } catch (error) {
+    const { code = '', message } = error as NodeJS.ErrnoException
     const instead = data !== undefined && inData !== undefined ? `${data}/${inData}` : undefined
     if (instead === undefined || !['EROFS', 'EACCES', 'EPERM'].includes(code))
-      throw new AuditError(`cannot write the audit log ${file}: ${message}`, { cause: fault })
-    log.warn({ file, instead, why: message }, 'the audit log is written to the data folder: its own cannot be written')
+      throw new AuditError(`cannot write the audit log ${file}: ${message}`, { cause: error })
+    log.warn(
+      { file, instead, why: message },
+      'the audit log is written to the data directory: its own cannot be written',
+    )
     return openAuditFile({ file: instead }, data, log)
   }
 }

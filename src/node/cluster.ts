@@ -34,7 +34,7 @@ export interface OpenCluster {
 
 export interface ClusterHost {
   readonly host: Host
-  /** The data folder; undefined: nothing is stored. */
+  /** The data directory; undefined: nothing is stored. */
   readonly data: string | undefined
   readonly store: Store
   readonly recovered: { readonly sessions: readonly RecoveredSession[] }
@@ -61,8 +61,8 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   const net = new TlsNet({ identity, directory, log })
   const port = await net
     .listen(listen, (stream, peer) => node.accept(stream, peer))
-    .catch((fault: unknown) => {
-      throw new ListenError(`cluster://${hostPortText(listen)}`, fault)
+    .catch((error: unknown) => {
+      throw new ListenError(`cluster://${hostPortText(listen)}`, error)
     })
   const { clusterId } = identity
   const address = config.advertise ?? hostPortText({ host: listen.host, port })

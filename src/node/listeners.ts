@@ -61,8 +61,8 @@ export class ClientListeners {
   /** @throws ListenError */
   async open(listeners: readonly Listener[]): Promise<void> {
     for (const listener of listeners) {
-      const opened = await this.#open(listener).catch((fault: unknown) => {
-        throw new ListenError(listener.url, fault)
+      const opened = await this.#open(listener).catch((error: unknown) => {
+        throw new ListenError(listener.url, error)
       })
       this.#servers.push({ listener, url: addressUrl({ ...listener, port: opened.server.port }), ...opened })
     }

@@ -93,11 +93,11 @@ export class Reloads implements ConfigurationControl {
       this.#source.applied(next)
       log.info({}, 'the configuration was reloaded')
       return report
-    } catch (fault) {
-      const isConfig = fault instanceof ConfigError
-      const problems = isConfig ? firstProblems(fault.problems) : [(fault as Error).message]
+    } catch (error) {
+      const isConfig = error instanceof ConfigError
+      const problems = isConfig ? firstProblems(error.problems) : [(error as Error).message]
       const why = 'the new configuration is invalid; the previous one remains in use'
-      log.error({ problems, count: isConfig ? fault.problems.length : 1 }, why)
+      log.error({ problems, count: isConfig ? error.problems.length : 1 }, why)
       this.#audit?.write({ ...event, target: { file }, outcome: 'failed', why: problems.join('; ') })
       throw invalid(why, problems)
     }
@@ -106,9 +106,9 @@ export class Reloads implements ConfigurationControl {
   async #review(): Promise<ReloadReport> {
     try {
       return await this.#reportOf(await this.#read())
-    } catch (fault) {
-      if (!(fault instanceof ConfigError)) throw fault
-      throw invalid('the new configuration is invalid', firstProblems(fault.problems))
+    } catch (error) {
+      if (!(error instanceof ConfigError)) throw error
+      throw invalid('the new configuration is invalid', firstProblems(error.problems))
     }
   }
 

@@ -63,9 +63,9 @@ export class Replication {
     try {
       const options = { host, database, settings, folder, address, node: settings.node, standIn: standIn?.on }
       return new Replication(await promiseOf(openReplica(options)), database, folder, config)
-    } catch (fault) {
+    } catch (error) {
       await Promise.all([database.close(), folder.close()])
-      throw fault
+      throw error
     }
   }
 
@@ -81,7 +81,7 @@ export class Replication {
     const { node: cluster, address, tunnels, clusterId } = open
     const startStandIn = (request: StandInRequest): void => {
       const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start, host)
-        .catch((fault: unknown) => (fault as Error).message)
+        .catch((error: unknown) => (error as Error).message)
         .then((why) => {
           this.#ends.delete(end)
           request.ended(why)
@@ -117,13 +117,13 @@ export class Replication {
     try {
       const node = await start(config, standIn)
       this.#running.set(standIn.node, node)
-      const fault = await Promise.race([node.failed, node.left, this.#stopped])
+      const error = await Promise.race([node.failed, node.left, this.#stopped])
       await node.close()
-      if (fault instanceof DivergedError) {
+      if (error instanceof DivergedError) {
         const directory = keepStandInFolder(this.#config.data, standIn.node)
         log.error({ node: standIn.node, directory }, 'a stand-in has ended with messages that the replica lacks')
       }
-      return fault?.message ?? 'it was stopped'
+      return error?.message ?? 'it was stopped'
     } finally {
       this.#running.delete(standIn.node)
       removeFolder(config.data)

@@ -1,12 +1,12 @@
 import type { Config } from '../config/config.ts'
-import type { DiskFault, Host } from '../host.ts'
+import type { DiskError, Host } from '../host.ts'
 import type { TopicTable } from '../mqtt/topic.ts'
 import { checksum } from '../platform/files/checksum.ts'
 import { openDataFolder } from '../platform/files/data-folder.ts'
 import { openDiskStore } from '../store/disk-store.ts'
 import { MemoryStore } from '../store/memory-store.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
-import type { StoreFigures } from '../store/disk-options.ts'
+import type { StoreStats } from '../store/disk-options.ts'
 import type { Recovered, Store } from '../store/port.ts'
 import type { StandIn } from './cluster.ts'
 import type { Replication } from './replication.ts'
@@ -14,14 +14,14 @@ import type { Replication } from './replication.ts'
 export interface OpenStore {
   readonly store: Store
   readonly recovered: Recovered
-  readonly failed: Promise<DiskFault>
+  readonly failed: Promise<DiskError>
   /** Undefined: nothing is stored. */
-  readonly storeFigures: (() => StoreFigures) | undefined
+  readonly storeStats: (() => StoreStats) | undefined
   readonly replication?: Replication | undefined
   readonly closeStore: () => Promise<void>
 }
 
-/** Opens the data folder, or a store in memory. @throws DataFolderError, ReplicaError */
+/** Opens the data directory, or a store in memory. @throws DataFolderError, ReplicaError */
 export async function openStore(
   config: Config,
   host: Host,
@@ -33,8 +33,8 @@ export async function openStore(
   if (settings === undefined) {
     const store = new MemoryStore()
     const recovered = { sessions: [], retained: [] }
-    const failed = new Promise<DiskFault>(() => {})
-    return { store, recovered, failed, storeFigures: undefined, closeStore: () => store.close() }
+    const failed = new Promise<DiskError>(() => {})
+    return { store, recovered, failed, storeStats: undefined, closeStore: () => store.close() }
   }
   const folder = await openDataFolder(data, true)
   let replication: Replication | undefined
@@ -67,11 +67,11 @@ export async function openStore(
       recovered,
       replication,
       failed: new Promise((resolve) => store.onFailure(resolve)),
-      storeFigures: () => store.figures,
+      storeStats: () => store.stats,
       closeStore: () => store.close().finally(close),
     }
-  } catch (fault) {
+  } catch (error) {
     await close()
-    throw folder.refusal(fault)
+    throw folder.refusal(error)
   }
 }

@@ -6,8 +6,8 @@ import { isMissing } from './files/file-system.ts'
  * The cause why `path` cannot be created: Node reports ENOENT for a missing folder on a read-only file system.
  * @returns the system's EROFS in that case, `fault` otherwise
  */
-export function readOnlyCause(path: string, fault: unknown): unknown {
-  if (!isMissing(fault)) return fault
+export function readOnlyCause(path: string, error: unknown): unknown {
+  if (!isMissing(error)) return error
   let folder = dirname(resolve(path))
   while (!existsSync(folder)) folder = dirname(folder)
   try {
@@ -15,5 +15,5 @@ export function readOnlyCause(path: string, fault: unknown): unknown {
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'EROFS') return cause
   }
-  return fault
+  return error
 }

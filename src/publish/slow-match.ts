@@ -23,8 +23,8 @@ export function whenMatched({ tree, pace, clock }: SlowMatchParts, from: Client,
       if (from.state === 'closed' || !isComplete()) return
       try {
         then()
-      } catch (fault) {
-        from.fail(asError(fault))
+      } catch (error) {
+        from.fail(asError(error))
       }
       from.release()
     },

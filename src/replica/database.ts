@@ -7,11 +7,11 @@
 // The content of a file is its chunks, applied in the order of their commits, and cut at its size.
 
 /** After a fault it is not known whether the call has had its effect. Never called synchronously. */
-export type Done<T> = (fault: Error | undefined, result?: T) => void
+export type Done<T> = (error: Error | undefined, result?: T) => void
 
 export interface CopyFile {
   readonly id: string
-  /** As in the data folder. */
+  /** As in the data directory. */
   readonly name: string
   readonly size: number
 }
@@ -29,7 +29,7 @@ export interface LogBranch {
 export interface CopyOwner {
   /** Random; names one process. */
   readonly holder: string
-  /** Random; names the data folder that the copy follows. */
+  /** Random; names the data directory that the copy follows. */
   readonly folder: string
   /** The node that runs a stand-in for the node of the copy. */
   readonly standIn: string | undefined

@@ -8,7 +8,7 @@ import { type ReadChunks, restoreFiles } from './restore.ts'
 import { Snapshots } from './snapshots.ts'
 import { logEndOf, WatchedDisk } from './watched-disk.ts'
 
-/** A data folder. All changes except `acknowledge` are durable. */
+/** A data directory. All changes except `acknowledge` are durable. */
 export interface ReplicatedFolder extends FolderProgress {
   readonly disk: Disk
   readonly storeId: number
@@ -37,7 +37,7 @@ export interface OpenOptions extends ReplicaContext, Pick<CopyOwner, 'standIn' |
  *   replicated         newer, diverged             an error: either of them may be the right one
  *   never replicated   has files                   the same
  *
- * @throws ReplicaError, DiskFault
+ * @throws ReplicaError, DiskError
  */
 export function* openReplica(options: OpenOptions): Procedure<Replicator> {
   const { database, node, folder, settings, host, standIn, address } = options
@@ -66,8 +66,8 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     let found: Copy | undefined
     try {
       found = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
-    } catch (fault) {
-      if (failsOver || !folder.mark || disk.files.size === 0) throw fault
+    } catch (error) {
+      if (failsOver || !folder.mark || disk.files.size === 0) throw error
       return new Replicator(options, disk, { ...own, history: continueFolder() }, undefined)
     }
     const restores = mustRestore(options, disk, found, own.holder)
@@ -196,8 +196,8 @@ function* ask<T>({ host, settings }: OpenOptions, start: (done: Done<T>) => void
   for (const endMs = host.clock.now() + settings.timeoutSeconds * 1000; ; yield* pause(host.clock, retryMs))
     try {
       return yield* call(start)
-    } catch (fault) {
+    } catch (error) {
       if (host.clock.now() >= endMs)
-        throw new ReplicaError(`the replica cannot be used: ${(fault as Error).message}`, { cause: fault })
+        throw new ReplicaError(`the replica cannot be used: ${(error as Error).message}`, { cause: error })
     }
 }

@@ -169,10 +169,10 @@ export class PostgresDatabase implements ReplicaDatabase {
           for (let after: number | null = 0; after !== null;)
             after = (await query<{ last: number | null }>(sql.deleteChunks, file, after))[0]!.last
       this.#cleanAtMs = -Infinity
-    } catch (fault) {
+    } catch (error) {
       this.#toClean.add(node)
       this.#cleanAtMs = this.#host.clock.now() + cleanRetryMs
-      this.#host.log.debug({ node, err: (fault as Error).message }, 'old data of the replica is deleted later')
+      this.#host.log.debug({ node, err: (error as Error).message }, 'old data of the replica is deleted later')
     }
   }
 }

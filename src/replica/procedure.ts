@@ -19,10 +19,10 @@ export function pause(clock: Clock, ms: number): Procedure<void> {
 }
 
 export function run<T>(procedure: Procedure<T>, done: Done<T>): void {
-  const resume: Done<unknown> = (fault, result) => {
+  const resume: Done<unknown> = (error, result) => {
     let step
     try {
-      step = fault ? procedure.throw(fault) : procedure.next(result)
+      step = error ? procedure.throw(error) : procedure.next(result)
     } catch (thrown) {
       return done(thrown as Error)
     }
@@ -34,6 +34,6 @@ export function run<T>(procedure: Procedure<T>, done: Done<T>): void {
 
 export function promiseOf<T>(procedure: Procedure<T>): Promise<T> {
   return new Promise((resolve, reject) =>
-    run(procedure, (fault, result) => (fault ? reject(fault) : resolve(result as T))),
+    run(procedure, (error, result) => (error ? reject(error) : resolve(result as T))),
   )
 }

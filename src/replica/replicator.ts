@@ -38,7 +38,7 @@ export interface ReplicaContext {
   readonly node: string
 }
 
-export interface ReplicaFigures {
+export interface ReplicaStats {
   /**
    *   replicating   acknowledgements wait for the database
    *   copying       the database gets older data; acknowledgements come from the local disk
@@ -154,7 +154,7 @@ export class Replicator implements StoreReplica {
     return this.#holdsLog && !this.#isLagging
   }
 
-  get figures(): ReplicaFigures {
+  get stats(): ReplicaStats {
     const working = this.#isLagging || this.#rebuilds || !this.#isCurrent ? 'copying' : 'replicating'
     const state = this.#isFenced ? 'fenced' : this.#isUnreachable ? 'unreachable' : working
     return { state, epoch: this.#epoch ?? 0, missingBytes: this.#snapshots.missingBytes, ...this.#counts }
@@ -166,14 +166,14 @@ export class Replicator implements StoreReplica {
     this.disk.changed = () => this.#wake()
     this.disk.appending = () => this.#due()?.(undefined)
     const stopTicking = this.#context.host.clock.every(tickMs, () => this.#tick())
-    run(this.#replicate(), (fault) => {
+    run(this.#replicate(), (error) => {
       stopTicking()
       this.#isRunning = false
       this.#endLagging()
       this.#recordAcknowledged()
       this.#snapshots.close()
       if (this.#stopped) this.#stopped()
-      else store.failed(fault!)
+      else store.failed(error!)
     })
   }
 
@@ -327,10 +327,10 @@ export class Replicator implements StoreReplica {
     for (; ; yield* pause(this.#context.host.clock, retryMs))
       try {
         return yield* call(start)
-      } catch (fault) {
+      } catch (error) {
         this.#counts.faults++
-        this.#counts.lastFault = (fault as Error).message
-        if (this.#stopped) throw fault
+        this.#counts.lastFault = (error as Error).message
+        if (this.#stopped) throw error
       }
   }
 

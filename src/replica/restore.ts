@@ -6,7 +6,7 @@ import { copiedFolders } from './watched-disk.ts'
 /** See `ReplicaDatabase.chunks`. */
 export type ReadChunks = (file: string, after: number) => Procedure<readonly (Chunk & { readonly commit: number })[]>
 
-/** Writes the files of a copy to a disk without a store, and syncs them. @throws ReplicaError, DiskFault */
+/** Writes the files of a copy to a disk without a store, and syncs them. @throws ReplicaError, DiskError */
 export function* restoreFiles(files: readonly CopyFile[], read: ReadChunks, disk: Disk): Procedure<void> {
   for (const folder of copiedFolders) disk.makeFolder(folder)
   for (const listed of files) {

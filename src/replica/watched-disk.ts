@@ -1,4 +1,4 @@
-import type { Disk, DiskFault, DiskFile } from '../host.ts'
+import type { Disk, DiskError, DiskFile } from '../host.ts'
 import { indexFolder } from '../store/index/files.ts'
 import { frameHead } from '../store/index/frames.ts'
 import { logFolder } from '../store/wal/segments.ts'
@@ -20,7 +20,7 @@ interface WatchedWrite {
   readonly pieces: readonly Uint8Array[]
   readonly position: number
   readonly end: number
-  readonly done: (fault: DiskFault | undefined) => void
+  readonly done: (error: DiskError | undefined) => void
 }
 
 export class WatchedFile {
@@ -134,12 +134,12 @@ export class WatchedDisk implements Disk {
 
   /** A batch of the log counts as a part of its file at once, so that the disk and the database work at the same time. */
   #append(file: DiskFile, watched: WatchedFile, write: WatchedWrite): void {
-    file.write(write.pieces, write.position, (fault) => {
+    file.write(write.pieces, write.position, (error) => {
       watched.appending = undefined
       this.appendingTo = 0
-      watched.hasFailed = fault !== undefined
-      if (fault) this.#cut(watched, write.position)
-      write.done(fault)
+      watched.hasFailed = error !== undefined
+      if (error) this.#cut(watched, write.position)
+      write.done(error)
     })
     watched.appending = write
     watched.size = write.end
@@ -150,10 +150,10 @@ export class WatchedDisk implements Disk {
   #write(file: DiskFile, watched: WatchedFile, { pieces, position, end, done }: WatchedWrite): void {
     // The index overwrites the empty frame at its end. A copy with a part of that is like a store after a crash.
     if (position + frameHead < watched.size) this.rewrites++
-    file.write(pieces, position, (fault) => {
-      watched.hasFailed = fault !== undefined
-      this.#changedFrom(watched, position, fault ? watched.size : Math.max(watched.size, end))
-      done(fault)
+    file.write(pieces, position, (error) => {
+      watched.hasFailed = error !== undefined
+      this.#changedFrom(watched, position, error ? watched.size : Math.max(watched.size, end))
+      done(error)
     })
   }
 

@@ -41,8 +41,8 @@ export function holdUntilAnswered<T>(
     // The connection catches errors only while it handles a packet.
     try {
       then(value)
-    } catch (fault) {
-      client.fail(asError(fault))
+    } catch (error) {
+      client.fail(asError(error))
     }
     client.release()
   })

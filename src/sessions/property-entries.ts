@@ -27,9 +27,9 @@ export function parsePropertyEntry(entry: string): readonly [filter: string, con
     return texts.every((text) => typeof text === 'string')
       ? [filter as string, conditions as [string, string][]]
       : undefined
-  } catch (fault) {
-    if (fault instanceof SyntaxError || fault instanceof TypeError) return undefined
-    throw fault
+  } catch (error) {
+    if (error instanceof SyntaxError || error instanceof TypeError) return undefined
+    throw error
   }
 }
 

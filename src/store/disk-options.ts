@@ -40,7 +40,7 @@ const MiB = 1024 * 1024
 
 export type StoreSizes = Required<Pick<DiskStoreOptions, 'segmentBytes' | 'reserveBytes' | 'batchBytes'>>
 
-/** The given sizes, or defaults that depend on the volume. @throws DiskFault */
+/** The given sizes, or defaults that depend on the volume. @throws DiskError */
 export function sizesOf({ disk, ...given }: Pick<DiskStoreOptions, 'disk'> & Partial<StoreSizes>): StoreSizes {
   const volumeBytes = disk.volumeBytes?.() ?? Infinity
   const share = (divisor: number, maxBytes: number) =>
@@ -52,7 +52,7 @@ export function sizesOf({ disk, ...given }: Pick<DiskStoreOptions, 'disk'> & Par
 }
 
 /** For metrics. */
-export interface StoreFigures {
+export interface StoreStats {
   readonly segments: number
   readonly logBytes: number
   /** Estimate of the log's bytes that are still needed. */

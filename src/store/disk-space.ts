@@ -36,8 +36,8 @@ export class DiskSpace {
     this.#updatedAt = next
     try {
       this.freeBytes = this.#disk.freeBytes() - (next - written)
-    } catch (fault) {
-      this.#log.warn({ fault: String(fault) }, 'the free space of the disk cannot be read')
+    } catch (error) {
+      this.#log.warn({ fault: String(error) }, 'the free space of the disk cannot be read')
       return false
     }
     const wasLow = this.isLow

@@ -1,7 +1,7 @@
-import type { DiskFault } from '../host.ts'
+import type { DiskError } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { assert } from '../mqtt/reason.ts'
-import { type DiskStoreOptions, sizesOf, type StoreFigures, type StoreSizes } from './disk-options.ts'
+import { type DiskStoreOptions, sizesOf, type StoreStats, type StoreSizes } from './disk-options.ts'
 import { DurabilityWaiters } from './durability-waiters.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
 import { StoreMaintenance } from './maintenance.ts'
@@ -32,7 +32,7 @@ import type { WriteAheadLog } from './wal/wal.ts'
 /**
  * Opens a store and reads what it contains. Blocks.
  * @throws StoreFormatError when the store is of a newer format, LogFormatError when the log belongs to another store,
- *   DamagedIndexError, DiskFault
+ *   DamagedIndexError, DiskError
  */
 export function openDiskStore(given: DiskStoreOptions): { store: DiskStore; recovered: Recovered } {
   const options = { ...given, ...sizesOf(given) }
@@ -66,7 +66,7 @@ export class DiskStore implements Store {
   readonly #syncs: boolean
   readonly #waiters: DurabilityWaiters
   readonly #progressListeners: (() => void)[] = []
-  readonly #failureListeners: ((fault: DiskFault) => void)[] = []
+  readonly #failureListeners: ((error: DiskError) => void)[] = []
   readonly #lossListeners: ((loss: LogLoss) => void)[] = []
   readonly #recipients = new RecipientWriter()
   readonly #reader = new MessageReader()
@@ -105,8 +105,8 @@ export class DiskStore implements Store {
     for (const loss of this.losses) this.#lostCopies += copiesOf(loss)
     this.maintenance = new StoreMaintenance(options, opened, {
       spaceChanged: () => this.#notifyProgress(),
-      failed: (fault) => {
-        for (const listener of this.#failureListeners) listener(fault)
+      failed: (error) => {
+        for (const listener of this.#failureListeners) listener(error)
       },
     })
     log.onCommit(() => {
@@ -119,7 +119,7 @@ export class DiskStore implements Store {
       this.#waiters.release()
       this.#notifyProgress()
     })
-    log.onFailure((fault) => this.maintenance.fail(fault))
+    log.onFailure((error) => this.maintenance.fail(error))
     log.onDamage((from, to, file) => this.#damaged(from, to, file))
     const { replica } = this
     // An earlier batch would not be acknowledged sooner, and would make later records miss the next transaction.
@@ -130,7 +130,7 @@ export class DiskStore implements Store {
         this.#waiters.release()
         this.#notifyProgress()
       },
-      failed: (fault) => this.maintenance.fail(fault),
+      failed: (error) => this.maintenance.fail(error),
     })
   }
 
@@ -167,9 +167,9 @@ export class DiskStore implements Store {
     return this.log.behind || this.replica?.behind === true
   }
 
-  get figures(): StoreFigures {
+  get stats(): StoreStats {
     const full = this.maintenance.space.isLow || this.log.full
-    return { ...this.maintenance.figures, full, quarantined: this.#quarantined, lostCopies: this.#lostCopies }
+    return { ...this.maintenance.stats, full, quarantined: this.#quarantined, lostCopies: this.#lostCopies }
   }
 
   onProgress(listener: () => void): void {
@@ -185,7 +185,7 @@ export class DiskStore implements Store {
   }
 
   /** Calls `listener` once when the disk has failed. Nothing will become durable any more, so the node must stop. */
-  onFailure(listener: (fault: DiskFault) => void): void {
+  onFailure(listener: (error: DiskError) => void): void {
     this.#failureListeners.push(listener)
   }
 
@@ -356,7 +356,7 @@ export class DiskStore implements Store {
     return lsn < this.written && this.log.read(lsn) ? this.log.found.frameMs : undefined
   }
 
-  /** @throws DiskFault when not all of it is durable */
+  /** @throws DiskError when not all of it is durable */
   close(): Promise<void> {
     return this.maintenance.close()
   }

@@ -1,4 +1,4 @@
-import type { DiskFault } from '../host.ts'
+import type { DiskError } from '../host.ts'
 import { MqttError } from '../mqtt/reason.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import { CorruptRecordError } from './records/codec.ts'
@@ -10,18 +10,18 @@ export function faultOf(read: () => void): string | undefined {
   try {
     read()
     return undefined
-  } catch (fault) {
-    if (fault instanceof CorruptRecordError || fault instanceof MqttError) return fault.message
-    throw fault
+  } catch (error) {
+    if (error instanceof CorruptRecordError || error instanceof MqttError) return error.message
+    throw error
   }
 }
 
 /** Checks a stored subscription filter. @throws CorruptRecordError */
 export function checkFilter(filter: string): void {
-  const fault = faultOf(() => parseFilter(filter))
-  if (fault !== undefined) throw new CorruptRecordError(`a subscription filter is not valid: ${fault}`)
+  const error = faultOf(() => parseFilter(filter))
+  if (error !== undefined) throw new CorruptRecordError(`a subscription filter is not valid: ${error}`)
 }
 
-export function isDiskFull({ code }: DiskFault): boolean {
+export function isDiskFull({ code }: DiskError): boolean {
   return code === 'ENOSPC' || code === 'EDQUOT'
 }

@@ -1,6 +1,6 @@
-import type { Clock, DiskFault } from '../host.ts'
+import type { Clock, DiskError } from '../host.ts'
 import { SegmentCompaction, type CompactionContext } from './compaction.ts'
-import type { DiskStoreOptions, StoreFigures, StoreSizes } from './disk-options.ts'
+import type { DiskStoreOptions, StoreStats, StoreSizes } from './disk-options.ts'
 import { DiskSpace } from './disk-space.ts'
 import { isDiskFull } from './faults.ts'
 import { Checkpoint, type CheckpointContext } from './index/checkpoint.ts'
@@ -33,7 +33,7 @@ export interface MaintenanceEvents {
   /** The disk has got too little free space, or enough again. */
   spaceChanged(): void
   /** Nothing will become durable any more. Called once. */
-  failed(fault: DiskFault): void
+  failed(error: DiskError): void
 }
 
 /**
@@ -116,7 +116,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       log: options.log,
       end: indexEnd,
       spareBytes: this.#checkpointBytes / 16,
-      failed: (fault) => this.fail(fault),
+      failed: (error) => this.fail(error),
     })
     this.#checkpoint = new Checkpoint(this)
     this.#compaction = new SegmentCompaction(this)
@@ -129,7 +129,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     ]
   }
 
-  get figures(): Omit<StoreFigures, 'full' | 'quarantined' | 'lostCopies'> {
+  get stats(): Omit<StoreStats, 'full' | 'quarantined' | 'lostCopies'> {
     const segments = this.log.segments()
     return {
       segments: segments.length,
@@ -169,17 +169,17 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     if (this.space.isOutdated(this.next)) this.#checkSpace()
   }
 
-  fail(fault: DiskFault): void {
+  fail(error: DiskError): void {
     if (this.#failed) return
     this.#failed = true
     this.#compaction.stop()
     this.#checkpointEnded?.()
-    this.#events.failed(fault)
+    this.#events.failed(error)
   }
 
   /**
    * Writes a last checkpoint if it can, and closes the log and the index.
-   * @throws DiskFault when not all of it is durable
+   * @throws DiskError when not all of it is durable
    */
   async close(): Promise<void> {
     if (this.#closed) return
@@ -234,10 +234,10 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     if (!this.#closed) this.#compaction.startIfWorthwhile(replayFrom, this.space.isLow)
   }
 
-  checkpointRefused(fault: DiskFault): void {
+  checkpointRefused(error: DiskError): void {
     this.#unpin()
-    if (!isDiskFull(fault)) this.fail(fault)
-    else this.#options.log.warn({ fault: fault.message }, 'the index has no room on the disk; it will be tried again')
+    if (!isDiskFull(error)) this.fail(error)
+    else this.#options.log.warn({ fault: error.message }, 'the index has no room on the disk; it will be tried again')
     this.#checkpointAt = this.next + this.#checkpointBytes / 4
     this.#reclaimAtMs = this.clock.now() + retryMs
     this.#checkpointEnded?.()
@@ -298,8 +298,8 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   #removeSegments(): void {
     try {
       this.#droppedBytes += this.log.dropBefore(this.#replayFrom)
-    } catch (fault) {
-      this.#options.log.warn({ fault: String(fault) }, 'old segments of the log could not be removed')
+    } catch (error) {
+      this.#options.log.warn({ fault: String(error) }, 'old segments of the log could not be removed')
     }
     const left = new Set(this.log.segments().map(({ first }) => first))
     for (const first of this.#earlierRecipients.keys()) if (!left.has(first)) this.#earlierRecipients.delete(first)

@@ -152,7 +152,7 @@ export interface StoreReplica {
     /** One of the values above has changed. */
     progress(): void
     /** Nothing will be copied any more. */
-    failed(fault: Error): void
+    failed(error: Error): void
   }): void
 }
 

@@ -1,6 +1,6 @@
-import type { Disk, DiskFault, DiskFile } from '../host.ts'
+import type { Disk, DiskError, DiskFile } from '../host.ts'
 
-type DiskCallback = (fault: DiskFault | undefined) => void
+type DiskCallback = (error: DiskError | undefined) => void
 
 /** A disk in memory, which a restarted broker finds as it was. */
 export class MemoryDisk implements Disk {
@@ -80,7 +80,7 @@ class MemoryFile implements DiskFile {
     this.#later(() => done(undefined))
   }
 
-  read(into: Uint8Array, position: number, done: (fault: DiskFault | undefined, count: number) => void): void {
+  read(into: Uint8Array, position: number, done: (error: DiskError | undefined, count: number) => void): void {
     this.#later(() => done(undefined, this.readNow(into, position)))
   }
 
@@ -96,6 +96,6 @@ class MemoryFile implements DiskFile {
   close(): void {}
 }
 
-function faultOf(code: string, name: string): DiskFault {
+function faultOf(code: string, name: string): DiskError {
   return Object.assign(new Error(`${code}: ${name}`), { code })
 }

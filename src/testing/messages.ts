@@ -90,7 +90,7 @@ export class PublishedMessages {
   /** The first matching message that no earlier call has returned, or the next one that is published. */
   async next(filter: string, within: Duration): Promise<RecordedMessage> {
     // Created here, so that its stack contains the line of the test.
-    const fault = new Error()
+    const error = new Error()
     const ms = millisecondsOf(within, 'within')
     const known = this.matching(filter).find((message) => !this.#returned.has(message))
     if (known !== undefined) {
@@ -101,7 +101,7 @@ export class PublishedMessages {
       const cancel = afterRealTime(ms, () => {
         this.#waiting.delete(waiting)
         const message = `no message to ${JSON.stringify(filter)} within ${within}${typeof within === 'number' ? 'ms' : ''}. ${this.#list()}`
-        reject(Object.assign(fault, { message, stack: fault.stack?.replace(/^Error/, () => `Error: ${message}`) }))
+        reject(Object.assign(error, { message, stack: error.stack?.replace(/^Error/, () => `Error: ${message}`) }))
       })
       const waiting: Waiting = {
         filter,

@@ -71,9 +71,9 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   }
   try {
     await listeners.open([listenerAt('tcp', ports[0]), listenerAt('ws', ports[1])])
-  } catch (fault) {
+  } catch (error) {
     await close()
-    throw fault
+    throw error
   }
   return { broker, urls: listeners.urls, close }
 }

@@ -11,7 +11,7 @@ beforeEach(async () => {
   await files.users({ anna: { password: 'hers' }, eve: { password: 'his' } })
 })
 
-const lasting = { clean: false, properties: { sessionExpiryInterval: 1000 } }
+const persistent = { clean: false, properties: { sessionExpiryInterval: 1000 } }
 
 function start(more = '', data?: string): Promise<TestBroker> {
   const auth = files.auth(`auth: { users: users.yaml${more} }`)
@@ -19,7 +19,7 @@ function start(more = '', data?: string): Promise<TestBroker> {
 }
 
 const shown = (username: 'anna' | 'eve') => ({ username, password: (username === 'anna' ? 'hers' : 'his') as never })
-const anna = (broker: TestBroker, more: object = lasting) =>
+const anna = (broker: TestBroker, more: object = persistent) =>
   RawClient.connect(broker, 5, { clientId: 's', ...shown('anna'), ...more })
 
 describe.each([4, 5] as const)('abuse 11: another user with the same client id, version %i', (version) => {
@@ -78,7 +78,7 @@ test('abuse 11: when two users connect with one client id at once, the first acc
   const broker = await startBroker({ hooks: { authenticate } })
   const open = async (name: 'anna' | 'eve') => {
     const client = await RawClient.open(broker)
-    client.send(connectPacket(5, { clientId: 's', ...lasting, ...shown(name) }))
+    client.send(connectPacket(5, { clientId: 's', ...persistent, ...shown(name) }))
     await expect.poll(() => hooks.has(name)).toBe(true)
     return client
   }
@@ -124,7 +124,7 @@ test('abuse 11: with separate sessions per user, each user has a session with th
   const owner = await anna(broker)
   await owner.subscribe('t', 1)
   await owner.drop()
-  const other = await RawClient.connect(broker, 5, { clientId: 's', ...shown('eve'), ...lasting })
+  const other = await RawClient.connect(broker, 5, { clientId: 's', ...shown('eve'), ...persistent })
   other.publish('t', 'hers', { qos: 1, messageId: 1 })
   await other.expect('puback')
   expect(broker.node.broker.sessions.size).toBe(2)

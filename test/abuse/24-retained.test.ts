@@ -23,21 +23,21 @@ describe('abuse 24: very many retained messages', () => {
       const other = server.client('other')
       to.confirmsWrites = false
       to.subscribe('#')
-      let [rounds, came] = [0, 0]
+      let [rounds, received] = [0, 0]
       const seen = new Set<string>()
       while (seen.size < many && rounds++ < many) {
         // A quarter of the unsent bytes that a socket may have, and one more message.
         expect(to.connection.heldBytes).toBeLessThan(defaultLimits.unsentBytes / 4 + 1000)
         for (const packet of to.takePackets())
           if (packet.cmd === 'publish') {
-            came++
+            received++
             seen.add(packet.topic)
           }
         other.send({ cmd: 'pingreq' })
         expect(other.takePackets()).toMatchObject([{ cmd: 'pingresp' }])
         to.confirmWrites()
       }
-      expect([came, seen.size]).toEqual([many, many])
+      expect([received, seen.size]).toEqual([many, many])
       expect(rounds).toBeGreaterThan((many * 100) / defaultLimits.unsentBytes)
     },
   )

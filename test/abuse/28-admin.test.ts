@@ -113,7 +113,7 @@ describe('abuse 28: the admin interface', () => {
     expect(({} as { force?: boolean }).force).toBeUndefined()
   })
 
-  test('has no default password: each data folder has its own token', async () => {
+  test('has no default password: each data directory has its own token', async () => {
     const [one, other] = [await startAdmin(), await startAdmin()]
     expect(one.token).toMatch(/^[\w-]{43}$/)
     expect(one.token).not.toBe(other.token)

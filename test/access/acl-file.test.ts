@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'vitest'
 import { readAclFile } from '../../src/access/acl-file.ts'
-import type { LineFault } from '../../src/access/mosquitto-passwords.ts'
+import type { LineError } from '../../src/access/mosquitto-passwords.ts'
 import { Permissions } from '../../src/access/permissions.ts'
 import { Act } from '../../src/access/rules.ts'
 import { parseFilter, Topic } from '../../src/mqtt/topic.ts'
 import { aclCases, badAclFiles } from './acl-cases.ts'
 
 function permissionsOf(text: string): Permissions {
-  const problems: LineFault[] = []
+  const problems: LineError[] = []
   const policy = readAclFile('acl', text, problems)
   expect(problems).toEqual([])
   return new Permissions([policy!])
@@ -31,13 +31,13 @@ for (const { name, text, asked } of aclCases)
 describe('reports each error with its line', () => {
   for (const [text, line] of badAclFiles)
     test(JSON.stringify(text), () => {
-      const problems: LineFault[] = []
+      const problems: LineError[] = []
       expect(readAclFile('acl', text, problems)).toBeUndefined()
       expect(problems.map((problem) => problem.line)).toEqual([line])
     })
 
   test('describes each rule in words', () => {
-    const problems: LineFault[] = []
+    const problems: LineError[] = []
     readAclFile('acl', 'topc a\ntopic raed a\nuser\ntopic\ntopic a/#/b', problems)
     expect(problems).toEqual([
       { line: 1, message: 'a line begins with topic, pattern or user, not with "topc"' },

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { Chain } from '../../src/access/chain.ts'
 import type { Authenticator } from '../../src/access/identity.ts'
-import { type LineFault, parseMosquittoPasswords } from '../../src/access/mosquitto-passwords.ts'
+import { type LineError, parseMosquittoPasswords } from '../../src/access/mosquitto-passwords.ts'
 import { hashPassword, parseHash, type PasswordHash } from '../../src/access/password-hash.ts'
 import { PasswordAuthenticator, PasswordTable } from '../../src/access/passwords.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
@@ -13,7 +13,7 @@ import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 const passwords = ['secret', 'a', 'pä$$wörd 日本', 'with:colon', ' spaces around ', 'x'.repeat(200)]
 
 function mosquitto(kind: 'sha512' | 'pbkdf2'): PasswordTable {
-  const faults: LineFault[] = []
+  const faults: LineError[] = []
   const users = parseMosquittoPasswords(readFileSync(`test/access/mosquitto-${kind}.txt`, 'utf8'), faults)
   expect(faults).toEqual([])
   return new PasswordTable(users)
@@ -95,7 +95,7 @@ describe('refuses invalid hashes without showing them', () => {
 
 test('reads a password_file like Mosquitto, and reports the lines that Mosquitto ignores', () => {
   const hash = readFileSync('test/access/mosquitto-pbkdf2.txt', 'utf8').split('\n')[0]!.slice(3)
-  const faults: LineFault[] = []
+  const faults: LineError[] = []
   const text = [
     `# comment:${hash}`,
     '',
@@ -110,7 +110,7 @@ test('reads a password_file like Mosquitto, and reports the lines that Mosquitto
     `__proto__:${hash}`,
     'empty:',
   ].join('\n')
-  const warnings: LineFault[] = []
+  const warnings: LineError[] = []
   const users = parseMosquittoPasswords(text, faults, warnings)
   expect([...users.keys()]).toEqual(['plain', 'blanks', 'crlf', '__proto__'])
   for (const { password } of users.values()) expect(password.text).toBe(hash)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import type { LineFault } from '../../src/access/mosquitto-passwords.ts'
+import type { LineError } from '../../src/access/mosquitto-passwords.ts'
 import { finish } from '../../src/access/steps.ts'
 import { type FileUser, openUsers, parseUsers } from '../../src/access/users-file.ts'
 
@@ -11,7 +11,7 @@ const hashes = [7, 9].map((byte) => {
 const [one, other] = hashes
 
 function opened(text: string) {
-  const faults: LineFault[] = []
+  const faults: LineError[] = []
   const file = finish(openUsers(text, faults))
   expect(faults).toEqual([])
   return file
@@ -102,7 +102,7 @@ describe('reports each error with its place', () => {
     ['a quote that does not end', `users:\n${good}  bob:\n    password: "x\n  carl: {}\n`, ['7:1 YAML: missing char']],
   ] as const)
     test(name, () => {
-      const found: LineFault[] = []
+      const found: LineError[] = []
       parseUsers(text, found)
       expect(found.map(({ line, column, message }) => `${line}:${column} ${message}`)).toEqual(faults)
     })

@@ -38,7 +38,7 @@ describe('a cluster of three nodes', () => {
   test('status: lists the local node first, then by name, with the messages that wait for each', () => {
     const testCluster = new TestCluster(['b', 'c', 'a'])
     const { control } = controlOf(testCluster, 'b')
-    testCluster.keeper('c', 'keeper', 'demo/#')
+    testCluster.persistentSubscriber('c', 'keeper', 'demo/#')
     testCluster.subscribe(testCluster.client('c', 'passing'), 'passing')
     testCluster.crash('c')
     testCluster.until(() => testCluster.node('b').membership.state('c') === 'dead')
@@ -56,7 +56,7 @@ describe('a cluster of three nodes', () => {
 
   test('status: a node that was evicted while it was cut off is shown as evicted until it restarts', () => {
     const testCluster = new TestCluster(['a', 'b'])
-    testCluster.part(['a'], ['b'])
+    testCluster.partition(['a'], ['b'])
     testCluster.until(() => testCluster.node('a').membership.state('b') === 'dead', 20_000)
     controlOf(testCluster, 'a').control.evict('b')
     expect(controlOf(testCluster, 'b').control.status().state).toBe('serving')
@@ -70,7 +70,7 @@ describe('a cluster of three nodes', () => {
 
   test('status: counts merged sessions and their messages', () => {
     const testCluster = new TestCluster(['a', 'b'], { settings: { absentOwner: 'fresh' } })
-    testCluster.keeper('b', 'keeper', 'demo/#').disconnect()
+    testCluster.persistentSubscriber('b', 'keeper', 'demo/#').disconnect()
     testCluster.publish(testCluster.client('a', 'publisher'), 'demo/a', ['1', '2', '3'])
     testCluster.run(500)
     testCluster.crash('b')
@@ -84,7 +84,7 @@ describe('a cluster of three nodes', () => {
 
   test('routes: returns one table per node, which are equal on all nodes', async () => {
     const testCluster = new TestCluster(['a', 'b', 'c'])
-    for (const node of ['a', 'b'] as const) testCluster.keeper(node, `keeper ${node}`, `demo/${node}`)
+    for (const node of ['a', 'b'] as const) testCluster.persistentSubscriber(node, `keeper ${node}`, `demo/${node}`)
     testCluster.run(1000)
     const { control } = controlOf(testCluster, 'b')
     const tables = control.routes()
@@ -100,7 +100,7 @@ describe('a cluster of three nodes', () => {
 
   test('verify: names the nodes that do not answer', async () => {
     const testCluster = new TestCluster(['a', 'b', 'c'])
-    testCluster.part(['a'], ['c'])
+    testCluster.partition(['a'], ['c'])
     const { asked, silent } = await after(testCluster, controlOf(testCluster, 'a').control.verify())
     expect([asked, silent]).toEqual([['b'], ['c']])
   })
@@ -108,7 +108,7 @@ describe('a cluster of three nodes', () => {
   test('evict: refuses a node that is still connected', () => {
     const testCluster = new TestCluster(['a', 'b', 'c'])
     const { control } = controlOf(testCluster, 'a')
-    testCluster.keeper('c', 'keeper', 'demo/#')
+    testCluster.persistentSubscriber('c', 'keeper', 'demo/#')
     expect(['a', 'b', 'nobody'].map((node) => refusal(() => control.evict(node)))).toEqual([
       'not-possible',
       'not-possible',
@@ -134,8 +134,8 @@ describe('a cluster of three nodes', () => {
     const { control, left } = controlOf(testCluster, 'c')
     expect(control.leftBehind()).toEqual({ sessions: 0, messages: 0, waiting: [] })
     testCluster.client('c', 'passing')
-    const keeper = testCluster.keeper('c', 'keeper', 'demo/#')
-    keeper.drop()
+    const subscriber = testCluster.persistentSubscriber('c', 'keeper', 'demo/#')
+    subscriber.drop()
     testCluster.publish(testCluster.client('a', 'publisher'), 'demo/a', ['1', '2'])
     expect(control.leftBehind()).toEqual({ sessions: 1, messages: 2, waiting: [] })
     await control.leave()
@@ -146,7 +146,7 @@ describe('a cluster of three nodes', () => {
 
   test('leave: leaves messages for an unreachable node behind', () => {
     const testCluster = new TestCluster(['a', 'b', 'c'])
-    testCluster.keeper('c', 'keeper', 'demo/#').disconnect()
+    testCluster.persistentSubscriber('c', 'keeper', 'demo/#').disconnect()
     testCluster.crash('c')
     testCluster.until(() => testCluster.node('a').membership.state('c') === 'dead')
     testCluster.publish(testCluster.client('a', 'publisher'), 'demo/a', ['1', '2'])

@@ -1,5 +1,5 @@
 import type { ClusterStatus, DrainReport, Evicted, LeftBehind, TableReport, Verified } from '../../src/api/cluster.ts'
-import type { TenantReport } from '../../src/broker/monitoring/tenant-figures.ts'
+import type { TenantReport } from '../../src/broker/monitoring/tenant-stats.ts'
 import { type ClusterControl, ControlError } from '../../src/admin/control.ts'
 
 /** Two tenants: one with all figures, the other with only a name. */

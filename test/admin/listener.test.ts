@@ -137,12 +137,12 @@ describe('the files', () => {
     mkdirSync(join(data, 'admin'))
     const { log, lines } = recordedLog()
     const admin = await opened({ log })
-    const message = expect.stringContaining('could not be written to the data folder') as string
+    const message = expect.stringContaining('could not be written to the data directory') as string
     expect(lines).toEqual([expect.objectContaining({ message })])
     expect(await said(admin, head(admin, 'GET', '/cluster'))).toMatch(/^HTTP\/1.1 \d/)
   })
 
-  test('uses a configured token file without a data folder', async () => {
+  test('uses a configured token file without a data directory', async () => {
     const tokenFile = join(data, 'token')
     await opened({ tokenFile, data: undefined })
     expect(readdirSync(data)).toEqual(['token'])

@@ -8,7 +8,7 @@ export interface AdminAnswer extends Record<string, unknown> {
 
 export interface AdminNode {
   readonly broker: TestBroker
-  /** The data folder, for `--data`. */
+  /** The data directory, for `--data`. */
   readonly data: string
   readonly ask: (method: string, path: string, body?: object) => Promise<AdminAnswer>
 }

@@ -25,7 +25,7 @@ test('old messages are found after a compaction has copied them', async () => {
   const { persistence } = simulation
   const origin = { cmd: 'publish', topic: 't', qos: 1 as const, brokerId: 'b' }
   const waiting: string[] = []
-  for (let round = 0; round < 300 || simulation.store.figures.copiedBytes === 0; round++) {
+  for (let round = 0; round < 300 || simulation.store.stats.copiedBytes === 0; round++) {
     expect(round).toBeLessThan(2000)
     const to = round % 20 === 0 ? ['slow', 'quick'] : ['quick']
     const packet = { ...origin, payload: `${round} ${'x'.repeat(300)}`, brokerCounter: round + 1, messageId: round + 1 }

@@ -8,7 +8,7 @@ import type { RawClient } from '../support/raw.ts'
 
 // What a broker stores, and what it refuses or drops when there is no space. Crashes are tested in test/sim, test/prove and test/faults.
 
-/** Starts a broker with its own data folder. `again` restarts it with the same folder. */
+/** Starts a broker with its own data directory. `again` restarts it with the same folder. */
 async function kept(
   options: TestBrokerOptions = {},
 ): Promise<{ broker: TestBroker; again: () => Promise<TestBroker> }> {

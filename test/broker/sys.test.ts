@@ -1,9 +1,9 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
-import { type SysFigures, SysTopics } from '../../src/broker/monitoring/sys.ts'
+import { type SysStats, SysTopics } from '../../src/broker/monitoring/sys.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
-const figures: SysFigures = {
+const stats: SysStats = {
   version: '1.2.3',
   uptimeSeconds: 10.4,
   clientsConnected: 3,
@@ -74,7 +74,7 @@ const expected = {
 
 test('$SYS uses the topic names of Mosquitto', () => {
   const told = new Map<string, string>()
-  new SysTopics((topic, payload) => told.set(topic, payload)).publish(figures)
+  new SysTopics((topic, payload) => told.set(topic, payload)).publish(stats)
   for (const [name, value] of Object.entries(expected))
     expect([name, told.get(`$SYS/broker/${name}`)]).toEqual([name, value])
 })
@@ -82,9 +82,9 @@ test('$SYS uses the topic names of Mosquitto', () => {
 test('publishes only changed values, and load averages per minute that decay', () => {
   const told = new Map<string, string>()
   const sys = new SysTopics((topic, payload) => told.set(topic.replace('$SYS/broker/', ''), payload))
-  sys.publish(figures)
+  sys.publish(stats)
   told.clear()
-  sys.publish({ ...figures, uptimeSeconds: 70.4, messagesReceived: 160 })
+  sys.publish({ ...stats, uptimeSeconds: 70.4, messagesReceived: 160 })
   expect(told.get('uptime')).toBe('70 seconds')
   expect(told.get('messages/received')).toBe('160')
   expect(told.has('messages/sent')).toBe(false)

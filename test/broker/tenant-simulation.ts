@@ -137,7 +137,7 @@ function policySet(rules: readonly Rule[] | undefined) {
 class ClientStream implements ByteStream {
   readonly remote = '192.0.2.1:1'
   readonly connection: Connection<Session>
-  readonly came: Buffer[] = []
+  readonly received: Buffer[] = []
   ended = false
 
   readonly #clock: Clock
@@ -148,7 +148,7 @@ class ClientStream implements ByteStream {
   }
 
   write(bytes: Uint8Array, written: () => void): void {
-    this.came.push(Buffer.from(bytes))
+    this.received.push(Buffer.from(bytes))
     this.#clock.endOfTurn(written)
   }
 
@@ -163,7 +163,7 @@ class ClientStream implements ByteStream {
   }
 
   take(): Buffer {
-    return Buffer.concat(this.came.splice(0))
+    return Buffer.concat(this.received.splice(0))
   }
 }
 

@@ -2,7 +2,7 @@ import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions }
 import { RawClient } from '../support/raw.ts'
 import { type Given, Godwit, godwit } from './godwit.ts'
 
-/** A broker with an admin listener, and commands that find it by its data folder. */
+/** A broker with an admin listener, and commands that find it by its data directory. */
 export interface AdministeredBroker extends TestBroker {
   /** Runs a command until it ends. */
   readonly run: (args: readonly string[], given?: Given) => ReturnType<typeof godwit>

@@ -272,7 +272,10 @@ describe('the address of the node', () => {
     const file = join(data, 'other')
     writeFileSync(file, 'x'.repeat(43), { mode: 0o600 })
     const { code, err } = await cluster(['status', '--token-file', file])
-    expect([code, err]).toEqual([5, 'error: the token is missing or wrong; it is in admin-token in the data folder\n'])
+    expect([code, err]).toEqual([
+      5,
+      'error: the token is missing or wrong; it is in admin-token in the data directory\n',
+    ])
   })
 
   test('with a token file that others can read: exits with 3', async () => {
@@ -330,7 +333,7 @@ describe('the address of the node', () => {
       expect((await cluster(['status', '--admin', `127.0.0.1:${port}`])).code).toBe(1)
     })
 
-  test('the files in the data folder are readable only by their owner', () => {
+  test('the files in the data directory are readable only by their owner', () => {
     expect(readFileSync(join(data, 'admin'), 'utf8')).toBe(`${admin!.url}\n`)
     expect(readFileSync(token(), 'utf8')).toMatch(/^[\w-]{43}\n$/)
   })

@@ -21,9 +21,9 @@ test('a context selects the node for admin commands', async () => {
     err: 'select it with --context plant, or for all commands: godwit context use plant\n',
   })
   await run(['context', 'add', 'other', '--data', other.node.data!])
-  const figures = ['cluster', 'status', '--json']
+  const stats = ['cluster', 'status', '--json']
   const incarnationOf = async (args: readonly string[], more?: Record<string, string>) => {
-    const { out, err } = await run([...figures, ...args], more)
+    const { out, err } = await run([...stats, ...args], more)
     expect(err).toBe('')
     return (JSON.parse(out) as { nodes: { incarnation: number }[] }).nodes[0]!.incarnation
   }
@@ -41,7 +41,7 @@ test('a context selects the node for admin commands', async () => {
   )
   await run(['context', 'rm', 'plant'])
   expect((await run(['context', 'ls', '--no-headers'])).out).toBe(`\tother\t\t\t${other.node.data}\n`)
-  expect((await run(figures)).code).toBe(1)
+  expect((await run(stats)).code).toBe(1)
 })
 
 test('errors name the mistake', async () => {

@@ -68,7 +68,7 @@ export class Godwit {
       stdin: Object.assign(this.stdin, { isTTY: terminal, setRawMode: (raw: boolean) => (this.raw = raw) }),
       stdout: this.out.screen,
       stderr: this.err.screen,
-      // In memory by default, so that no data folder remains.
+      // In memory by default, so that no data directory remains.
       env: { GODWIT_DURABILITY: 'memory', ...env },
       invocation: 'godwit',
       onSignal: (signal, handler) => {

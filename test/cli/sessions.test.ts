@@ -8,12 +8,12 @@ async function node() {
   const { broker, data } = await adminNode()
   const online = await RawClient.connect(broker, 5, { clientId: 'dev/\u202e1', username: 'ann' })
   await online.subscribe('a/#', 1)
-  const keeper = await RawClient.connect(broker, 5, {
+  const subscriber = await RawClient.connect(broker, 5, {
     clientId: 'keeper',
     clean: false,
     properties: { sessionExpiryInterval: 100 },
   })
-  await keeper.disconnect()
+  await subscriber.disconnect()
   const run = (args: readonly string[], given?: Given) => godwit(['sessions', ...args, '--data', data], given)
   return { broker, data, online, run }
 }

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { goldenOf } from '../store/golden/make.ts'
 import { godwit } from './godwit.ts'
 
-// Uses a copy of the data folder in test/store/golden, intact and damaged.
+// Uses a copy of the data directory in test/store/golden, intact and damaged.
 
 const origin = fileURLToPath(new URL('../store/golden/format-1', import.meta.url))
 const golden = goldenOf(1)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { figuresBetween } from '../../src/cli/watch.ts'
+import { statsBetween } from '../../src/cli/watch.ts'
 import { startAdministered } from './administered.ts'
 import { godwit } from './godwit.ts'
 
@@ -21,5 +21,5 @@ test('rates are summed over the nodes that ran during the whole interval', () =>
     ({ node: name, uptimeSeconds, messages: { published, dropped: { expired } } }) as never
   const before = [node('a', 50, 100), node('b', 50, 0), node('restarted', 50, 900), node('gone', 50, 900)]
   const now = [node('a', 60, 300, 1), node('b', 60, 100), node('restarted', 2, 5), node('new', 99, 900)]
-  expect(figuresBetween(before, now, 10)).toMatchObject({ nodes: 4, publishedPerSecond: 30, droppedPerSecond: 0.1 })
+  expect(statsBetween(before, now, 10)).toMatchObject({ nodes: 4, publishedPerSecond: 30, droppedPerSecond: 0.1 })
 })

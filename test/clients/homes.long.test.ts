@@ -36,11 +36,11 @@ describe('Home Assistant', () => {
         const subscribed = client.mqtt.subscribeAsync(filters, { qos })
         client.mqtt.sendPing()
         await subscribed
-        const came = await client.take(devices)
-        expect(came.map(({ topic }) => topic).toSorted()).toEqual(
+        const arrived = await client.take(devices)
+        expect(arrived.map(({ topic }) => topic).toSorted()).toEqual(
           Array.from({ length: devices }, (_, at) => topicOf(at)),
         )
-        for (const { topic, payload, retain } of came) {
+        for (const { topic, payload, retain } of arrived) {
           expect(retain).toBe(true)
           const at = Number(topic.slice('homeassistant/sensor/device'.length, -'/config'.length))
           expect((payload as Buffer).equals(payloadOf(at))).toBe(true)
@@ -59,8 +59,8 @@ describe('Home Assistant', () => {
     const client = await Client.join(broker, 4, { clientId: 'homeassistant' })
     const filters = Array.from({ length: 500 }, (_, at) => topicOf(at * 4))
     await client.mqtt.subscribeAsync(filters, { qos: 1 })
-    const came = await client.take(500)
-    expect(came.map(({ topic }) => topic).toSorted()).toEqual(filters)
+    const arrived = await client.take(500)
+    expect(arrived.map(({ topic }) => topic).toSorted()).toEqual(filters)
     const subacks = client.received.filter(({ cmd }) => cmd === 'suback') as ISubackPacket[]
     expect(subacks.map(({ granted }) => granted.length)).toEqual([500])
     const device = await Client.join(broker, 4)
@@ -206,10 +206,10 @@ describe('devices with the same client id', () => {
       }
     }
     await other.leave()
-    const came = new Set<string>()
+    const arrived = new Set<string>()
     const all = (): boolean => {
-      for (const { inbox } of [one, other]) for (const { payload } of inbox) came.add(payload.toString())
-      return came.size === 100
+      for (const { inbox } of [one, other]) for (const { payload } of inbox) arrived.add(payload.toString())
+      return arrived.size === 100
     }
     await one.until(all, 'all messages at either client')
   })

@@ -62,12 +62,12 @@ for (const version of versions)
         const client = await join('one')
         for (const granted of levels) {
           await client.mqtt.subscribeAsync('a', { qos: granted })
-          const came: QoS[] = []
+          const received: QoS[] = []
           for (const qos of levels) {
             await client.mqtt.publishAsync('a', '', { qos })
-            came.push((await client.next()).qos)
+            received.push((await client.next()).qos)
           }
-          expect(came).toEqual(levels.map((qos) => Math.min(qos, granted)))
+          expect(received).toEqual(levels.map((qos) => Math.min(qos, granted)))
         }
         await client.mqtt.unsubscribeAsync('a')
         await client.mqtt.publishAsync('a', '', { qos: 1 })
@@ -121,9 +121,9 @@ for (const version of versions)
         const again = await join('kept', kept)
         // MQTT 3.1 has no session present flag.
         if (version !== 3) expect(again.connack.sessionPresent).toBe(true)
-        const came = await again.take(40)
+        const received = await again.take(40)
         for (const level of [1, 2] as const)
-          expect(came.filter(({ qos }) => qos === level).map(({ topic }) => topic)).toEqual(
+          expect(received.filter(({ qos }) => qos === level).map(({ topic }) => topic)).toEqual(
             sent.filter(({ qos }) => qos === level).map(({ topic }) => topic),
           )
         // The subscription still exists, and there are no duplicates.

@@ -49,8 +49,8 @@ for (const transport of transports)
       const topics = Array.from({ length: maximum + 10 }, (_, at) => `room/${at}/temperature`)
       const rounds = [...topics, ...topics, ...topics.slice(-5), ...topics.slice(-5)]
       await Promise.all(rounds.map((topic, at) => publisher.mqtt.publishAsync(topic, String(at), { qos: 1 })))
-      const came = await subscriber.take(rounds.length)
-      expect(came.map(({ topic, payload }) => [topic, payload.toString()])).toEqual(
+      const received = await subscriber.take(rounds.length)
+      expect(received.map(({ topic, payload }) => [topic, payload.toString()])).toEqual(
         rounds.map((topic, at) => [topic, String(at)]),
       )
       for (const packets of [publisher.sent, subscriber.received]) {
@@ -108,8 +108,8 @@ test('a message has the subscription identifiers of all matching subscriptions',
   ] as const)
     await client.mqtt.subscribeAsync(filter, { qos: 1, properties: { subscriptionIdentifier } })
   await client.mqtt.publishAsync('a/b', 'x', { qos: 1 })
-  const came = await client.settled()
-  const ids = came.flatMap(({ properties }) => properties!.subscriptionIdentifier!)
+  const received = await client.settled()
+  const ids = received.flatMap(({ properties }) => properties!.subscriptionIdentifier!)
   expect(ids.toSorted((a, b) => a - b)).toEqual([1, 268_435_455])
 })
 
@@ -209,9 +209,9 @@ for (const receiveMaximum of [1, 3, 65_535])
           publisher.mqtt.publishAsync('a', String(at + more), { qos: more % 2 === 0 ? 1 : 2 }),
         ),
       )
-    const came = (await subscriber.take(count)).map(({ payload }) => Number(payload.toString()))
+    const received = (await subscriber.take(count)).map(({ payload }) => Number(payload.toString()))
     for (const parity of [0, 1])
-      expect(came.filter((number) => number % 2 === parity)).toEqual(
+      expect(received.filter((number) => number % 2 === parity)).toEqual(
         Array.from({ length: count / 2 }, (_, at) => 2 * at + parity),
       )
     expect(most).toBeLessThanOrEqual(receiveMaximum)

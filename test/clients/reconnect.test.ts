@@ -62,14 +62,16 @@ for (const version of versions)
             broker.node.broker.sessions.get(name)?.connection?.close(Reason.administrativeAction)
           }
           await Promise.all(sent)
-          const came = new Set<string>()
-          const collect = (payload: string | Buffer): unknown => came.add(payload.toString())
+          const received = new Set<string>()
+          const collect = (payload: string | Buffer): unknown => received.add(payload.toString())
           let messages = 0
-          while (came.size < count) {
+          while (received.size < count) {
             collect((await subscriber.next()).payload)
             messages++
           }
-          expect([...came].map(Number).toSorted((a, b) => a - b)).toEqual(Array.from({ length: count }, (_, at) => at))
+          expect([...received].map(Number).toSorted((a, b) => a - b)).toEqual(
+            Array.from({ length: count }, (_, at) => at),
+          )
           await connected(subscriber, 1)
           const more = await subscriber.settled()
           if (qos === 2) expect([messages, more]).toEqual([count, []])

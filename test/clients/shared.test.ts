@@ -20,8 +20,8 @@ async function publish(publisher: Client, qos: 0 | 1 | 2, from: number, to: numb
 
 /** The payloads that all members together have received, as sorted numbers. */
 async function numbers(members: readonly Client[]): Promise<number[]> {
-  const came = await Promise.all(members.map((member) => member.settled()))
-  return came
+  const received = await Promise.all(members.map((member) => member.settled()))
+  return received
     .flat()
     .map(({ payload }) => Number(payload.toString()))
     .toSorted((a, b) => a - b)

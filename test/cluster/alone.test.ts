@@ -8,7 +8,7 @@ test.each(['kill', 'power'] as const)(
   'a cluster node that starts alone keeps its tables and the messages for other nodes, %s',
   (how) => {
     const cluster = new TestCluster(['a', 'b'])
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     cluster.crash('b')
     cluster.until(() => cluster.node('a').membership.state('b') === 'dead')
     cluster.publish(cluster.client('a', 'p'), 't', numbers(30), 2)
@@ -31,12 +31,12 @@ test.each(['kill', 'power'] as const)(
       a.log.filter(({ level, message }) => level === 'warn' && message.includes('without its cluster')).length,
     ).toBe(1)
     // Enough messages for several checkpoints, and for a compaction of the segment.
-    cluster.keeper('a', 'other', 'u').disconnect()
+    cluster.persistentSubscriber('a', 'other', 'u').disconnect()
     const busy = cluster.client('a', 'busy')
     for (const text of numbers(300)) cluster.publish(busy, 'v', [text.padStart(4000, '.')])
-    const consumer = cluster.keeper('a', 'consumer', 'u/#')
+    const consumer = cluster.persistentSubscriber('a', 'consumer', 'u/#')
     for (let i = 0; i < 300; i++) cluster.publish(busy, 'u/1', [String(i).padStart(4000, '.')])
-    cluster.until(() => consumer.came.length === 300)
+    cluster.until(() => consumer.received.length === 300)
     cluster.run(60_000)
     cluster.crash('a', how)
     expect(rows()).toEqual(before)
@@ -44,7 +44,7 @@ test.each(['kill', 'power'] as const)(
     cluster.restart('b')
     cluster.run(5000)
     const client = cluster.client('b', 's', { clean: false, expirySeconds: 10_000 })
-    cluster.until(() => client.came.length >= 30)
+    cluster.until(() => client.received.length >= 30)
     expect(client.texts).toEqual(numbers(30))
     cluster.audit()
   },

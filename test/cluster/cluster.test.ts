@@ -29,8 +29,8 @@ describe.each(ways)('a cluster of three, %o', (options) => {
       for (const qos of [0, 1, 2] as const)
         for (const text of numbers(10)) cluster.client(node, `p${node}${qos}`).publish('t', `${node}${qos}${text}`, qos)
     cluster.run(1000)
-    for (const { came } of plain) expect(came.length).toBe(90)
-    expect(members.map(({ came }) => came.length).reduce((a, b) => a + b)).toBe(90)
+    for (const { received } of plain) expect(received.length).toBe(90)
+    expect(members.map(({ received }) => received.length).reduce((a, b) => a + b)).toBe(90)
     cluster.audit()
   })
 
@@ -47,15 +47,15 @@ describe.each(ways)('a cluster of three, %o', (options) => {
       const client = cluster.client(node, `s${node}`)
       cluster.subscribe(client, '#')
       cluster.run(10)
-      expect(client.came.map(({ text, retain }) => [text, retain])).toEqual([['last', true]])
+      expect(client.received.map(({ text, retain }) => [text, retain])).toEqual([['last', true]])
     }
   })
 })
 
 test('after a crash, a node receives the messages that waited for it once and in order', () => {
   const cluster = new TestCluster(['a', 'b', 'c'])
-  cluster.keeper('b', 's', 't').disconnect()
-  const other = cluster.keeper('c', 'o', 't')
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
+  const other = cluster.persistentSubscriber('c', 'o', 't')
   const publisher = cluster.client('a', 'p')
   cluster.publish(publisher, 't', numbers(10))
   cluster.crash('b')
@@ -79,19 +79,19 @@ test('after a crash, a node receives the messages that waited for it once and in
         .status()
         .find(({ node }) => node === 'b')?.queueMessages === 0,
   )
-  const keeper = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
+  const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
   cluster.publish(publisher, 't', numbers(10, 81))
   cluster.run(200)
-  expect(keeper.texts).toEqual(numbers(91))
+  expect(persistentSubscriber.texts).toEqual(numbers(91))
   expect(other.texts).toEqual(numbers(91))
   cluster.audit()
 })
 
 test('a node that starts while another one is down stores messages for that one', () => {
   const cluster = new TestCluster(['a', 'b'])
-  cluster.keeper('b', 's', 't').disconnect()
-  cluster.keeper('b', 'g', '$share/g/u').disconnect()
-  cluster.keeper('b', 'x', 'ended').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 'g', '$share/g/u').disconnect()
+  cluster.persistentSubscriber('b', 'x', 'ended').disconnect()
   cluster.subscribe(cluster.client('b', 'x', { clean: true }), 'gone')
   cluster.run(500)
   cluster.crash('b')
@@ -107,9 +107,9 @@ test('a node that starts while another one is down stores messages for that one'
   cluster.restart('b')
   cluster.run(3000)
   for (const id of ['s', 'g']) {
-    const keeper = cluster.client('b', id, { clean: false, expirySeconds: 1000 })
+    const persistentSubscriber = cluster.client('b', id, { clean: false, expirySeconds: 1000 })
     cluster.run(100)
-    expect(keeper.texts).toEqual(numbers(5))
+    expect(persistentSubscriber.texts).toEqual(numbers(5))
   }
   cluster.audit()
 })
@@ -135,7 +135,7 @@ test('ten nodes in two halves that declare each other dead have equal tables two
   const names = [...'abcdefghij']
   const cluster = new TestCluster(names, { stores: 'memory' })
   const clients = names.map((name) => cluster.client(name, `s${name}`))
-  cluster.part(names.slice(0, 5), names.slice(5))
+  cluster.partition(names.slice(0, 5), names.slice(5))
   cluster.until(() => names.every((name) => [...cluster.node(name).reachable()].length === 4))
   for (const client of clients) for (const text of numbers(20)) client.subscribe(`${client.id}/${text}`)
   cluster.run(5000)
@@ -150,8 +150,8 @@ test('ten nodes in two halves that declare each other dead have equal tables two
 
 test('in a partition both sides continue, and exchange their messages afterwards', () => {
   const cluster = new TestCluster(['a', 'b', 'c', 'd'])
-  const keepers = ['a', 'b', 'c', 'd'].map((node) => cluster.keeper(node, `s${node}`, 't'))
-  cluster.part(['a', 'b'], ['c', 'd'])
+  const keepers = ['a', 'b', 'c', 'd'].map((node) => cluster.persistentSubscriber(node, `s${node}`, 't'))
+  cluster.partition(['a', 'b'], ['c', 'd'])
   const [left, right] = [cluster.client('a', 'l'), cluster.client('c', 'r')]
   cluster.publish(
     left,
@@ -176,23 +176,23 @@ test('in a partition both sides continue, and exchange their messages afterwards
 
 test('a short partition loses no messages in transit', () => {
   const cluster = new TestCluster(['a', 'b'])
-  const keeper = cluster.keeper('b', 's', 't')
+  const persistentSubscriber = cluster.persistentSubscriber('b', 's', 't')
   const publisher = cluster.client('a', 'p')
-  cluster.part(['a'], ['b'])
+  cluster.partition(['a'], ['b'])
   const waits = publisher.publish('t', 'x')
   cluster.run(1000)
   expect(publisher.hasAck(waits)).toBe(false)
   cluster.heal()
   cluster.until(() => publisher.hasAck(waits), 100)
-  expect(keeper.texts).toEqual(['x'])
+  expect(persistentSubscriber.texts).toEqual(['x'])
   cluster.audit()
 })
 
 test.each(['kill', 'power'] as const)('a will without acknowledgements from other nodes is stored: %s', (how) => {
   const cluster = new TestCluster(['a', 'b'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   const client = cluster.client('a', 'w', { clean: false, expirySeconds: 1000, will: { topic: 't', payload: 'gone' } })
-  cluster.part(['a'], ['b'])
+  cluster.partition(['a'], ['b'])
   client.drop()
   // The session without its will is on disk; the other node has been waited for a moment only.
   cluster.run(300)
@@ -201,9 +201,9 @@ test.each(['kill', 'power'] as const)('a will without acknowledgements from othe
   cluster.heal()
   cluster.restart('a')
   cluster.run(10_000)
-  const keeper = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
+  const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
   cluster.run(100)
-  expect(keeper.texts).toEqual(['gone'])
+  expect(persistentSubscriber.texts).toEqual(['gone'])
   cluster.audit()
 })
 
@@ -241,7 +241,7 @@ describe('a will that becomes due at a start', () => {
     cluster.subscribe(watcher, 't', 1)
     let client = reconnect()
     cluster.run(100)
-    cluster.part(['b'], ['c'])
+    cluster.partition(['b'], ['c'])
     cluster.restart('b')
     cluster.until(() => [...cluster.node('a').reachable()].includes('b'))
     if (client.reason === 0x88) client = reconnect()
@@ -253,23 +253,23 @@ describe('a will that becomes due at a start', () => {
 
   test('waits at most some seconds', () => {
     const cluster = new TestCluster(['a', 'b'])
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     cluster.client('b', 'x', { clean: false, expirySeconds: 1000, will })
     cluster.run(100)
     cluster.crash('a')
     cluster.crash('b')
     cluster.restart('b')
-    const keeper = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
+    const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
     cluster.run(4500)
-    expect(keeper.texts).toEqual([])
-    cluster.until(() => keeper.texts.length > 0, 1500)
-    expect(keeper.texts).toEqual(['gone'])
+    expect(persistentSubscriber.texts).toEqual([])
+    cluster.until(() => persistentSubscriber.texts.length > 0, 1500)
+    expect(persistentSubscriber.texts).toEqual(['gone'])
   })
 })
 
 test('an evicted node loses the messages that waited for it, and returns as a new node', () => {
   const cluster = new TestCluster(['a', 'b', 'c'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.crash('b')
   cluster.run(3000)
   const publisher = cluster.client('a', 'p')
@@ -289,15 +289,15 @@ test('an evicted node loses the messages that waited for it, and returns as a ne
   cluster.until(() => [...cluster.node('a').reachable()].includes('b'))
   cluster.run(500)
   cluster.publish(publisher, 't', ['again'])
-  const keeper = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
+  const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
   cluster.run(100)
-  expect(keeper.texts).toEqual(['again'])
+  expect(persistentSubscriber.texts).toEqual(['again'])
   cluster.audit()
 })
 
 test('a node that was already down when this one started can be evicted', () => {
   const cluster = new TestCluster(['a', 'b'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.run(500)
   cluster.crash('b')
   cluster.crash('a')
@@ -323,7 +323,7 @@ test('a node that was already down when this one started can be evicted', () => 
 
 test('messages that were settled before are not counted again as evicted', () => {
   const cluster = new TestCluster(['a', 'b'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.crash('b')
   cluster.run(3000)
   const publisher = cluster.client('a', 'p')
@@ -338,7 +338,7 @@ test('messages that were settled before are not counted again as evicted', () =>
 
 test('after an eviction, a node with an empty folder can take the name', () => {
   const cluster = new TestCluster(['a', 'b', 'c'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.crash('b')
   cluster.run(3000)
   const publisher = cluster.client('a', 'p')
@@ -350,19 +350,19 @@ test('after an eviction, a node with an empty folder can take the name', () => {
   cluster.until(() => [...cluster.node('a').reachable()].includes('b'))
   cluster.run(500)
   // Nothing of the old node remains: neither its session, nor the data that the others have sent it.
-  const keeper = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
+  const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
   cluster.run(100)
-  expect(keeper.present).toBe(false)
-  keeper.subscribe('t')
+  expect(persistentSubscriber.present).toBe(false)
+  persistentSubscriber.subscribe('t')
   cluster.run(500)
   cluster.publish(publisher, 't', numbers(3))
   cluster.run(100)
-  expect(keeper.texts).toEqual(numbers(3))
+  expect(persistentSubscriber.texts).toEqual(numbers(3))
 })
 
 test('accepts clients after it knows the subscriptions of the other nodes', () => {
   const cluster = new TestCluster(['a', 'b'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   const joins = cluster.add('c')
   expect(joins.ready).toBe(false)
   cluster.until(() => joins.ready, 1000)
@@ -389,7 +389,7 @@ test('announces sessions that become persistent, or no longer are', () => {
   client.drop()
   cluster.run(100)
   expect(bits()).toEqual([0, 0, 0])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.run(100)
   expect(bits()).toEqual([3, 0, 0])
   cluster.client('b', 's', { clean: false, expirySeconds: 0 })
@@ -399,7 +399,7 @@ test('announces sessions that become persistent, or no longer are', () => {
 
 test('two nodes that evicted each other during a partition show each other, and store no messages for the other', () => {
   const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
-  cluster.part(['b'], ['a', 'c'])
+  cluster.partition(['b'], ['a', 'c'])
   cluster.run(10_000)
   cluster.node('a').evict('b')
   cluster.node('b').evict('a')

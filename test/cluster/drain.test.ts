@@ -3,7 +3,7 @@ import type { DrainProgress } from '../../src/cluster/drain.ts'
 import { TestCluster } from './support/test-cluster.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 
 /** Drains a node. @returns the final result */
 function drain(cluster: TestCluster, name: string, rate = 1000): { told: DrainProgress | undefined } {
@@ -18,7 +18,7 @@ const owners = (cluster: TestCluster, id: string) =>
 describe('clients', () => {
   test('are disconnected at the configured rate, with the other nodes in turn as server reference', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    const clients = numbers(20).map((id) => cluster.client('a', id, { ...lasting, version: id === '7' ? 4 : 5 }))
+    const clients = numbers(20).map((id) => cluster.client('a', id, { ...persistent, version: id === '7' ? 4 : 5 }))
     drain(cluster, 'a', 5)
     cluster.run(1050)
     const away = clients.filter(({ state }) => state === 'closed').length
@@ -34,7 +34,7 @@ describe('clients', () => {
   test('that connect are refused, with a server reference', () => {
     const cluster = new TestCluster(['a', 'b'])
     drain(cluster, 'a')
-    const [five, three] = [cluster.dial('a', 'x', lasting), cluster.dial('a', 'y', { version: 4 })]
+    const [five, three] = [cluster.dial('a', 'x', persistent), cluster.dial('a', 'y', { version: 4 })]
     cluster.run(100)
     expect([five.state, five.reason, five.reference]).toEqual(['closed', 0x9d, 'b.example:1883'])
     expect([three.state, three.reason]).toEqual(['closed', 3])
@@ -43,10 +43,10 @@ describe('clients', () => {
 
   test('take their sessions with them', () => {
     const cluster = new TestCluster(['a', 'b'])
-    const first = cluster.keeper('a', 's', 't')
+    const first = cluster.persistentSubscriber('a', 's', 't')
     const result = drain(cluster, 'a')
     cluster.until(() => first.state === 'closed')
-    const second = cluster.client('b', 's', lasting)
+    const second = cluster.client('b', 's', persistent)
     expect(second.present).toBe(true)
     cluster.until(() => result.told !== undefined)
     expect(result.told).toMatchObject({ done: true, remaining: 0, waiting: [] })
@@ -57,7 +57,7 @@ describe('clients', () => {
 describe('sessions', () => {
   test('drop expired messages at the new node, also if no client connects', () => {
     const cluster = new TestCluster(['a', 'b'])
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     const publisher = cluster.client('b', 'p')
     for (const expiry of [30, 20, 40]) publisher.publish('t', 'short', 2, { expiry })
     publisher.publish('t', 'long', 2)
@@ -73,12 +73,12 @@ describe('sessions', () => {
 
   test('move to the other nodes with all their state', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    for (const id of numbers(30)) cluster.keeper('a', id, `t/${id}`).disconnect()
-    const half = cluster.client('a', 'half', { ...lasting, acks: false })
+    for (const id of numbers(30)) cluster.persistentSubscriber('a', id, `t/${id}`).disconnect()
+    const half = cluster.client('a', 'half', { ...persistent, acks: false })
     cluster.subscribe(half, 'half')
     const publisher = cluster.client('b', 'p')
     cluster.publish(publisher, 'half', ['one', 'two'], 2)
-    cluster.until(() => half.came.length === 2)
+    cluster.until(() => half.received.length === 2)
     half.drop()
     for (const id of numbers(30)) cluster.publish(publisher, `t/${id}`, numbers(5), 2)
     const result = drain(cluster, 'a')
@@ -90,13 +90,13 @@ describe('sessions', () => {
     cluster.node('a').leave()
     cluster.crash('a')
     for (const id of numbers(30)) {
-      const client = cluster.client('b', id, lasting)
-      cluster.until(() => client.came.length >= 6)
+      const client = cluster.client('b', id, persistent)
+      cluster.until(() => client.received.length >= 6)
       expect([client.present, client.texts]).toEqual([true, [...numbers(5), 'late']])
     }
-    const back = cluster.client('c', 'half', lasting)
-    cluster.until(() => back.came.length === 2)
-    expect(back.came.map(({ text, dup }) => [text, dup])).toEqual([
+    const back = cluster.client('c', 'half', persistent)
+    cluster.until(() => back.received.length === 2)
+    expect(back.received.map(({ text, dup }) => [text, dup])).toEqual([
       ['one', true],
       ['two', true],
     ])
@@ -124,7 +124,7 @@ describe('sessions', () => {
 
   test('move to the remaining node when one of two crashes meanwhile', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    for (const id of numbers(100)) cluster.keeper('a', id, 't').disconnect()
+    for (const id of numbers(100)) cluster.persistentSubscriber('a', id, 't').disconnect()
     cluster.publish(cluster.client('b', 'p'), 't', ['x'], 2)
     const result = drain(cluster, 'a')
     cluster.run(150)
@@ -140,7 +140,7 @@ describe('sessions', () => {
 test('a node that has left restores nothing that others have taken over, however soon its process is killed', () => {
   for (let atMs = 0; atMs < 100; atMs += 10) {
     const cluster = new TestCluster(['a', 'b'], { joinsAll: true })
-    const client = cluster.keeper('b', 's', 't')
+    const client = cluster.persistentSubscriber('b', 's', 't')
     const publisher = cluster.client('a', 'p')
     const result = drain(cluster, 'a', 0.1)
     cluster.run(atMs)
@@ -169,7 +169,7 @@ describe('what cannot move', () => {
 
   test('messages for an unreachable node keep the node running, and it reports this; it can leave when that node returns', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    cluster.keeper('c', 's', 't').disconnect()
+    cluster.persistentSubscriber('c', 's', 't').disconnect()
     cluster.crash('c')
     cluster.until(() => cluster.node('a').membership.state('c') === 'dead')
     cluster.publish(cluster.client('a', 'p'), 't', numbers(3))
@@ -181,14 +181,14 @@ describe('what cannot move', () => {
     const second = drain(cluster, 'a')
     cluster.until(() => second.told !== undefined)
     expect(second.told).toMatchObject({ done: true })
-    const client = cluster.client('b', 's', lasting)
-    cluster.until(() => client.came.length === 3)
+    const client = cluster.client('b', 's', persistent)
+    cluster.until(() => client.received.length === 3)
     expect(client.texts).toEqual(numbers(3))
   })
 
   test('when the last other node crashes, the sessions stay, and the node reports this', () => {
     const cluster = new TestCluster(['a', 'b'])
-    for (const id of numbers(10)) cluster.keeper('a', id, 't').disconnect()
+    for (const id of numbers(10)) cluster.persistentSubscriber('a', id, 't').disconnect()
     const result = drain(cluster, 'a')
     cluster.crash('b')
     cluster.until(() => result.told !== undefined, 60_000)

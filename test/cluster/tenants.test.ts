@@ -6,11 +6,11 @@ import type { TestClient } from './support/client.ts'
 // Messages of a tenant reach its clients on all nodes, and no others.
 
 const users = ['ann@north', 'ann@south', 'ann']
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 
 /** The messages received since the last call, as topic=text. */
 function heard(client: TestClient): string[] {
-  return client.came.splice(0).map(({ topic, text }) => `${topic}=${text}`)
+  return client.received.splice(0).map(({ topic, text }) => `${topic}=${text}`)
 }
 
 for (const stores of ['disk', 'memory'] as const)
@@ -28,7 +28,7 @@ for (const stores of ['disk', 'memory'] as const)
       cluster.run(100)
     }
     const own = (topic: string) => users.map((user) => [`${topic}=${user}`])
-    const kept = each('b', 's', lasting)
+    const kept = each('b', 's', persistent)
     for (const client of kept) cluster.subscribe(client, 'plant/#')
     const shared = each('b', 'g')
     for (const client of shared) cluster.subscribe(client, '$share/g/plant/+')
@@ -45,7 +45,7 @@ for (const stores of ['disk', 'memory'] as const)
 
     for (const client of kept) client.disconnect()
     publish('plant/2')
-    const moved = each('a', 's', { ...lasting, will: { topic: 'plant/will', payload: 'gone' } })
+    const moved = each('a', 's', { ...persistent, will: { topic: 'plant/will', payload: 'gone' } })
     cluster.run(100)
     expect(moved.map(({ present }) => present)).toEqual([true, true, true])
     expect(moved.map(heard)).toEqual(own('plant/2'))

@@ -70,7 +70,7 @@ describe('a change of `node`', () => {
 
   test.each([false, true])('keeps what an unreachable node has for the old one; restart: %s', (restarts) => {
     const cluster = new DestinationCluster('abc').configure(queue, { node: 'a' })
-    cluster.part(['c'], ['a', 'b'])
+    cluster.partition(['c'], ['a', 'b'])
     expect(cluster.send('c', ['kept'])).toEqual([0])
     if (restarts) cluster.powerCycle('a')
     cluster.configure(queue, { node: 'b' }).run(20_000)

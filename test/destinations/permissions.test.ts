@@ -32,7 +32,7 @@ test.each(['a', 'b'])('on node %s, a reader skips a denied message and a consume
   cluster.send('a', ['public'])
   expect(cluster.consume(node, stream, earliest).texts).toEqual(['public'])
   for (const filter of [queue, group])
-    expect(cluster.consume(node, filter, earliest)).toMatchObject({ came: [], reason: 0x87 })
+    expect(cluster.consume(node, filter, earliest)).toMatchObject({ received: [], reason: 0x87 })
 })
 
 test.each(['a', 'b'])('on node %s, a denied consumer that keeps reconnecting causes no dead letters', (node) => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { StoreFigures } from '../../src/store/disk-options.ts'
+import type { StoreStats } from '../../src/store/disk-options.ts'
 import { numbers } from './kit.ts'
 import { earliest, persistent, queue, DestinationCluster, stream } from './destination-cluster.ts'
 
@@ -85,12 +85,12 @@ test.each([
   expect(cluster.consume('a', address, earliest).texts).toEqual(numbers(0, 60))
   // Without a checkpoint, the start finds the damage, and the store reports it.
   if (checkpointBytes === 512) expect(machine.broker.ledger.lost.damaged).toBe(3)
-  else expect(machine.store).toMatchObject({ figures: { quarantined: 1 } })
+  else expect(machine.store).toMatchObject({ stats: { quarantined: 1 } })
 })
 
 test.each([false, true])('store compaction copies segments at most about once; compress: %s', (compress) => {
   const cluster = new DestinationCluster('a', { keeps: { segmentBytes: 32_768 } }).configure(stream, { compress })
-  const store = cluster.machine('a').store as unknown as { figures: StoreFigures }
+  const store = cluster.machine('a').store as unknown as { stats: StoreStats }
   cluster.withSmallTail(stream)
   for (let round = 0; round < 40; round++)
     cluster.send(
@@ -98,7 +98,7 @@ test.each([false, true])('store compaction copies segments at most about once; c
       numbers(0, 50).map((n) => n.padEnd(200)),
     )
   cluster.run(200_000)
-  const { copiedBytes, logBytes } = store.figures
+  const { copiedBytes, logBytes } = store.stats
   const { storedBytes } = cluster.destination(stream).logs[0]!
   expect(copiedBytes).toBeLessThan(compress ? 2 * storedBytes : storedBytes / 4)
   expect(logBytes).toBeLessThan(4 * storedBytes + 6 * 32_768)

@@ -50,7 +50,7 @@ export class Attempts {
   readonly #config = join(this.#folder, 'godwit.yaml')
   /** A copy of a new store. From this state on, only one thread changes the disk. */
   readonly #empty = join(this.#folder, 'empty')
-  /** The data folder. */
+  /** The data directory. */
   readonly data = join(this.#folder, 'data')
   #broker: TracedBroker | undefined
 
@@ -58,7 +58,7 @@ export class Attempts {
     writeFileSync(this.#config, config)
   }
 
-  /** Starts a broker with a missing data folder. @returns its exit code; undefined when it started, and was then stopped */
+  /** Starts a broker with a missing data directory. @returns its exit code; undefined when it started, and was then stopped */
   async create(fault: Fault): Promise<number | string | undefined> {
     rmSync(this.data, { recursive: true, force: true })
     const broker = (this.#broker = new TracedBroker(this.data, this.#config, fault))

@@ -4,7 +4,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { freePort, Program, startGodwit, temporary } from '../support/program.ts'
 import { succeeds } from './kit.ts'
 
-// A bridge from Debian's mosquitto to godwit. Both keep their ports and data folders when they restart.
+// A bridge from Debian's mosquitto to godwit. Both keep their ports and data directories when they restart.
 
 interface End {
   readonly port: string

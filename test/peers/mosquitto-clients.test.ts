@@ -191,12 +191,12 @@ describe('mqttv5', () => {
     const end = await subscribed(sub, [...V, '-t', 'end'], 1)
     await pub([...V, '-t', 'end', '-m', ''])
     await end.lines()
-    const came = members.map(({ program }) => program.out)
+    const received = members.map(({ program }) => program.out)
     for (const line of lines) {
       // Each line reaches one of the members.
-      await Promise.any(came.map((out) => out.until(`jobs ${line}\n`)))
+      await Promise.any(received.map((out) => out.until(`jobs ${line}\n`)))
     }
-    const all = came.flatMap(({ text }) => text.split('\n').filter((line) => line.startsWith('jobs')))
+    const all = received.flatMap(({ text }) => text.split('\n').filter((line) => line.startsWith('jobs')))
     expect(all.toSorted()).toEqual(lines.map((line) => `jobs ${line}`).toSorted())
   })
 

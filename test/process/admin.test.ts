@@ -11,7 +11,7 @@ const anyPort = ['--listen', 'tcp://127.0.0.1:0']
 const adminOf = (text: string): string | undefined => /^ {2}admin: (http:\/\/\S+)$/m.exec(text)?.[1]
 
 describe('admin listener of godwit start', () => {
-  test('prints its URL and writes it to the data folder until the broker stops', async () => {
+  test('prints its URL and writes it to the data directory until the broker stops', async () => {
     const data = join(temporary(), 'data')
     const { program } = await startGodwit([...anyPort, '--data', data, '--admin', '127.0.0.1:0'])
     const url = adminOf(program.out.text)
@@ -75,7 +75,7 @@ describe('admin listener of godwit start', () => {
       expect(adminOf(program.out.text)).toBeUndefined()
     })
 
-  test('a restart after kill -9 replaces the old URL in the data folder', async () => {
+  test('a restart after kill -9 replaces the old URL in the data directory', async () => {
     const data = join(temporary(), 'data')
     const first = await startGodwit([...anyPort, '--data', data])
     await first.program.kill()

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { godwit, startGodwit, temporary } from '../support/program.ts'
 
-// A broker refuses data folders that it must not use: it exits with 3, prints one line, and changes no file.
+// A broker refuses data directories that it must not use: it exits with 3, prints one line, and changes no file.
 
 const golden = fileURLToPath(new URL('../store/golden/format-1', import.meta.url))
 const listen = ['--listen', 'tcp://127.0.0.1:0']
@@ -14,7 +14,7 @@ function json(value: unknown): string {
   return `${JSON.stringify(value)}\n`
 }
 
-/** A copy of the data folder in test/store/golden. */
+/** A copy of the data directory in test/store/golden. */
 function copied(): string {
   const data = join(temporary(), 'data')
   cpSync(golden, data, { recursive: true })
@@ -33,7 +33,7 @@ async function refused(args: readonly string[], env: Record<string, string> = {}
   return err
 }
 
-describe('start refuses a data folder', () => {
+describe('start refuses a data directory', () => {
   const cases: readonly (readonly [what: string, change: (data: string) => void, message: (data: string) => string])[] =
     [
       [
@@ -82,7 +82,7 @@ describe('start refuses a data folder', () => {
     )
   })
 
-  /** A data folder that a broker has created. */
+  /** A data directory that a broker has created. */
   async function used(): Promise<string> {
     const data = join(temporary(), 'data')
     const { program } = await startGodwit([...listen, '--data', data])
@@ -125,7 +125,7 @@ test('store.segmentBytes can be increased and decreased without loss of messages
   expect(files).toEqual([2, 2, 4])
 })
 
-test('a second broker and `godwit store` refuse a data folder in use, and name the process', async () => {
+test('a second broker and `godwit store` refuse a data directory in use, and name the process', async () => {
   const data = join(temporary(), 'data')
   const env = { GODWIT_LIMITS_SYS_SECONDS: '0' }
   const { program, port } = await startGodwit([...listen, '--data', data], { env })

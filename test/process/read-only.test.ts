@@ -15,9 +15,9 @@ function folderWith(files: Record<string, string>): string {
 
 describe.skipIf(!canMount)('on a read-only file system', () => {
   for (const [what, files, args, path] of [
-    ['a data folder that is missing', {}, ['--data', 'new/data'], 'new/data'],
-    ['an empty data folder', {}, ['--data', '.'], ''],
-    ['a data folder beside the configuration', { 'godwit.yaml': 'data: data' }, ['--config', 'godwit.yaml'], 'data'],
+    ['a data directory that is missing', {}, ['--data', 'new/data'], 'new/data'],
+    ['an empty data directory', {}, ['--data', '.'], ''],
+    ['a data directory beside the configuration', { 'godwit.yaml': 'data: data' }, ['--config', 'godwit.yaml'], 'data'],
     [
       'an audit log in a folder that is missing',
       { 'godwit.yaml': 'durability: memory\naudit: { file: logs/audit.log }' },
@@ -41,7 +41,7 @@ describe.skipIf(!canMount)('on a read-only file system', () => {
       expect(err).toContain(path)
     })
 
-  test('the log folder in a data folder: the error names the data folder and the cause', async () => {
+  test('the log folder in a data directory: the error names the data directory and the cause', async () => {
     const data = join(temporary(), 'data')
     const { program } = await startGodwit([...listen, '--data', data])
     program.signal('SIGTERM')
@@ -51,7 +51,7 @@ describe.skipIf(!canMount)('on a read-only file system', () => {
     expect([code, err]).toEqual([3, expect.stringContaining(`error: ${data} cannot be used: EROFS: read-only`)])
   })
 
-  test('the broker starts with secrets as Kubernetes mounts them, and writes the audit log to the data folder', async () => {
+  test('the broker starts with secrets as Kubernetes mounts them, and writes the audit log to the data directory', async () => {
     const folder = folderWith({
       'godwit.yaml':
         'audit: { file: audit.log }\nauth: { users: users.yaml, jwt: { issuer: a, audience: b, secretFile: jwt }, ' +

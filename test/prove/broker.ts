@@ -7,7 +7,7 @@ export class BrokerError extends Error {
   override readonly name = 'BrokerError'
 }
 
-/** The broker under test: a process that is started and killed repeatedly, with the same data folder and port. */
+/** The broker under test: a process that is started and killed repeatedly, with the same data directory and port. */
 export class Broker {
   /** 0 until the first start. */
   port = 0

@@ -18,7 +18,7 @@ export interface Plan {
   /** Maximum time without progress while messages are missing. Must be longer than the will delays. */
   readonly patienceSeconds: number
   readonly seed: number
-  /** The data folder of the broker. */
+  /** The data directory of the broker. */
   readonly data: string
 }
 
@@ -41,7 +41,7 @@ const firstPromiseMs = 30_000
  * @throws BrokerError when the first start fails
  */
 export async function prove(plan: Plan, progress: (cycle: number) => void): Promise<Outcome> {
-  // Outside the data folder, which only the broker uses.
+  // Outside the data directory, which only the broker uses.
   const folder = mkdtempSync(join(tmpdir(), 'godwit-prove-'))
   const configFile = join(folder, 'prove.yaml')
   writeFileSync(configFile, config)

@@ -126,7 +126,7 @@ describe('in a cluster', () => {
     const cluster = new TestCluster(['a', 'b'], { limits })
     const received = offlineSubscriber(cluster, 'b')
     const producer = new Producer(cluster, 'a')
-    cluster.part(['a'], ['b'])
+    cluster.partition(['a'], ['b'])
     producer.start('t', 'first', withId('1'))
     cluster.run(20)
     cluster.breakLinks('a', 'b')
@@ -140,7 +140,7 @@ describe('in a cluster', () => {
     const cluster = new TestCluster(['a', 'b'], { limits })
     const received = offlineSubscriber(cluster, 'b')
     const [a, b] = [new Producer(cluster, 'a'), new Producer(cluster, 'b')]
-    cluster.part(['a'], ['b'])
+    cluster.partition(['a'], ['b'])
     cluster.breakLinks('a', 'b')
     for (const producer of [a, b, a, b]) producer.send('t', 'both', withId('both'))
     for (let id = 0; id < 1100; id++) a.start('other', '', withId(String(id)))

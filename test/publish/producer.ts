@@ -23,7 +23,7 @@ export function payloads(client: InProcessClient): string[] {
 
 /** Leaves an offline session with a subscription on a node. The result connects to it and returns its messages. */
 export function offlineSubscriber(cluster: TestCluster, node: string): () => string[] {
-  cluster.keeper(node, `subscriber-${node}`, 't/#').disconnect()
+  cluster.persistentSubscriber(node, `subscriber-${node}`, 't/#').disconnect()
   cluster.run(500)
   return () => {
     cluster.run(3000)

@@ -257,11 +257,11 @@ export class Checker {
     // A crash loses retained messages that were not sent yet.
     if (this.#simulation.history.crashes.some(({ seq }) => subscription.maybeFrom <= seq)) return
     for (const publication of expectedRetained(session, subscription, this.#simulation.history.publications)) {
-      const came = session.deliveries.some(
+      const received = session.deliveries.some(
         (delivery) => delivery.publication === publication && delivery.seq >= subscription.maybeFrom,
       )
       const full = this.#simulation.losses.some(({ id, reason }) => id === publication.id && reason === 'retained-full')
-      if (!came && !full && !this.#excused(session, publication))
+      if (!received && !full && !this.#excused(session, publication))
         this.#fail('retained message lost', `${this.#about(session, publication)}, in spite of ${subscription.name}`)
     }
   }

@@ -1,4 +1,4 @@
-import type { Disk, DiskFault, DiskFile } from '../../src/host.ts'
+import type { Disk, DiskError, DiskFile } from '../../src/host.ts'
 import type { SimulationRandom } from './random.ts'
 
 interface Write {
@@ -271,7 +271,7 @@ export class SimDisk implements Disk {
     this.#directoryChanges.push({ from, to, content })
   }
 
-  syncFolder(folder: string, done: (fault: DiskFault | undefined) => void): void {
+  syncFolder(folder: string, done: (fault: DiskError | undefined) => void): void {
     const asked = new Set(this.#directoryChanges.filter(({ from, to }) => folderOf(to ?? from!) === folder))
     this.#answer(this.#fault('sync'), done, (failed) => {
       if (failed) return
@@ -338,7 +338,7 @@ export class SimDisk implements Disk {
     content: Content,
     pieces: readonly Uint8Array[],
     position: number,
-    done: (fault: DiskFault | undefined) => void,
+    done: (fault: DiskError | undefined) => void,
   ): void {
     const { now } = content
     const bytes = Buffer.concat(pieces)
@@ -359,7 +359,7 @@ export class SimDisk implements Disk {
   /** Ends a call: applies `effect`, then calls `done`. */
   #answer(
     code: string | undefined,
-    done: (fault: DiskFault | undefined) => void,
+    done: (fault: DiskError | undefined) => void,
     effect: (failed: boolean) => void,
   ): void {
     this.#end(() => {
@@ -379,7 +379,7 @@ export class SimDisk implements Disk {
   }
 }
 
-function faultOf(code: string): DiskFault {
+function faultOf(code: string): DiskError {
   return Object.assign(new Error(`${code}, as the simulation wanted`), { code })
 }
 

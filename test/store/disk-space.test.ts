@@ -18,7 +18,7 @@ function full(): StoreSimulation {
     for (let count = 0; count < 100; count++) simulation.put(reader!)
     simulation.run(1001)
   }
-  expect(simulation.store.figures.segments).toBe(1)
+  expect(simulation.store.stats.segments).toBe(1)
   return simulation
 }
 

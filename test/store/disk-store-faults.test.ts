@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { DiskFault } from '../../src/host.ts'
+import type { DiskError } from '../../src/host.ts'
 import type { LogLoss } from '../../src/store/recovery/loss.ts'
 import { clone, StoreSimulation } from './model.ts'
 import { aliveIn } from './queue-entries.ts'
@@ -33,12 +33,12 @@ test('damage in the log affects only the messages there, which are counted by cl
   simulation.disk = clone(simulation.disk, simulation.random, simulation.later)
   flip(simulation, lsn)
   simulation.open()
-  const { losses, figures } = simulation.store
+  const { losses, stats } = simulation.store
   expect(losses).toHaveLength(1)
   expect(losses[0]!.from).toBeLessThanOrEqual(lsn)
   expect(losses[0]!.to).toBeGreaterThan(lsn)
   expect([...losses[0]!.copies]).toEqual([['c', 1]])
-  expect(figures).toMatchObject({ quarantined: 1, lostCopies: 1 })
+  expect(stats).toMatchObject({ quarantined: 1, lostCopies: 1 })
   const [back] = simulation.recovered.sessions
   const { queue, number } = back!
   expect([queue.head, queue.next, queue.entryOf(10)]).toEqual([0, 30, 0])
@@ -62,7 +62,7 @@ test('damage found by a read is reported for all affected clients', async () => 
   simulation.rest()
   expect(found).toBe(false)
   expect(losses.map(({ copies }) => [...copies])).toEqual([[['c', 1]]])
-  expect(simulation.store.figures).toMatchObject({ quarantined: 1, lostCopies: 1 })
+  expect(simulation.store.stats).toMatchObject({ quarantined: 1, lostCopies: 1 })
 })
 
 test('a missing file of the log affects only its messages', async () => {
@@ -75,14 +75,14 @@ test('a missing file of the log affects only its messages', async () => {
   expect(lost).toBeGreaterThan(5)
   simulation.disk.remove(`log/${second}`)
   simulation.open()
-  expect(simulation.store.figures).toMatchObject({ quarantined: 1, lostCopies: lost })
+  expect(simulation.store.stats).toMatchObject({ quarantined: 1, lostCopies: lost })
   const [back] = simulation.recovered.sessions
   expect(aliveIn(back!.queue)).toHaveLength(60 - lost)
 })
 
 test('a failed sync is reported once, and nothing becomes durable afterwards', () => {
   const simulation = filled(3)
-  const faults: DiskFault[] = []
+  const faults: DiskError[] = []
   simulation.store.onFailure((fault) => faults.push(fault))
   simulation.disk.fail('sync', simulation.disk.calls.sync + 1, 'EIO')
   const { durable } = simulation.store
@@ -119,7 +119,7 @@ test('old segments that are mostly unneeded are compacted and removed', () => {
     if (i % 50 === 0) simulation.run(500)
   }
   simulation.run(2000)
-  const { copiedBytes, logBytes, droppedBytes } = simulation.store.figures
+  const { copiedBytes, logBytes, droppedBytes } = simulation.store.stats
   expect(copiedBytes).toBeGreaterThan(1000)
   expect(logBytes).toBeLessThan(12 * sizes.segmentBytes)
   expect(droppedBytes).toBeGreaterThan(20 * sizes.segmentBytes)
@@ -132,7 +132,7 @@ test('a copied message that is settled does not keep its segment', async () => {
   while (session!.queue.entries.size > 0) simulation.settleLast(session!)
   simulation.run(1000)
   await simulation.close()
-  expect(simulation.store.figures.droppedBytes).toBeGreaterThan(0)
+  expect(simulation.store.stats.droppedBytes).toBeGreaterThan(0)
   simulation.open()
   expect(simulation.recovered.sessions[0]!.queue).toMatchObject({ head: 100, next: 100 })
 })

@@ -30,7 +30,7 @@ describe('after a regular close', () => {
         simulation.open()
         simulation.check(died, true)
       }
-      expect(simulation.store.figures.quarantined).toBe(0)
+      expect(simulation.store.stats.quarantined).toBe(0)
     })
 
   for (let seed = 0; seed < 40; seed++)
@@ -40,13 +40,13 @@ describe('after a regular close', () => {
       for (let life = 0; life < 3; life++) {
         for (let actions = 0; actions < 60; actions++) simulation.act()
         const { store } = simulation
-        const before = store.figures.checkpoints
+        const before = store.stats.checkpoints
         const died = await simulation.close(simulation.random.below(8))
-        if (store.figures.checkpoints === before) cut++
+        if (store.stats.checkpoints === before) cut++
         simulation.open()
         simulation.check(died, true)
       }
-      expect(simulation.store.figures.quarantined).toBe(0)
+      expect(simulation.store.stats.quarantined).toBe(0)
       expect(cut).toBeGreaterThan(0)
     })
 })

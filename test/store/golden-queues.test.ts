@@ -21,7 +21,7 @@ import {
   writtenMs,
 } from './golden/make-queues.ts'
 
-// Data folders with queues, streams, delayed messages, dead letters, message ids and transactions, in all released layouts.
+// Data directorys with queues, streams, delayed messages, dead letters, message ids and transactions, in all released layouts.
 // To add a new layout: MAKE_GOLDEN=queues-2 npx vitest run test/store/golden-queues.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))

@@ -19,7 +19,7 @@ import { silent } from './model.ts'
 import { aliveIn } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
-// Data folders of all released formats, with the same content. All later versions must be able to read them.
+// Data directorys of all released formats, with the same content. All later versions must be able to read them.
 // To add a new format: MAKE_GOLDEN=format-6 npx vitest run test/store/golden.test.ts. This must not change the existing ones.
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
@@ -77,7 +77,7 @@ describe.each(formats)('%s', (name) => {
   })
 })
 
-/** The complete content of a data folder, read with the current code. */
+/** The complete content of a data directory, read with the current code. */
 async function read(directory: string): Promise<Golden> {
   const folder = await openDataFolder(directory, false)
   const { disk, lmdb, storeId } = folder
@@ -98,7 +98,7 @@ async function read(directory: string): Promise<Golden> {
   const messages = all.filter(({ payloadLength }) => payloadLength > 0)
   const retained = messages.map((message) => messageOf(message))
   const tombstones = all.filter((message) => !messages.includes(message))
-  expect(store.figures).toMatchObject({ quarantined: 0, lostCopies: 0 })
+  expect(store.stats).toMatchObject({ quarantined: 0, lostCopies: 0 })
   await store.close()
   await folder.close()
   return {

@@ -56,7 +56,7 @@ export interface TestBrokerOptions {
   readonly hooks?: Hooks
   readonly observer?: Observer
   readonly tls?: TlsSettings
-  /** The data folder; it makes the default durability class fsync. */
+  /** The data directory; it makes the default durability class fsync. */
   readonly data?: string
   /** For every listener. */
   readonly listener?: Partial<Pick<Listener, 'host' | 'anyPath' | 'proxy' | 'origins'>>

@@ -86,7 +86,7 @@ export class Program {
 
   constructor(command: string, args: readonly string[] = [], options: ProgramOptions = {}) {
     const { cwd = root, env = {}, input = '', group = false } = options
-    // The default data folder would be in the working directory.
+    // The default data directory would be in the working directory.
     const ours = { GODWIT_DATA: join(temporary(), 'data') }
     const child = spawn(command, args, { cwd, env: { ...plainEnvironment(command), ...ours, ...env }, detached: group })
     this.#child = child

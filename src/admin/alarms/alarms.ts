@@ -6,7 +6,7 @@ import type { Log } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import { timeText } from '../../platform/host.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
-import type { StoreFigures } from '../../store/disk-options.ts'
+import type { StoreStats } from '../../store/disk-options.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { type AlarmCause, maxPerKind } from './alarm.ts'
 import { ClientAlarms } from './clients.ts'
@@ -19,7 +19,7 @@ export interface WatchedNode {
   readonly broker: Broker
   readonly log: Log
   /** Undefined: nothing is stored. */
-  readonly store: (() => StoreFigures) | undefined
+  readonly store: (() => StoreStats) | undefined
   readonly replica: ReplicaControl | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }

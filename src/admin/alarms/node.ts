@@ -54,7 +54,7 @@ export class NodeAlarms {
 }
 
 function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<AlarmCause> {
-  const { state, lastFault = 'no answer' } = replicator.figures
+  const { state, lastFault = 'no answer' } = replicator.stats
   const effect = replicator.refuses
     ? 'messages and sessions that must be stored are refused'
     : 'messages are acknowledged from the local disk only'

@@ -1,6 +1,6 @@
 import type { LiveSample } from '../../api/dashboard.ts'
 import { ratesBetween, type TrafficTotals } from '../../broker/monitoring/traffic-rates.ts'
-import { type ProcessFigures, ProcessMeter } from '../../platform/process-figures.ts'
+import { type ProcessStats, ProcessMeter } from '../../platform/process-stats.ts'
 import type { DurationHistogram } from '../../store/duration-histogram.ts'
 import { durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
@@ -10,7 +10,7 @@ type Commits = Pick<DurationHistogram, 'counts' | 'sumSeconds'>
 
 interface Totals {
   readonly traffic: TrafficTotals
-  readonly process: ProcessFigures
+  readonly process: ProcessStats
   readonly commits: Commits | undefined
   readonly forwarded: ReadonlyMap<string, number>
 }

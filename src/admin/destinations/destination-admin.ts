@@ -10,7 +10,7 @@ import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
-import { detailsOf, summaryOf } from './figures.ts'
+import { detailsOf, summaryOf } from './stats.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class DestinationAdmin<Kind extends Destination = Destination> {

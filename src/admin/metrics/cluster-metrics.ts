@@ -1,11 +1,11 @@
 import type { NodeStatus } from '../../cluster/cluster.ts'
-import { type ClusterFigures, type Metric, metricsFrom } from './metric.ts'
+import { type ClusterStats, type Metric, metricsFrom } from './metric.ts'
 
-const { counter, gauge } = metricsFrom<ClusterFigures>()
+const { counter, gauge } = metricsFrom<ClusterStats>()
 const nodeStates: readonly NodeStatus['state'][] = ['alive', 'suspect', 'dead', 'left', 'evicted']
 
 /** Metrics of a node in a cluster. */
-export const clusterMetrics: readonly Metric<ClusterFigures>[] = [
+export const clusterMetrics: readonly Metric<ClusterStats>[] = [
   gauge(
     'godwit_cluster_nodes',
     'Other nodes of the cluster, by the state in which this node sees them.',
@@ -57,8 +57,8 @@ function perNode(
   name: string,
   help: string,
   read: (node: NodeStatus) => number,
-): Metric<ClusterFigures> {
-  const values = ({ nodes }: ClusterFigures) =>
+): Metric<ClusterStats> {
+  const values = ({ nodes }: ClusterStats) =>
     nodes.filter(({ state }) => state !== 'self' && state !== 'left').map((one) => [one.node, read(one)] as const)
   return define(`godwit_cluster_${name}`, help, values, 'node')
 }

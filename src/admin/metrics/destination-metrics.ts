@@ -1,20 +1,20 @@
 import type { SourceSummary } from '../../api/destinations.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import { groupsOf, groupSummaryOf, summaryOf } from '../destinations/figures.ts'
+import { groupsOf, groupSummaryOf, summaryOf } from '../destinations/stats.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
 /** Clients can create queues, streams and groups, so the number and the length of labels are limited. */
 const maxLabels = 200
 const maxGroupLength = 256
 
-interface DestinationFigures {
+interface DestinationStats {
   readonly destinations: readonly (readonly [address: string, summary: SourceSummary])[]
   readonly lags: readonly (readonly [group: string, lag: number])[]
 }
 
 /** Of the queues and streams with the most messages, and their groups with the largest lag. */
-export function destinationFigures(hosted: Iterable<HostedDestination>): DestinationFigures {
+export function destinationStats(hosted: Iterable<HostedDestination>): DestinationStats {
   const largest = [...hosted].sort((a, b) => b.destination.messages - a.destination.messages).slice(0, maxLabels)
   const lags = largest.flatMap(({ destination }) => (destination instanceof MessageStream ? lagsOf(destination) : []))
   return {
@@ -23,14 +23,14 @@ export function destinationFigures(hosted: Iterable<HostedDestination>): Destina
   }
 }
 
-function lagsOf(stream: MessageStream): DestinationFigures['lags'] {
+function lagsOf(stream: MessageStream): DestinationStats['lags'] {
   return groupsOf(stream)
     .map((reader) => groupSummaryOf(stream, reader))
     .filter(({ group }) => group.length <= maxGroupLength)
     .map(({ group, lag }) => [`$share/${group}/${stream.address}`, lag])
 }
 
-const { counter, gauge } = metricsFrom<DestinationFigures>()
+const { counter, gauge } = metricsFrom<DestinationStats>()
 
 const byDestination = [
   [gauge, 'messages', 'messages', 'Messages in a queue or stream, including those in flight.'],
@@ -48,7 +48,7 @@ const byDestination = [
 ] as const
 
 /** Metrics of a node that has queues or streams. */
-export const destinationMetrics: readonly Metric<DestinationFigures>[] = [
+export const destinationMetrics: readonly Metric<DestinationStats>[] = [
   ...byDestination.map(([define, name, field, help]) =>
     define(
       `godwit_source_${name}`,

@@ -1,5 +1,5 @@
 import type { Clock } from '../../host.ts'
-import type { ProcessFigures } from '../../platform/process-figures.ts'
+import type { ProcessStats } from '../../platform/process-stats.ts'
 
 const periodMs = 50
 const windowMs = 60_000
@@ -30,7 +30,7 @@ export class LoopDelays {
     this.#stopTimer()
   }
 
-  read(): Pick<ProcessFigures, 'delayP99Seconds' | 'delayMaxSeconds'> {
+  read(): Pick<ProcessStats, 'delayP99Seconds' | 'delayMaxSeconds'> {
     // After a stall, a request can be handled before the timer.
     if (this.#clock.now() >= this.#dueMs + periodMs) this.#measure()
     const sorted = this.#delaysMs.toSorted()

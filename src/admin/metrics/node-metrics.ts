@@ -1,11 +1,11 @@
 import { kindNames } from '../../api/alarm-kinds.ts'
-import type { TenantFigures } from '../../broker/monitoring/tenant-figures.ts'
-import { type Metric, metricsFrom, type NodeFigures } from './metric.ts'
+import type { TenantStats } from '../../broker/monitoring/tenant-stats.ts'
+import { type Metric, metricsFrom, type NodeStats } from './metric.ts'
 
-const { counter, gauge } = metricsFrom<NodeFigures>()
+const { counter, gauge } = metricsFrom<NodeStats>()
 
 /** Metrics that every node has. */
-export const nodeMetrics: readonly Metric<NodeFigures>[] = [
+export const nodeMetrics: readonly Metric<NodeStats>[] = [
   gauge('godwit_build_info', 'Always 1; the label has the version.', ({ broker }) => [[broker.version, 1]], 'version'),
   gauge(
     'godwit_alarms',
@@ -180,8 +180,8 @@ function tenant(
   define: typeof gauge,
   name: string,
   help: string,
-  read: (tenant: TenantFigures) => number,
-): Metric<NodeFigures> {
-  const values = (f: NodeFigures) => f.tenants.map((one) => [one.tenant, read(one)] as const)
+  read: (tenant: TenantStats) => number,
+): Metric<NodeStats> {
+  const values = (f: NodeStats) => f.tenants.map((one) => [one.tenant, read(one)] as const)
   return define(`godwit_tenant_${name}`, help, values, 'tenant')
 }

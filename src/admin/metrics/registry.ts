@@ -12,10 +12,10 @@ interface MetricSample {
 export class MetricsText {
   readonly #registry = new Registry()
 
-  add<Figures>(metrics: readonly Metric<Figures>[], figures: Figures): void {
+  add<Stats>(metrics: readonly Metric<Stats>[], stats: Stats): void {
     for (const metric of metrics) {
       const { name, help, type } = metric
-      const values = samplesOf(metric, figures)
+      const values = samplesOf(metric, stats)
       // The broker keeps the values, so no Gauge is needed. The registry uses only `name` and `get`, although its types ask for more.
       const read = { name, get: () => Promise.resolve({ name, help, type, values }) }
       this.#registry.registerMetric(read as unknown as Gauge)
@@ -27,8 +27,8 @@ export class MetricsText {
   }
 }
 
-function samplesOf<Figures>({ name, label = '', read }: Metric<Figures>, figures: Figures): MetricSample[] {
-  const values = read(figures)
+function samplesOf<Stats>({ name, label = '', read }: Metric<Stats>, stats: Stats): MetricSample[] {
+  const values = read(stats)
   if (typeof values === 'number') return [{ labels: {}, value: values }]
   if (values instanceof DurationHistogram) return bucketsOf(name, values)
   return Array.from(values, ([text, value]) => ({ labels: { [label]: text }, value }))

@@ -1,13 +1,13 @@
 import { replicaState } from '../../api/status.ts'
-import type { ReplicaFigures } from '../../replica/replicator.ts'
+import type { ReplicaStats } from '../../replica/replicator.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
-type Figures = ReplicaFigures & { readonly standIns: number }
+type Stats = ReplicaStats & { readonly standIns: number }
 
-const { counter, gauge } = metricsFrom<Figures>()
+const { counter, gauge } = metricsFrom<Stats>()
 
 /** Metrics of a node with a replica. */
-export const replicaMetrics: readonly Metric<Figures>[] = [
+export const replicaMetrics: readonly Metric<Stats>[] = [
   gauge(
     'godwit_replica_state',
     '1 for the state of the replica, and 0 for the others: replicating, copying, unreachable, fenced.',

@@ -1,26 +1,26 @@
 import type { Refusals } from '../../api/stats.ts'
 import type { Broker } from '../../broker/broker.ts'
-import { busiestTenants } from '../../broker/monitoring/tenant-figures.ts'
-import type { ProcessFigures } from '../../platform/process-figures.ts'
-import type { StoreFigures } from '../../store/disk-options.ts'
+import { busiestTenants } from '../../broker/monitoring/tenant-stats.ts'
+import type { ProcessStats } from '../../platform/process-stats.ts'
+import type { StoreStats } from '../../store/disk-options.ts'
 import type { Alarms } from '../alarms/alarms.ts'
 import type { ClusterControl } from '../control.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
-import type { ClusterFigures, NodeFigures } from './metric.ts'
+import type { ClusterStats, NodeStats } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
 import { replicaMetrics } from './replica-metrics.ts'
-import { destinationFigures, destinationMetrics } from './destination-metrics.ts'
+import { destinationStats, destinationMetrics } from './destination-metrics.ts'
 import { storeMetrics } from './store-metrics.ts'
 
 /** What is measured outside of the broker. */
 export interface MetricSources {
-  readonly process: () => ProcessFigures
-  readonly certificates: () => NodeFigures['certificates']
+  readonly process: () => ProcessStats
+  readonly certificates: () => NodeStats['certificates']
   /** Undefined: nothing is stored. */
-  readonly store: (() => StoreFigures) | undefined
+  readonly store: (() => StoreStats) | undefined
   /** Undefined: the node has no cluster. */
-  readonly handovers: (() => ClusterFigures['handovers']) | undefined
+  readonly handovers: (() => ClusterStats['handovers']) | undefined
 }
 
 export interface ScrapedNode {
@@ -44,7 +44,7 @@ export async function scrape({ broker, control, refusals, measured, alarms, repl
   answer.add(nodeMetrics, {
     ...{ ledger, connections, connects },
     process: measured.process(),
-    broker: broker.figures(),
+    broker: broker.stats(),
     refusals: refusals(),
     alarms: alarms.read(),
     certificates: measured.certificates(),
@@ -52,9 +52,9 @@ export async function scrape({ broker, control, refusals, measured, alarms, repl
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
   const { hosted } = broker.destinations
-  if (hosted.size > 0) answer.add(destinationMetrics, destinationFigures(hosted.values()))
+  if (hosted.size > 0) answer.add(destinationMetrics, destinationStats(hosted.values()))
   if (measured.store) answer.add(storeMetrics, measured.store())
-  if (replica) answer.add(replicaMetrics, { ...replica.replicator.figures, standIns: replica.standIns.length })
+  if (replica) answer.add(replicaMetrics, { ...replica.replicator.stats, standIns: replica.standIns.length })
   if (measured.handovers) answer.add(clusterMetrics, { ...control.status(), handovers: measured.handovers() })
   return answer.text()
 }

@@ -1,10 +1,10 @@
-import type { StoreFigures } from '../../store/disk-options.ts'
+import type { StoreStats } from '../../store/disk-options.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
-const { counter, gauge } = metricsFrom<StoreFigures>()
+const { counter, gauge } = metricsFrom<StoreStats>()
 
 /** Metrics of a node that stores data on disk. */
-export const storeMetrics: readonly Metric<StoreFigures>[] = [
+export const storeMetrics: readonly Metric<StoreStats>[] = [
   {
     name: 'godwit_store_commit_duration_seconds',
     help: 'Time from the first record of a commit until it is synced to disk. Acknowledgements wait for it.',

@@ -55,7 +55,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
     ...traceRoutes(broker.parts.packetTrace, node.name),
-    ...bind(statsContract, { tenants: () => broker.tenantFigures(), refusals }),
+    ...bind(statsContract, { tenants: () => broker.tenantStats(), refusals }),
     ...bind(metricsContract, { read: () => scrape(node) }),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),

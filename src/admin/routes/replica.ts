@@ -8,7 +8,7 @@ import { bind, type Route } from '../route.ts'
 
 /** The replication of a node, as far as the admin API needs it. */
 export interface ReplicaControl {
-  readonly replicator: Pick<Replicator, 'figures' | 'refuses' | 'rebuild'>
+  readonly replicator: Pick<Replicator, 'stats' | 'refuses' | 'rebuild'>
   readonly database: Pick<PostgresDatabase, 'list' | 'warnings'>
   readonly standIns: readonly string[]
 }
@@ -31,7 +31,7 @@ export function replicaRoutes(control: ReplicaControl | undefined, name: string,
 async function reportOf(control: ReplicaControl, name: string, clock: Clock): Promise<ReplicaReport> {
   const { replicator, database, standIns } = control
   const [listed, warnings] =
-    replicator.figures.state === 'unreachable'
+    replicator.stats.state === 'unreachable'
       ? []
       : await Promise.all([
           answerOf<readonly CopyState[]>((done) => database.list(done), clock),
@@ -42,7 +42,7 @@ async function reportOf(control: ReplicaControl, name: string, clock: Clock): Pr
     current: isCurrent,
     leaseSeconds: leaseLeftMs / 1000,
   }))
-  return { copy: name, ...replicator.figures, standIns: [...standIns], copies, warnings: warnings && [...warnings] }
+  return { copy: name, ...replicator.stats, standIns: [...standIns], copies, warnings: warnings && [...warnings] }
 }
 
 function answerOf<T>(ask: (done: Done<T>) => void, clock: Clock): Promise<T | undefined> {

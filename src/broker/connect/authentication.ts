@@ -319,11 +319,11 @@ export class ClientAuthentication {
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
   #deniedByHost(client: Client, denied: MqttError): void {
     const isLate = denied instanceof HookTimeoutError
-    const fault = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
-    const busy = fault.reason === Reason.serverBusy || fault.reason === Reason.serverUnavailable
+    const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
+    const busy = error.reason === Reason.serverBusy || error.reason === Reason.serverUnavailable
     const backoffUser = this.#parts.identities.get(client)?.backoffUser
-    this.#recordDenial(client, client.username, { denied: fault.message, busy, by: 'host-program' }, backoffUser)
-    client.fail(fault)
+    this.#recordDenial(client, client.username, { denied: error.message, busy, by: 'host-program' }, backoffUser)
+    client.fail(error)
   }
 
   // ── denied log-ins and back-off ────────────────────────────────────────────────────────────────────────────────

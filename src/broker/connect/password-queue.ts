@@ -23,7 +23,7 @@ interface Waiter {
   /** Failures of its address and user when it began to wait. */
   readonly failures: number
   readonly begin: () => void
-  readonly refuse: (fault: Error) => void
+  readonly refuse: (error: Error) => void
   bytes: number
   /** The waiting time up to here does not count towards the time limit for CONNECT. */
   excusedUntilMs: number
@@ -98,7 +98,7 @@ export class PasswordQueue {
     }
   }
 
-  #add(attempt: PasswordAttempt, begin: () => void, refuse: (fault: Error) => void): void {
+  #add(attempt: PasswordAttempt, begin: () => void, refuse: (error: Error) => void): void {
     const { client, address, user } = attempt
     const { clock, limits, wheel } = this.#parts
     this.#unchecked.add(pairOf(attempt))
@@ -135,9 +135,9 @@ export class PasswordQueue {
     client.endedWhileHeld = undefined
   }
 
-  #refuse(waiter: Waiter, fault: BusyError): void {
+  #refuse(waiter: Waiter, error: BusyError): void {
     this.#remove(waiter)
-    waiter.refuse(fault)
+    waiter.refuse(error)
   }
 
   #schedule(): void {

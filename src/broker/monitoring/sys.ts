@@ -1,7 +1,7 @@
 import type { HeldMemory } from '../../services/memory.ts'
 
 /** Values for the `$SYS` topics. */
-export interface SysFigures {
+export interface SysStats {
   readonly version: string
   readonly uptimeSeconds: number
   readonly clientsConnected: number
@@ -33,7 +33,7 @@ export interface SysFigures {
   readonly held: HeldMemory
 }
 
-type SysRow = readonly [topic: string, value: (figures: SysFigures) => string | number]
+type SysRow = readonly [topic: string, value: (stats: SysStats) => string | number]
 
 // The names of Mosquitto, so that existing dashboards and monitors work unchanged.
 const rows: readonly SysRow[] = [
@@ -103,12 +103,12 @@ export class SysTopics {
     this.#publish = publish
   }
 
-  publish(figures: SysFigures): void {
-    for (const [topic, value] of rows) this.#publishChanged(topic, String(value(figures)))
-    const seconds = this.#lastSeconds === undefined ? 0 : figures.uptimeSeconds - this.#lastSeconds
-    this.#lastSeconds = figures.uptimeSeconds
+  publish(stats: SysStats): void {
+    for (const [topic, value] of rows) this.#publishChanged(topic, String(value(stats)))
+    const seconds = this.#lastSeconds === undefined ? 0 : stats.uptimeSeconds - this.#lastSeconds
+    this.#lastSeconds = stats.uptimeSeconds
     for (const [topic, value] of loads) {
-      const total = Number(value(figures))
+      const total = Number(value(stats))
       const perMinute = seconds > 0 ? ((total - (this.#totals.get(topic) ?? 0)) * 60) / seconds : 0
       this.#totals.set(topic, total)
       for (const [name, minutes] of windows) {

@@ -1,5 +1,5 @@
 import { readAclFile } from '../../access/acl-file.ts'
-import type { LineFault } from '../../access/mosquitto-passwords.ts'
+import type { LineError } from '../../access/mosquitto-passwords.ts'
 import { actionsOf, whoText, type Policy, type Statement } from '../../access/rules.ts'
 import { type Config, loadConfig } from '../../config/config.ts'
 import { faultText } from '../../config/files.ts'
@@ -28,12 +28,12 @@ function readRules({ config: name, aclFile }: AclFlags, { env }: Io): Rules {
     return { policies: policiesOf(config), config }
   }
   if (name !== undefined) throw usageError('use either --config or --acl-file')
-  const problems: LineFault[] = []
+  const problems: LineError[] = []
   let policy: Policy | undefined
   try {
     policy = readAclFile(aclFile, readTextFile(aclFile), problems)
-  } catch (fault) {
-    throw new ConfigError([{ source: '--acl-file', message: `cannot read ${aclFile}: ${faultText(fault)}` }])
+  } catch (error) {
+    throw new ConfigError([{ source: '--acl-file', message: `cannot read ${aclFile}: ${faultText(error)}` }])
   }
   if (policy) return { policies: [policy] }
   throw new ConfigError(problems.map((problem) => ({ source: aclFile, column: 1, ...problem })))

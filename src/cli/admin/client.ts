@@ -68,8 +68,8 @@ export class AdminClient {
       flags.admin === undefined ? await urlOfDataDirectory(data) : new URL(`http://${adminAddress(flags.admin)}`)
     try {
       return new AdminClient(url, readToken(tokenFile))
-    } catch (fault) {
-      throw userFault(fault) ?? fault
+    } catch (error) {
+      throw userFault(error) ?? error
     }
   }
 
@@ -123,9 +123,9 @@ export class AdminClient {
       )
       const bytes = await readWhole(response, maxAnswerBytes, () => new Error('its answer is too long'))
       return { status: response.statusCode ?? 0, text: bytes.toString() }
-    } catch (fault) {
+    } catch (error) {
       if (signal?.aborted) throw new CliError(Exit.timeout, `no answer from ${origin} in time`)
-      throw new CliError(Exit.failure, failureText(origin, fault as Error))
+      throw new CliError(Exit.failure, failureText(origin, error as Error))
     }
   }
 }
@@ -148,8 +148,8 @@ function failureText(origin: string, { code, message }: Error & { code?: string 
 }
 
 async function urlOfDataDirectory(data: string): Promise<URL> {
-  const text = await readAdminUrl(data).catch((fault: unknown) => {
-    throw dataFault(data, fault) ?? fault
+  const text = await readAdminUrl(data).catch((error: unknown) => {
+    throw dataFault(data, error) ?? error
   })
   const url = text?.startsWith('http://') && URL.canParse(text) ? new URL(text) : undefined
   if (!url)

@@ -17,9 +17,9 @@ export async function list(directory: string, flags: ShowFlags, io: Io): Promise
     try {
       if (backup.endsWith('.partial')) note(io, `${escapeControls(backup)} is incomplete`)
       else if (existsSync(join(backup, manifestName))) rows.push(summaryOf(backup, readManifest(backup)))
-    } catch (fault) {
+    } catch (error) {
       unreadable++
-      note(io, escapeControls((fault as Error).message))
+      note(io, escapeControls((error as Error).message))
     }
   rows.sort((a, b) => Date.parse(a.created) - Date.parse(b.created))
   printRows(rows, columns, flags, io)

@@ -20,10 +20,10 @@ const partialName = 'restore.partial'
 /** `godwit restore`. */
 export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<void> {
   const data = resolve(dataDirectory(flags.data, io.env))
-  const inUse = (fault: unknown): never => {
-    throw fault instanceof LockedError
-      ? new CliError(Exit.data, `${data} is ${fault.message}: stop the broker first`)
-      : fault
+  const inUse = (error: unknown): never => {
+    throw error instanceof LockedError
+      ? new CliError(Exit.data, `${data} is ${error.message}: stop the broker first`)
+      : error
   }
   return withFileFaults(`restore to ${data}`, async () => {
     const manifest = readManifest(backup)
@@ -81,9 +81,9 @@ async function install(backup: string, manifest: Manifest, data: string, replace
     adoptOwner(data, join(data, 'lock'))
     await readBackup(backup, manifest, partial, io)
     adoptOwner(data, partial)
-  } catch (fault) {
+  } catch (error) {
     removePartial()
-    throw fault
+    throw error
   }
   // store.json is moved away first and put in place last, so no broker starts with a mix of two stores after a crash.
   if (replaces) {

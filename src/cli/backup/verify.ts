@@ -4,7 +4,7 @@ import type { BackupFlags } from '../backup.ts'
 import { withFileFaults } from '../errors.ts'
 import { CliError, Exit, type Io } from '../io.ts'
 import { printRecord } from '../output.ts'
-import { figuresOf } from '../store/figures.ts'
+import { statsOf } from '../store/stats.ts'
 import { withStore } from '../store/open.ts'
 import { escapeControls } from '../terminal.ts'
 import { withCopier } from './files.ts'
@@ -29,7 +29,7 @@ export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<v
 /** Reads the store of a backup as a start would, and verifies all of its records. */
 export function inspectStore(backup: string): Promise<StoreContent> {
   return withStore(join(backup, 'data'), ({ store }) => {
-    const { sessions, queued, retained } = figuresOf(store)
+    const { sessions, queued, retained } = statsOf(store)
     const damage = verifyStore(store).damage.map(({ place, what }) => `${place}: ${what}`)
     return { sessions, queued: queued.messages, retained: retained.messages, damage }
   })

@@ -20,7 +20,7 @@ export interface BenchOutcome {
   readonly ending: RunEnd
   /** Nothing was lost, refused, dropped or out of order. */
   readonly ok: boolean
-  readonly figures: Record<string, number | string>
+  readonly stats: Record<string, number | string>
   /** Messages for the user. */
   readonly problems: string[]
 }
@@ -74,7 +74,7 @@ export class Bench {
     return this.outcome(ending, { connected, refused })
   }
 
-  outcome(ending: RunEnd, figures: BenchOutcome['figures']): BenchOutcome {
+  outcome(ending: RunEnd, stats: BenchOutcome['stats']): BenchOutcome {
     this.fleet.end()
     const { refused, dropped, reasons } = this.fleet
     this.addProblem(refused, 'clients were refused')
@@ -83,7 +83,7 @@ export class Bench {
     for (const [why, times] of reasons) this.problems.push(times > 1 ? `${why} (${times} clients)` : why)
     if (ending === 'timeout') this.problems.push('time is up: --timeout allows more')
     if (ending === 'stalled') this.problems.push('no message arrived any more: --settle waits longer')
-    return { ending, ok: ok && ending === 'done', figures, problems: this.problems }
+    return { ending, ok: ok && ending === 'done', stats, problems: this.problems }
   }
 }
 

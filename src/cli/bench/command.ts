@@ -142,8 +142,8 @@ type LatencyFlags = PublishFlags & { readonly rate: number; readonly seconds: nu
 async function publish(name: string, io: Io, flags: PublishFlags): Promise<void> {
   const { mode, publishers, subscribers = mode === 'pairs' ? publishers : 1, subQos = flags.qos } = flags
   const options = { ...flags, subscribers, subQos }
-  const fault = faultOf(options)
-  if (fault !== undefined) throw usageError(fault)
+  const error = faultOf(options)
+  if (error !== undefined) throw usageError(error)
   await runAndReport(name, io, options, async (host) => new (await import('./run.ts')).PublishRun(options, host).run())
 }
 
@@ -177,9 +177,9 @@ export interface ReportOptions {
 
 /** Output for stdout: a line of JSON, a table for a terminal, or tab-separated values for a pipe. */
 function render(command: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
-  const { figures, ok, ending } = outcome
-  if (options.json) return jsonLines([{ bench: command, ok, ending, ...figures }])
-  const rows = Object.entries(figures)
+  const { stats, ok, ending } = outcome
+  if (options.json) return jsonLines([{ bench: command, ok, ending, ...stats }])
+  const rows = Object.entries(stats)
   if (!terminal) {
     const lines = rows.map(([name, value]) => `${name}\t${value}`)
     return [...(options.headers ? ['figure\tvalue'] : []), ...lines, ''].join('\n')

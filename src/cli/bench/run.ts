@@ -17,7 +17,7 @@ import { BenchSender } from './sender.ts'
 
 const batchBytes = 65_536
 
-type BenchFigures = BenchOutcome['figures']
+type BenchStats = BenchOutcome['stats']
 
 /** One load: the warm-up, or the measurement. */
 interface Phase {
@@ -58,7 +58,7 @@ export class PublishRun {
     const senders = clients.map((client, index) => (client.sender = this.#sender(client, index)))
     const phase = await this.#measure(senders)
     this.#reportProblems(phase)
-    return bench.outcome(phase.ending, { ...this.#figures(phase, connectSeconds), ...this.#latencyFigures() })
+    return bench.outcome(phase.ending, { ...this.#stats(phase, connectSeconds), ...this.#latencyStats() })
   }
 
   #subscriberRole(index: number): ClientRole {
@@ -143,7 +143,7 @@ export class PublishRun {
     bench.addProblem(gaps, 'messages were missing when a later one came')
   }
 
-  #figures({ messages, seconds, cpuShare }: Phase, connectSeconds: number): BenchFigures {
+  #stats({ messages, seconds, cpuShare }: Phase, connectSeconds: number): BenchStats {
     const { mode, qos, publishers, subscribers, size: sizeBytes, window, offline } = this.#options
     const { sent, acked, received, duplicates, outOfOrder } = this.#bench.counters
     const expected = messages * this.#deliveries
@@ -161,7 +161,7 @@ export class PublishRun {
     }
   }
 
-  #latencyFigures(): BenchFigures {
+  #latencyStats(): BenchStats {
     if (!this.#latency) return {}
     const [p50Us, p99Us, p999Us, maxUs] = quantilesOf(this.#latency.delivery)
     const [ackP50Us, ackP99Us, ackP999Us, ackMaxUs] = quantilesOf(this.#latency.ack)

@@ -30,10 +30,10 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
       tookMs = performance.now() - startMs
       return Promise.resolve()
     })
-  } catch (fault) {
-    if (!(fault instanceof CliError) || fault.exit === Exit.interrupted || fault.exit === Exit.usage) throw fault
+  } catch (error) {
+    if (!(error instanceof CliError) || error.exit === Exit.interrupted || error.exit === Exit.usage) throw error
     const value = (performance.now() - startMs) / 1000
-    return { text: fault.message, name: 'time', value, unit: 's', state: 'critical' }
+    return { text: error.message, name: 'time', value, unit: 's', state: 'critical' }
   }
   return { text: `connected in ${tookMs.toFixed(0)} ms`, name: 'time', value: tookMs / 1000, unit: 's' }
 }

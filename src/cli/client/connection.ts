@@ -39,7 +39,7 @@ export async function withConnection(
   })
   const ends = [interrupted.signalled, timeout, ...(closed ? [closed] : [])]
   let forceClose = true
-  let fault: Error | undefined
+  let error: Error | undefined
   try {
     await Promise.race([...ends, link.ready])
     const working = work(link, ended.signal)
@@ -50,9 +50,9 @@ export async function withConnection(
     clearTimeout(timer)
     interrupted.stop()
     ended.abort()
-    fault = await link.close(forceClose)
+    error = await link.close(forceClose)
   }
-  return fault
+  return error
 }
 
 /**
@@ -66,9 +66,9 @@ export async function subscribeTo(
   io: Io,
 ): Promise<void> {
   const answer = await new Promise<ISubackPacket>((resolve, reject) => {
-    client.subscribe([...filters], options, (fault, _granted, packet) => {
+    client.subscribe([...filters], options, (error, _granted, packet) => {
       if (packet) resolve(packet)
-      else reject(new CliError(Exit.failure, `cannot subscribe: ${causeOf(fault ?? undefined)}`))
+      else reject(new CliError(Exit.failure, `cannot subscribe: ${causeOf(error ?? undefined)}`))
     })
   })
   const version = client.options.protocolVersion ?? 4

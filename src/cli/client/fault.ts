@@ -61,23 +61,23 @@ export function reasonWords(code: number, version: 3 | 4 | 5, text?: string): st
 }
 
 /** Why a connection could not be made, or was lost, in words. */
-export function causeOf(fault: Error | undefined): string {
-  if (!fault) return 'the broker closed the connection'
-  const alert = alerts.find(([text]) => fault.message.includes(text))
+export function causeOf(error: Error | undefined): string {
+  if (!error) return 'the broker closed the connection'
+  const alert = alerts.find(([text]) => error.message.includes(text))
   if (alert) return alert[1]
-  const code = (fault as { code?: unknown }).code
+  const code = (error as { code?: unknown }).code
   const known = typeof code === 'string' ? causes.get(code) : undefined
   if (known !== undefined) return known
-  if (fault.message === 'connack timeout') return 'no answer'
+  if (error.message === 'connack timeout') return 'no answer'
   // Errors of mqtt-packet for data that is not MQTT.
-  if (/^(Invalid|Cannot parse|Malformed|Not supported|Packet|Unknown property)/.test(fault.message))
-    return `this is not MQTT: ${escapeControls(fault.message)}`
-  return escapeControls(tlsErrorText(fault))
+  if (/^(Invalid|Cannot parse|Malformed|Not supported|Packet|Unknown property)/.test(error.message))
+    return `this is not MQTT: ${escapeControls(error.message)}`
+  return escapeControls(tlsErrorText(error))
 }
 
 /** The reason code of a refusal: mqtt.js gives it as the error's code. */
-export function codeOf(fault: Error | undefined): number | undefined {
-  const code = (fault as { code?: unknown } | undefined)?.code
+export function codeOf(error: Error | undefined): number | undefined {
+  const code = (error as { code?: unknown } | undefined)?.code
   return typeof code === 'number' ? code : undefined
 }
 
@@ -85,11 +85,11 @@ export function codeOf(fault: Error | undefined): number | undefined {
 export function connectFault(
   endpoint: Endpoint,
   version: 3 | 4 | 5,
-  fault: Error | undefined,
+  error: Error | undefined,
   text?: string,
 ): CliError {
-  const code = codeOf(fault)
+  const code = codeOf(error)
   const url = endpointUrl(endpoint)
-  if (code === undefined) return new CliError(Exit.failure, `cannot connect to ${url}: ${causeOf(fault)}`)
+  if (code === undefined) return new CliError(Exit.failure, `cannot connect to ${url}: ${causeOf(error)}`)
   return new CliError(Exit.refused, `${url} refused the connection: ${reasonWords(code, version, text)}`)
 }

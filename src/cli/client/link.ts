@@ -24,7 +24,7 @@ class ReceivingClient extends MqttClient {
   }
 
   /** mqtt.js reads the next packet when `done` is called, and acknowledges this one unless it got an error. */
-  override handleMessage(packet: IPublishPacket, done: (fault?: Error) => void): void {
+  override handleMessage(packet: IPublishPacket, done: (error?: Error) => void): void {
     const settle = (taken: boolean): void => done(taken ? undefined : new Error('not taken'))
     const taken = this.#receive?.(this.#topic, packet, this) ?? false
     if (typeof taken === 'boolean') settle(taken)
@@ -51,7 +51,7 @@ export class ClientLink {
     const open = (): Duplex => {
       const stream = openStream(settings.route, settings.version)
       // mqtt.js does not report errors without a code, such as those of web servers that are not brokers.
-      return stream.on('error', (fault) => (this.#fault ??= fault))
+      return stream.on('error', (error) => (this.#fault ??= error))
     }
     const options = {
       ...settings.options,
@@ -113,8 +113,8 @@ export class ClientLink {
 
   #watch(io: Io): void {
     const { client } = this
-    client.on('error', (fault) => {
-      this.#fault = fault
+    client.on('error', (error) => {
+      this.#fault = error
       // After invalid data, mqtt.js would keep waiting for CONNACK.
       client.stream.destroy()
     })

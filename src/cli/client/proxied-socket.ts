@@ -27,10 +27,10 @@ export class ProxiedSocket extends Duplex {
   }
 
   /** Node holds reads and writes back until `done`. */
-  override _construct(done: (fault?: Error) => void): void {
+  override _construct(done: (error?: Error) => void): void {
     this.#open().then(
       () => done(),
-      (fault: Error) => done(new Error(`the proxy ${this.#proxy.host}:${this.#proxy.port}: ${causeOf(fault)}`)),
+      (error: Error) => done(new Error(`the proxy ${this.#proxy.host}:${this.#proxy.port}: ${causeOf(error)}`)),
     )
   }
 
@@ -38,7 +38,7 @@ export class ProxiedSocket extends Duplex {
     this.#socket.resume()
   }
 
-  override _write(chunk: Buffer, _encoding: BufferEncoding, done: (fault?: Error | null) => void): void {
+  override _write(chunk: Buffer, _encoding: BufferEncoding, done: (error?: Error | null) => void): void {
     this.#socket.write(chunk, done)
   }
 
@@ -47,9 +47,9 @@ export class ProxiedSocket extends Duplex {
   }
 
   /** Node calls `_destroy` only after `_construct`, which may be waiting for the proxy. */
-  override destroy(fault?: Error): this {
-    this.#socket.destroy(fault ?? new Error('closed'))
-    return super.destroy(fault)
+  override destroy(error?: Error): this {
+    this.#socket.destroy(error ?? new Error('closed'))
+    return super.destroy(error)
   }
 
   async #open(): Promise<void> {

@@ -64,7 +64,7 @@ export class Publisher {
     const topic = this.#aliased ? '' : this.#publication.topic
     this.#aliased = this.#publication.properties?.['topicAlias'] !== undefined
     this.#inFlight++
-    this.#client.publish(topic, payload, this.#options, (fault, packet) => this.#settled(fault, packet))
+    this.#client.publish(topic, payload, this.#options, (error, packet) => this.#settled(error, packet))
     return this.#inFlight < this.#window ? undefined : this.#until(() => this.#inFlight < this.#window)
   }
 
@@ -99,18 +99,18 @@ export class Publisher {
     if (this.#refusal) throw this.#refusal
   }
 
-  #settled(fault: Error | undefined, packet: Packet | undefined): void {
+  #settled(error: Error | undefined, packet: Packet | undefined): void {
     this.#inFlight--
-    if (fault) this.#refusal ??= this.#refusalOf(fault, packet)
+    if (error) this.#refusal ??= this.#refusalOf(error, packet)
     else this.done++
     const wake = this.#wake
     this.#wake = undefined
     wake?.()
   }
 
-  #refusalOf(fault: Error, packet: Packet | undefined): CliError {
-    const code = codeOf(fault)
-    if (code === undefined) return new CliError(Exit.failure, `cannot publish: ${causeOf(fault)}`)
+  #refusalOf(error: Error, packet: Packet | undefined): CliError {
+    const code = codeOf(error)
+    if (code === undefined) return new CliError(Exit.failure, `cannot publish: ${causeOf(error)}`)
     const text = packet?.cmd === 'puback' || packet?.cmd === 'pubrec' ? packet.properties?.reasonString : undefined
     return refused(`the broker refused the message: ${reasonWords(code, this.#version, text)}`)
   }

@@ -78,10 +78,10 @@ export async function quietly(flags: ClientFlags, io: Io, run: (io: Io) => Promi
   if (!flags.quiet) return run(io)
   try {
     await run(silenced(io))
-  } catch (fault) {
+  } catch (error) {
     // Usage errors are still printed, as by mosquitto_pub.
-    if (!(fault instanceof CliError) || fault.exit === Exit.usage) throw fault
-    throw new CliError(fault.exit, '')
+    if (!(error instanceof CliError) || error.exit === Exit.usage) throw error
+    throw new CliError(error.exit, '')
   }
 }
 

@@ -77,8 +77,8 @@ export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptio
   }
   try {
     tls.createSecureContext(files)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `--cafile, --cert or --key cannot be used: ${tlsErrorText(fault as Error)}`)
+  } catch (error) {
+    throw new CliError(Exit.failure, `--cafile, --cert or --key cannot be used: ${tlsErrorText(error as Error)}`)
   }
   return {
     ...files,
@@ -104,8 +104,8 @@ const versions = new Map<string, tls.SecureVersion>([
 function checkCiphers(ciphers: string): void {
   try {
     tls.createSecureContext({ ciphers })
-  } catch (fault) {
-    throw usageError(`--ciphers ${ciphers}: ${tlsErrorText(fault as Error)}`)
+  } catch (error) {
+    throw usageError(`--ciphers ${ciphers}: ${tlsErrorText(error as Error)}`)
   }
 }
 
@@ -113,8 +113,8 @@ function checkWritable(file: string): void {
   try {
     // Only the owner may read the file, because its keys decrypt the traffic.
     writeFileSync(file, '', { flag: 'a', mode: 0o600 })
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot write ${file}: ${faultText(fault)}`)
+  } catch (error) {
+    throw new CliError(Exit.failure, `cannot write ${file}: ${faultText(error)}`)
   }
 }
 

@@ -130,9 +130,9 @@ export function leaveCommand(io: Io): Command {
     .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const leave = (force: boolean) => client.call(api.cluster.leave, { node: flags.node, force })
-      const answer = await leave(flags.yes ?? false).catch(async (fault: unknown) => {
-        if (!(fault instanceof AdminRefusal) || fault.error !== 'would-lose') throw fault
-        await confirm(io, `${fault.message}. Leave anyway?`)
+      const answer = await leave(flags.yes ?? false).catch(async (error: unknown) => {
+        if (!(error instanceof AdminRefusal) || error.error !== 'would-lose') throw error
+        await confirm(io, `${error.message}. Leave anyway?`)
         return leave(true)
       })
       if (flags.json) return printJson(io, answer)

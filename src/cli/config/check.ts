@@ -24,9 +24,9 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   try {
     const config = loadAsStart(flags, io.env)
     ;({ problems, warnings } = await checkNamedFiles(config))
-  } catch (fault) {
-    if (!(fault instanceof ConfigError)) throw fault
-    problems = fault.problems
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error
+    problems = error.problems
   }
   if (flags.json) {
     printRecord(io, { valid: problems.length === 0, problems, warnings })
@@ -55,8 +55,8 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
   const attempt = async (path: readonly PropertyKey[], read: () => unknown): Promise<void> => {
     try {
       await read()
-    } catch (fault) {
-      problems.push({ ...placeOf(path), message: (fault as Error).message })
+    } catch (error) {
+      problems.push({ ...placeOf(path), message: (error as Error).message })
     }
   }
   for (const [at, { tls }] of config.listeners.entries())
@@ -125,17 +125,17 @@ async function problemsOf(text: string): Promise<readonly Problem[]> {
   const readFile: ReadFile = (path, secret) => (path === config ? text : readTextFile(path, secret))
   try {
     return (await checkNamedFiles(loadConfig({ flags: { config }, env: {}, readFile }))).problems
-  } catch (fault) {
-    if (fault instanceof ConfigError) return fault.problems
-    throw fault
+  } catch (error) {
+    if (error instanceof ConfigError) return error.problems
+    throw error
   }
 }
 
 function create(file: string, text: string): void {
   try {
     writeFileSync(file, text, { flag: 'wx' })
-  } catch (fault) {
-    const why = (fault as NodeJS.ErrnoException).code === 'EEXIST' ? 'it exists already' : faultText(fault)
+  } catch (error) {
+    const why = (error as NodeJS.ErrnoException).code === 'EEXIST' ? 'it exists already' : faultText(error)
     throw new CliError(Exit.config, `cannot create ${file}: ${why}`)
   }
 }

@@ -70,9 +70,9 @@ const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean 
 export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { dryRun = false, node } = flags
-  const report = await client.call(api.config.reload, { node, dryRun }, Infinity).catch((fault: unknown) => {
-    if (!(fault instanceof AdminRefusal) || fault.error !== 'invalid-configuration') throw fault
-    throw new CliError(Exit.config, fault.message)
+  const report = await client.call(api.config.reload, { node, dryRun }, Infinity).catch((error: unknown) => {
+    if (!(error instanceof AdminRefusal) || error.error !== 'invalid-configuration') throw error
+    throw new CliError(Exit.config, error.message)
   })
   if (flags.json) return printJson(io, report)
   const { changes, restart, disconnected, clients, subscriptions } = report

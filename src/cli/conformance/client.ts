@@ -29,18 +29,18 @@ export class CheckClient {
     this.#timeoutMs = timeoutMs
     const parser = mqttPacket.parser({ protocolVersion: version })
     parser.on('packet', (packet) => this.#received.push(packet))
-    parser.on('error', (fault: Error) => stream.destroy(fault))
+    parser.on('error', (error: Error) => stream.destroy(error))
     let bytes = 0
     stream.on('data', (chunk: Buffer) => {
       try {
         if ((bytes += chunk.length) > maxReceivedBytes) throw new Error('the broker sends too much data')
         parser.parse(chunk)
-      } catch (fault) {
-        stream.destroy(fault as Error)
+      } catch (error) {
+        stream.destroy(error as Error)
       }
       this.#wake()
     })
-    stream.on('error', (fault) => (this.#fault ??= fault))
+    stream.on('error', (error) => (this.#fault ??= error))
     stream.on('close', () => {
       this.#isClosed = true
       this.#wake()

@@ -33,7 +33,7 @@ export async function conformance(settings: ClientSettings, flags: ConformanceFl
   const rows: CheckRow[] = []
   const stop = new AbortController()
   // The running check still cleans up, unless a second signal ends the process.
-  const stopListening = onInterrupt(io, (fault) => stop.abort(fault))
+  const stopListening = onInterrupt(io, (error) => stop.abort(error))
   const progress = new Progress(io)
   progress.poll(() => `${rows.length} of ${plan.length} checks`)
   for (const { version, clause, check } of plan) {
@@ -69,11 +69,11 @@ async function probe(settings: ClientSettings, version: 4 | 5, flags: Conformanc
   const scope = new CheckScope(settings, version, flags)
   try {
     return (await scope.connect()).connack!.properties ?? {}
-  } catch (fault) {
-    if (fault instanceof UnsupportedFeature) return fault
+  } catch (error) {
+    if (error instanceof UnsupportedFeature) return error
     const target = `${endpointUrl(settings.route.endpoint)} with ${version === 5 ? 'mqttv5' : 'mqttv311'}`
-    const exit = fault instanceof CliError ? fault.exit : Exit.failure
-    throw new CliError(exit, `cannot connect to ${target}: ${(fault as Error).message}`)
+    const exit = error instanceof CliError ? error.exit : Exit.failure
+    throw new CliError(exit, `cannot connect to ${target}: ${(error as Error).message}`)
   } finally {
     await scope.cleanUp()
   }
@@ -90,8 +90,8 @@ async function runCheck(
     scope.features = support
     await check.run(scope)
     return { result: 'pass', detail: '' }
-  } catch (fault) {
-    return { result: fault instanceof UnsupportedFeature ? 'skip' : 'fail', detail: (fault as Error).message }
+  } catch (error) {
+    return { result: error instanceof UnsupportedFeature ? 'skip' : 'fail', detail: (error as Error).message }
   } finally {
     await scope.cleanUp().catch(({ message }: Error) => {
       note(io, escapeControls(`the session ${scope.id} or the retained message ${scope.topic} may remain: ${message}`))

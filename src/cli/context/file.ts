@@ -31,8 +31,8 @@ export function readContexts(env: Io['env']): ContextsFile {
   let text: string | undefined
   try {
     text = file && ifPresent(() => readFileSync(file, 'utf8'))
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot read ${file}: ${(fault as Error).message}`)
+  } catch (error) {
+    throw new CliError(Exit.failure, `cannot read ${file}: ${(error as Error).message}`)
   }
   const contexts = text === undefined ? { contexts: {} } : fileSchema.safeParse(parseJson(text)).data
   if (contexts) return contexts
@@ -46,8 +46,8 @@ export function writeContexts(contexts: ContextsFile, env: Io['env']): void {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 })
     writeFileSync(`${file}.new`, `${JSON.stringify(contexts, undefined, 2)}\n`, { mode: 0o600 })
     renameSync(`${file}.new`, file)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot write ${file}: ${(fault as Error).message}`)
+  } catch (error) {
+    throw new CliError(Exit.failure, `cannot write ${file}: ${(error as Error).message}`)
   }
 }
 

@@ -70,17 +70,17 @@ function sectionsOf(all: DefinitionsFile): DefinitionsFile {
 async function textOf(file: string, io: Io): Promise<string> {
   try {
     return file === '-' ? decodeText(await wholeInput(io.stdin)) : readText(file)
-  } catch (fault) {
-    throw readError(file, fault, Exit.config)
+  } catch (error) {
+    throw readError(file, error, Exit.config)
   }
 }
 
 function jsonOf(source: string, text: string): Record<string, unknown> {
   try {
     return Object(JSON.parse(text)) as Record<string, unknown>
-  } catch (fault) {
+  } catch (error) {
     // The message may quote a password hash.
-    const position = /at position (\d+)/.exec((fault as Error).message)?.[1]
+    const position = /at position (\d+)/.exec((error as Error).message)?.[1]
     const line = position === undefined ? '' : `:${text.slice(0, Number(position)).split('\n').length}`
     throw new CliError(Exit.config, `${source}${line}: not valid JSON`)
   }

@@ -37,9 +37,9 @@ export function addCommand(kind: DestinationKind, io: Io): Command {
 async function add(kind: DestinationKind, name: string, flags: AddDestinationFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const routes = api[`${kind}s`]
-  const before = await client.call(routes.show, { name }).catch((fault: unknown) => {
-    if (fault instanceof AdminRefusal && fault.error === `no-such-${kind}`) return undefined
-    throw fault
+  const before = await client.call(routes.show, { name }).catch((error: unknown) => {
+    if (error instanceof AdminRefusal && error.error === `no-such-${kind}`) return undefined
+    throw error
   })
   const kept = (key: string): unknown => (flags.unset?.includes(flagName(key)) ? undefined : before?.settings[key])
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))

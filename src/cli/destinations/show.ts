@@ -71,12 +71,12 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
     })
 }
 
-function detailsText({ settings, clients, ...figures }: SourceDetails, io: Io): string {
+function detailsText({ settings, clients, ...stats }: SourceDetails, io: Io): string {
   const pairs: readonly Column<[string, unknown]>[] = [0, 1].map((at) => ({
     head: '',
     plain: (pair) => String(pair[at]),
   }))
-  const shown = Object.entries(figures).filter(([name]) => name !== 'schemaVersion' && name !== 'filter')
+  const shown = Object.entries(stats).filter(([name]) => name !== 'schemaVersion' && name !== 'filter')
   const parts = [shown, Object.entries(settings)].map((rows) => rowsText(rows, pairs, { headers: false }, io))
   if (clients.length > 0) parts.push(rowsText(clients, consumerColumns, { headers: true }, io))
   return parts.join('\n')

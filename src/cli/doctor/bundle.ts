@@ -40,8 +40,8 @@ export async function writeBundle(file: string, contents: Contents): Promise<str
   }
   try {
     writeFileSync(file, `${JSON.stringify(bundle, undefined, 2)}\n`, { mode: 0o600 })
-  } catch (fault) {
-    throw new CliError(Exit.failure, `cannot write ${file}: ${(fault as Error).message}`)
+  } catch (error) {
+    throw new CliError(Exit.failure, `cannot write ${file}: ${(error as Error).message}`)
   }
   return key
 }

@@ -160,9 +160,9 @@ function disk(data: string): readonly Finding[] {
   else findings.push(warning(subject, `only ${free}`, 'free some space, or use a larger volume'))
   try {
     findings.push(syncing(syncMs(data)))
-  } catch (fault) {
+  } catch (error) {
     const advice = `run this command as the user of the broker, or make ${data} writable for it`
-    findings.push({ level: 'error', subject, message: `cannot write to it: ${(fault as Error).message}`, advice })
+    findings.push({ level: 'error', subject, message: `cannot write to it: ${(error as Error).message}`, advice })
   }
   return findings
 }
@@ -216,8 +216,8 @@ async function port({ url, host, port: number }: Config['listeners'][number]): P
   const server = createServer()
   try {
     await listening(server, { host, port: number })
-  } catch (fault) {
-    const { code, message } = fault as NodeJS.ErrnoException
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException
     const why = code === 'EADDRINUSE' ? `another program uses that of ${url}` : `cannot listen on ${url}: ${message}`
     return {
       level: 'error',

@@ -15,15 +15,15 @@ export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   let config
   try {
     config = loadAsStart(flags, io.env)
-  } catch (fault) {
-    if (!(fault instanceof ConfigError)) throw fault
-    findings.push(problemsFinding(fault.problems))
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error
+    findings.push(problemsFinding(error.problems))
   }
   const data = config?.data ?? dataDirectory(flags.data, io.env)
   const tokenFile = config?.admin?.tokenFile
-  const client = await AdminClient.of(definedOnly({ data, tokenFile }), io.env).catch((fault: unknown) => {
-    if (fault instanceof CliError) return undefined
-    throw fault
+  const client = await AdminClient.of(definedOnly({ data, tokenFile }), io.env).catch((error: unknown) => {
+    if (error instanceof CliError) return undefined
+    throw error
   })
   if (config) findings.push(...(await configurationFindings(config)))
   findings.push(...(await machineFindings(config, data, client !== undefined)))

@@ -42,9 +42,9 @@ export async function exportMessages<Cursor>(
   }
   try {
     await (to === undefined ? write(io.stdout) : writeFile(to, io, write))
-  } catch (fault) {
+  } catch (error) {
     // A reader such as `head` has closed the pipe, which is no error.
-    if ((fault as NodeJS.ErrnoException).code !== 'EPIPE') throw fault
+    if ((error as NodeJS.ErrnoException).code !== 'EPIPE') throw error
   } finally {
     progress.end()
   }
@@ -66,10 +66,10 @@ async function writeFile(path: string, io: Io, write: (out: Writable) => Promise
     // `finished` also rejects when the file cannot be opened.
     await interruptible(io, Promise.race([writeAll(), finished(out)]))
     if (!isSpecial) renameSync(part, path)
-  } catch (fault) {
+  } catch (error) {
     out.destroy()
     if (!isSpecial) rmSync(part, { force: true })
-    if (fault instanceof CliError) throw fault
-    throw new CliError(Exit.failure, `cannot write ${path}: ${faultText(fault)}`)
+    if (error instanceof CliError) throw error
+    throw new CliError(Exit.failure, `cannot write ${path}: ${faultText(error)}`)
   }
 }

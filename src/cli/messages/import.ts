@@ -20,7 +20,7 @@ export interface ImportTarget {
   readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Accepted>
 }
 
-interface RecordFault {
+interface RecordError {
   readonly line: number
   readonly message: string
 }
@@ -29,7 +29,7 @@ interface Batch {
   readonly messages: object[]
   /** The line number of each message. */
   readonly lines: number[]
-  readonly faults: RecordFault[]
+  readonly faults: RecordError[]
   skipped: number
 }
 
@@ -74,9 +74,9 @@ interface ImportTotals {
   expired: number
   skipped: number
   /** The first `maxFaults` of `faultCount`. */
-  readonly faults: RecordFault[]
+  readonly faults: RecordError[]
   faultCount: number
-  stopped: RecordFault | undefined
+  stopped: RecordError | undefined
 }
 
 /** Invalid lines that are listed. A file may have millions. */
@@ -92,7 +92,7 @@ async function send(
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
     const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options)
     const { accepted, expired, refused, stopped } = answer
-    const faultOf = ({ index, reason }: RefusedMessage): RecordFault => ({ line: lines[index]!, message: reason })
+    const faultOf = ({ index, reason }: RefusedMessage): RecordError => ({ line: lines[index]!, message: reason })
     const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
     totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
     totals.expired += expired
@@ -128,8 +128,8 @@ function* batches(file: LineFile, { convert }: ImportTarget): Generator<Batch, v
         batch.lines.push(number)
         characters += text.length
       }
-    } catch (fault) {
-      batch.faults.push({ line: number, message: (fault as Error).message })
+    } catch (error) {
+      batch.faults.push({ line: number, message: (error as Error).message })
     }
     if (batch.messages.length + batch.faults.length < batchMessages) continue
     yield batch
@@ -151,16 +151,16 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
   note(io, `${plural(accepted, 'message')} ${done}`)
 }
 
-function invalid(file: LineFile, faults: readonly RecordFault[], count: number): CliError {
+function invalid(file: LineFile, faults: readonly RecordError[], count: number): CliError {
   const text = problems(file, faults, count).join('\n')
   return new CliError(Exit.failure, `nothing was imported, as ${plural(count, 'line')} cannot be used:\n${text}`)
 }
 
-function problems({ name }: LineFile, faults: readonly RecordFault[], count: number): readonly string[] {
+function problems({ name }: LineFile, faults: readonly RecordError[], count: number): readonly string[] {
   const lines = faults.map(({ line, message }) => escapeControls(`${name}:${line}: ${message}`))
   return count > faults.length ? [...lines, `and ${countText(count - faults.length)} more`] : lines
 }
 
-function stopped({ name }: LineFile, { line, message }: RecordFault): CliError {
+function stopped({ name }: LineFile, { line, message }: RecordError): CliError {
   return new CliError(Exit.refused, `stopped before ${name}:${line}: ${escapeControls(message)}`)
 }

@@ -50,8 +50,8 @@ export class LineFile {
     }
     try {
       yield* readTextPieces(this.#path, false, guessed)
-    } catch (fault) {
-      throw readError(this.name, fault)
+    } catch (error) {
+      throw readError(this.name, error)
     }
   }
 }
@@ -66,8 +66,8 @@ export function withLines<T>(path: string, io: Io, work: (file: LineFile) => Pro
   const name = path === '-' ? 'stdin' : path
   return withTemporaryFile(name, io, async (file, copy) => {
     const source: Readable = path === '-' ? io.stdin : createReadStream(path)
-    await pipeline(source, createWriteStream(copy, { mode: 0o600 })).catch((fault: unknown) => {
-      throw readError(name, fault)
+    await pipeline(source, createWriteStream(copy, { mode: 0o600 })).catch((error: unknown) => {
+      throw readError(name, error)
     })
     return work(file)
   })

@@ -57,8 +57,8 @@ export async function withCopy(flags: CopyFlags, io: Io, use: (copy: OpenCopy) =
 export function* ask<T>(start: (done: Done<T>) => void): Procedure<T> {
   try {
     return yield* call(start)
-  } catch (fault) {
-    throw new CliError(Exit.failure, `the replica cannot be used: ${escapeControls((fault as Error).message)}`)
+  } catch (error) {
+    throw new CliError(Exit.failure, `the replica cannot be used: ${escapeControls((error as Error).message)}`)
   }
 }
 

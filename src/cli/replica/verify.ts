@@ -77,10 +77,10 @@ async function restore({ database, read, title }: OpenCopy, target: string): Pro
     try {
       await promiseOf(restoreFiles(copy.files, chunks, new NodeDisk(target)))
       return { copy }
-    } catch (fault) {
-      if (!(fault instanceof ReplicaError)) throw fault
+    } catch (error) {
+      if (!(error instanceof ReplicaError)) throw error
       if (reading === undefined || (await read()).files.some(({ id }) => id === reading))
-        return { copy, gap: fault.message }
+        return { copy, gap: error.message }
     }
   }
   throw new CliError(

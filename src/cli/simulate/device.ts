@@ -24,7 +24,7 @@ export class SimulatedDevice {
   #heating: boolean | undefined
   #hasConnected = false
   /** Rejects the current wait for the broker. */
-  #fail: (fault: unknown) => void = () => {}
+  #fail: (error: unknown) => void = () => {}
 
   constructor(context: FleetContext, number: number) {
     this.#context = context
@@ -38,7 +38,7 @@ export class SimulatedDevice {
     const will = { topic: this.#topic('status'), payload: 'offline', qos: 1, retain: true } as const
     const options = { ...settings.options, clientId: `${flags.prefix}-${this.#number}`, will }
     const link = (this.#link = new ClientLink({ ...settings, options }, io, undefined, false))
-    link.lost.catch((fault: unknown) => this.#link === link && this.#fail(fault))
+    link.lost.catch((error: unknown) => this.#link === link && this.#fail(error))
     await this.#wait(link.ready)
     this.#hasConnected = true
     counts.connects++
@@ -92,9 +92,9 @@ export class SimulatedDevice {
     const timer = setTimeout(() => this.#fail(new CliError(Exit.timeout, `no answer in ${timeout} s`)), timeout * 1000)
     try {
       await new Promise((resolve, reject) => void answer.then(resolve, (this.#fail = reject)))
-    } catch (fault) {
+    } catch (error) {
       this.#drop()
-      throw fault instanceof CliError ? fault : new CliError(Exit.refused, escapeControls((fault as Error).message))
+      throw error instanceof CliError ? error : new CliError(Exit.refused, escapeControls((error as Error).message))
     } finally {
       clearTimeout(timer)
     }

@@ -14,7 +14,7 @@ export async function simulate(settings: ClientSettings, flags: SimulateFlags, i
   const counts = { devices: flags.devices, connects: 0, drops: 0, readings: 0, states: 0, failures: 0 }
   const fleet = new SimulatedFleet({ settings, flags, counts, io })
   // A second signal ends the process without waiting for the clean-up.
-  const stopListening = onInterrupt(io, (fault) => fleet.stop(fault))
+  const stopListening = onInterrupt(io, (error) => fleet.stop(error))
   const late = new CliError(Exit.timeout, 'the devices fell behind: use fewer, or a longer --interval or --timeout')
   const timer = setTimeout(() => fleet.stop(late), (flags.seconds + flags.timeout) * 1000)
   const progress = new Progress(io)

@@ -5,13 +5,13 @@ import { CliError, Exit } from '../io.ts'
 import { escapeControls, shellWord } from '../terminal.ts'
 
 /** Converts an error of `startNode` to a message that says what to do. Other errors are returned unchanged. */
-export function startFault(fault: unknown, config: Config, invocation: string): unknown {
-  return dataFault(config.data, fault) ?? replicaFault(fault, config) ?? listenFault(fault, config, invocation)
+export function startFault(error: unknown, config: Config, invocation: string): unknown {
+  return dataFault(config.data, error) ?? replicaFault(error, config) ?? listenFault(error, config, invocation)
 }
 
 /** Not `Exit.data`: a service manager should try again, because the database may return. */
-function replicaFault(fault: unknown, { replica }: Config): CliError | undefined {
-  const { name, message } = fault as Error
+function replicaFault(error: unknown, { replica }: Config): CliError | undefined {
+  const { name, message } = error as Error
   return name === 'ReplicaError' ? new CliError(Exit.failure, escapeControls(`${replica!.url}: ${message}`)) : undefined
 }
 
@@ -22,9 +22,9 @@ const listenCauses = new Map([
   ['EAI_AGAIN', 'the name server does not answer'],
 ])
 
-function listenFault(fault: unknown, config: Config, invocation: string): unknown {
-  const { url, code, cause } = fault as { url?: string; code?: string; cause?: unknown }
-  if (url === undefined) return fault
+function listenFault(error: unknown, config: Config, invocation: string): unknown {
+  const { url, code, cause } = error as { url?: string; code?: string; cause?: unknown }
+  if (url === undefined) return error
   const known = listenCauses.get(code ?? '')
   const flag = url.startsWith('http:') ? '--admin' : url.startsWith('cluster:') ? '--cluster-listen' : undefined
   if (code === 'EADDRINUSE' && flag !== undefined)

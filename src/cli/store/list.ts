@@ -8,7 +8,7 @@ import { printRecord } from '../output.ts'
 import type { StoreListFlags } from '../store.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, plainDamage } from './damages.ts'
-import { figuresOf, indexFigures, tableFigures, tablesText, timeOf, userQueues } from './figures.ts'
+import { statsOf, indexStats, tableStats, tablesText, timeOf, userQueues } from './stats.ts'
 import { filesIn, type OpenedData, withStore } from './open.ts'
 import type { ListedSession } from './sessions.ts'
 import { bytesText, cell, countText, plural, sum, table } from '../text.ts'
@@ -38,9 +38,9 @@ function listingOf(opened: OpenedData, flags: StoreListFlags) {
     summary: {
       directory: path,
       log: { segments: log.length, bytes: sum(log, ({ bytes }) => bytes) },
-      index: indexFigures(opened),
-      ...figuresOf(store),
-      tables: tableFigures(store),
+      index: indexStats(opened),
+      ...statsOf(store),
+      tables: tableStats(store),
     },
     sessions: sessions?.slice(0, limit).map((session) => sessionRow(session, store)),
     moreSessions: (sessions?.length ?? 0) - limit,
@@ -50,8 +50,8 @@ function listingOf(opened: OpenedData, flags: StoreListFlags) {
 }
 
 function recordOf({ summary, sessions, retained, damage }: StoreListing): object {
-  const { sessions: sessionCount, ...figures } = summary
-  return { ...figures, sessionCount, sessions, retainedMessages: retained, damage }
+  const { sessions: sessionCount, ...stats } = summary
+  return { ...stats, sessionCount, sessions, retainedMessages: retained, damage }
 }
 
 function printListing({ summary, sessions, moreSessions, retained, damage }: StoreListing, io: Io): void {

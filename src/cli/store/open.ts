@@ -24,10 +24,10 @@ export async function withStore<T>(directory: string, use: (opened: OpenedData) 
     } finally {
       await folder.close()
     }
-  } catch (fault) {
-    const { message, code } = fault as NodeJS.ErrnoException
-    const other = typeof code === 'string' ? new CliError(Exit.data, `${directory} cannot be read: ${message}`) : fault
-    throw dataFault(directory, fault) ?? other
+  } catch (error) {
+    const { message, code } = error as NodeJS.ErrnoException
+    const other = typeof code === 'string' ? new CliError(Exit.data, `${directory} cannot be read: ${message}`) : error
+    throw dataFault(directory, error) ?? other
   }
 }
 

@@ -2,7 +2,7 @@ import { addressOfKey, keyOfSession, segmentCodec, destinationPrefix } from '../
 import { overheadBytes } from '../../mqtt/message.ts'
 import type { OfflineSession, OfflineStore } from '../../store/inspect/offline.ts'
 import { RecordReader } from '../../store/records/codec.ts'
-import type { QueueSize } from './figures.ts'
+import type { QueueSize } from './stats.ts'
 
 export interface ListedSession {
   readonly session: OfflineSession

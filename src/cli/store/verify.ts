@@ -3,11 +3,11 @@ import type { Io } from '../io.ts'
 import { jsonLines } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
-import { figuresOf, indexFigures, type QueueFigures, tableFigures, tablesText, timeOf } from './figures.ts'
+import { statsOf, indexStats, type QueueStats, tableStats, tablesText, timeOf } from './stats.ts'
 import { filesIn, withStore } from './open.ts'
 import { bytesText, countText, plural, sum, table } from '../text.ts'
 
-interface Report extends QueueFigures {
+interface Report extends QueueStats {
   readonly directory: string
   /** Time of the last write; null without any. */
   readonly lastHeardOf: string | null
@@ -48,9 +48,9 @@ export async function verify(directory: string, json: boolean, io: Io): Promise<
         replayBytes: store.replayBytes,
         tornBytes: store.tornBytes,
       },
-      index: indexFigures(opened),
-      ...figuresOf(store),
-      tables: tableFigures(store),
+      index: indexStats(opened),
+      ...statsOf(store),
+      tables: tableStats(store),
       quarantine: filesIn(folder, 'quarantine'),
       damage: damage.map(plainDamage),
     }
@@ -89,7 +89,7 @@ function asText(
       `${bytesText(log.tornBytes)} of an interrupted write that was never acknowledged: no damage`,
     ])
   for (const { name, bytes } of quarantine) rows.push(['quarantined', `${escapeControls(name)}, ${bytesText(bytes)}`])
-  const figures = table(rows.map(([name, text]) => [`  ${name}`, text!]))
+  const stats = table(rows.map(([name, text]) => [`  ${name}`, text!]))
   const verdict = sound ? 'nothing is damaged\n' : damageText(damage)
-  return `${escapeControls(directory)}: format ${format}, store ${id}\n\n${figures}\n${verdict}`
+  return `${escapeControls(directory)}: format ${format}, store ${id}\n\n${stats}\n${verdict}`
 }

@@ -1,4 +1,4 @@
-import { type LineFault, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
+import { type LineError, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
 import { hashPassword } from '../../access/password-hash.ts'
 import { makeVerifier } from '../../access/scram.ts'
 import { userSummary, type UserSummary } from '../../access/user-summary.ts'
@@ -121,8 +121,8 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
 function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPasswords> {
   let guesses = 0
   const text = readWith(from, (path) => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
-  const faults: LineFault[] = []
-  const warnings: LineFault[] = []
+  const faults: LineError[] = []
+  const warnings: LineError[] = []
   const users = parseMosquittoPasswords(text, faults, warnings)
   throwIfFaults(from, faults)
   if (guesses > 0) note(io, `${from} ${guessedText}`)

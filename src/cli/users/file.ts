@@ -1,5 +1,5 @@
 import { isName } from '../../access/identity.ts'
-import type { LineFault } from '../../access/mosquitto-passwords.ts'
+import type { LineError } from '../../access/mosquitto-passwords.ts'
 import { finish } from '../../access/steps.ts'
 import { type FileUser, openUsers, parseUsers, type UsersText } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
@@ -31,11 +31,11 @@ export function readUsers(file: string, mayBeMissing = false): ReadonlyMap<strin
   let text: string
   try {
     text = readOwned(file, true)
-  } catch (fault) {
-    if (mayBeMissing && (fault as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
-    throw fault instanceof OwnedFileError ? fault : readError(file, fault, Exit.config)
+  } catch (error) {
+    if (mayBeMissing && (error as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
+    throw error instanceof OwnedFileError ? error : readError(file, error, Exit.config)
   }
-  const faults: LineFault[] = []
+  const faults: LineError[] = []
   const users = parseUsers(text, faults)
   throwIfFaults(file, faults)
   return users
@@ -44,7 +44,7 @@ export function readUsers(file: string, mayBeMissing = false): ReadonlyMap<strin
 /** @throws CliError, ConfigError; the file is unchanged then */
 export async function changeUsers(file: string, change: (users: UsersText) => void): Promise<void> {
   await changeOwned(file, (text) => {
-    const faults: LineFault[] = []
+    const faults: LineError[] = []
     const users = finish(openUsers(text ?? '', faults))
     throwIfFaults(file, faults)
     change(users)
@@ -53,8 +53,8 @@ export async function changeUsers(file: string, change: (users: UsersText) => vo
 }
 
 /** @throws ConfigError when there are any */
-export function throwIfFaults(source: string, faults: readonly LineFault[]): void {
-  if (faults.length > 0) throw new ConfigError(faults.map((fault) => ({ source, ...fault })))
+export function throwIfFaults(source: string, faults: readonly LineError[]): void {
+  if (faults.length > 0) throw new ConfigError(faults.map((error) => ({ source, ...error })))
 }
 
 /** @throws CliError when no user can have this name */

@@ -223,8 +223,8 @@ export class PublishReader implements PublishRecipients {
 function topicAt(table: TopicTable, bytes: Uint8Array, start: number, end: number): Topic {
   try {
     return table.at(bytes, start, end)
-  } catch (fault) {
-    throw fault instanceof MqttError ? new WireError(fault.message) : fault
+  } catch (error) {
+    throw error instanceof MqttError ? new WireError(error.message) : error
   }
 }
 

@@ -180,9 +180,9 @@ export class RetainedReplication implements ClusterModule {
       if (!message.retain || message.stamp === undefined || isOfNode(message.topic.name))
         throw new WireError('an invalid retained message')
       return message
-    } catch (fault) {
-      if (fault instanceof MqttError) throw new WireError(fault.message)
-      throw fault
+    } catch (error) {
+      if (error instanceof MqttError) throw new WireError(error.message)
+      throw error
     }
   }
 

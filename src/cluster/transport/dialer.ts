@@ -138,22 +138,22 @@ export class Dialer {
     this.#net.dial(
       address,
       (stream, node) => this.#owner.opened(target, stream, node),
-      (fault) => this.#failed(target, address, fault),
+      (error) => this.#failed(target, address, error),
     )
   }
 
-  #failed(target: DialTarget, address: string, fault: Error & { readonly code?: string }): void {
+  #failed(target: DialTarget, address: string, error: Error & { readonly code?: string }): void {
     // The node may have dialled us meanwhile.
     if (target.state !== 'dialling') return
     const { node, isReported } = target
     this.#host.log[isReported ? 'debug' : 'warn'](
-      { node, address, err: fault.message },
+      { node, address, err: error.message },
       'cannot reach a node; trying again',
     )
     target.isReported = true
     target.state = 'waiting'
     this.#backOff(target)
-    if (fault.code === 'ECONNREFUSED' && node !== undefined) this.#owner.refused(node)
+    if (error.code === 'ECONNREFUSED' && node !== undefined) this.#owner.refused(node)
   }
 
   #backOff(target: DialTarget): void {

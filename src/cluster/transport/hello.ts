@@ -55,7 +55,7 @@ export function readHello(reader: RecordReader): Hello {
     const creditBytes = reader.varint()
     if (creditBytes === 0) throw new WireError('a hello without credit')
     return { clusterId, oldest, newest, node, incarnation, address, creditBytes }
-  } catch (fault) {
-    throw fault instanceof CorruptRecordError ? new WireError('an incomplete hello') : fault
+  } catch (error) {
+    throw error instanceof CorruptRecordError ? new WireError('an incomplete hello') : error
   }
 }

@@ -127,15 +127,15 @@ export class Link implements StreamEvents, LinkFrameSink {
     this.silentTicks = 0
     try {
       this.#decoder.decode(chunk, this)
-    } catch (fault) {
-      if (!(fault instanceof WireError || fault instanceof CorruptRecordError)) throw fault
-      this.abort('malformed', fault.message)
+    } catch (error) {
+      if (!(error instanceof WireError || error instanceof CorruptRecordError)) throw error
+      this.abort('malformed', error.message)
     }
   }
 
-  closed(fault?: Error): void {
+  closed(error?: Error): void {
     if (this.state === 'over') return
-    if (fault) this.#end('broken', fault.message)
+    if (error) this.#end('broken', error.message)
     else this.#end('closed', 'the peer has closed it')
   }
 

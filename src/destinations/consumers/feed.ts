@@ -138,9 +138,9 @@ export class FeedLink implements Consumer {
     this.#requestedMs = Math.floor(destinations.wall())
     try {
       this.attachment = destinations.attach(this.node, this, this.request, (result) => this.#attached(result))
-    } catch (fault) {
-      if (!(fault instanceof MqttError)) throw fault
-      this.refusal = fault
+    } catch (error) {
+      if (!(error instanceof MqttError)) throw error
+      this.refusal = error
     }
   }
 

@@ -53,9 +53,9 @@ export class RemoteConsumers {
     node.byId.set(id, consumer)
     try {
       consumer.attachment = this.#attach(consumer, request, (result) => consumer.attached(result))
-    } catch (fault) {
-      if (!(fault instanceof MqttError)) throw fault
-      consumer.attached(fault)
+    } catch (error) {
+      if (!(error instanceof MqttError)) throw error
+      consumer.attached(error)
     }
   }
 }

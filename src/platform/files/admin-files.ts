@@ -6,7 +6,7 @@ import { readText } from './read-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { isReadableByOthers } from './file-access.ts'
 
-// Two files in the data folder, with which commands on this machine find a running node and authenticate to it:
+// Two files in the data directory, with which commands on this machine find a running node and authenticate to it:
 //
 //   admin         URL of the admin listener while the node runs: http://127.0.0.1:18083
 //   admin-token   the bearer token, readable only by the owner (0600)
@@ -25,14 +25,14 @@ export class AdminTokenError extends Error {
 export function openToken(file: string): string {
   try {
     return readToken(file)
-  } catch (fault) {
-    if (!isMissing((fault as Error).cause)) throw fault
+  } catch (error) {
+    if (!isMissing((error as Error).cause)) throw error
   }
   const token = randomBytes(32).toString('base64url')
   try {
     writeAtomically(file, `${token}\n`, true)
-  } catch (fault) {
-    throw new AdminTokenError(`cannot write the admin token to ${file}: ${(fault as Error).message}`, { cause: fault })
+  } catch (error) {
+    throw new AdminTokenError(`cannot write the admin token to ${file}: ${(error as Error).message}`, { cause: error })
   }
   return token
 }
@@ -44,8 +44,8 @@ export function readToken(file: string): string {
   try {
     text = readText(file)
     isExposed = isReadableByOthers(statSync(file))
-  } catch (fault) {
-    throw new AdminTokenError(`cannot read the admin token ${file}: ${(fault as Error).message}`, { cause: fault })
+  } catch (error) {
+    throw new AdminTokenError(`cannot read the admin token ${file}: ${(error as Error).message}`, { cause: error })
   }
   if (isExposed)
     throw new AdminTokenError(
@@ -73,15 +73,15 @@ export function removeAdminUrl(data: string): void {
 }
 
 /**
- * URL of the admin listener of the node that uses this data folder; undefined without one. The file of a killed process is
+ * URL of the admin listener of the node that uses this data directory; undefined without one. The file of a killed process is
  * ignored: another program may have its port now, and would receive the token.
  */
 export async function readAdminUrl(data: string): Promise<string | undefined> {
   try {
     await FolderLock.assertFree(join(resolve(data), 'lock'))
     return undefined
-  } catch (fault) {
-    if (!(fault instanceof LockedError)) throw fault
+  } catch (error) {
+    if (!(error instanceof LockedError)) throw error
   }
   return ifPresent(() => readFileSync(join(resolve(data), 'admin'), 'utf8').trim())
 }

@@ -67,11 +67,11 @@ export class AuditFile {
       this.#batch = Buffer.from(this.#lines.splice(0).join(''))
     }
     this.#writing = true
-    write(this.#descriptor, this.#batch, (fault, written) => {
+    write(this.#descriptor, this.#batch, (error, written) => {
       this.#writing = false
       if (this.#old !== undefined) close(this.#old, () => {})
       this.#old = undefined
-      if (fault) this.#logFailure(fault)
+      if (error) this.#logFailure(error)
       else {
         this.#failed = false
         this.#bytes -= written
@@ -79,7 +79,7 @@ export class AuditFile {
       }
       if (this.#idle) this.#idle()
       // After a fault, the next line triggers the next attempt.
-      else if (!fault) this.#next()
+      else if (!error) this.#next()
     })
   }
 
@@ -93,7 +93,7 @@ export class AuditFile {
 function openAudit(path: string): number {
   try {
     return openSync(path, 'a', 0o600)
-  } catch (fault) {
-    throw readOnlyCause(path, fault)
+  } catch (error) {
+    throw readOnlyCause(path, error)
   }
 }

@@ -23,7 +23,7 @@ export interface FolderIdentity {
 /** Entries of an index of format 1 to 3, ordered by key. */
 export type LmdbEntries = Iterable<readonly [key: string, value: Uint8Array]>
 
-/** The data folder of a broker, locked for this process. */
+/** The data directory of a broker, locked for this process. */
 export interface DataFolder {
   readonly disk: Disk
   /** The LMDB index of an older version, if there is one. Can be iterated once. */
@@ -31,7 +31,7 @@ export interface DataFolder {
   /** Random 32 bits that identify the store, so that files copied from another one are detected. */
   readonly storeId: number
   /** Converts an error of opening the store: a damaged index becomes a DataFolderError, others stay as they are. */
-  refusal(fault: unknown): unknown
+  refusal(error: unknown): unknown
   /** Releases the lock. Does not close files that were opened through `disk`. */
   close(): Promise<void>
 }
@@ -52,9 +52,9 @@ export class DataFolderError extends Error {
 }
 
 /**
- * Opens a broker's data folder:
+ * Opens a broker's data directory:
  *
- *   store.json   the format and the store's id; a folder with this file is a data folder
+ *   store.json   the format and the store's id; a folder with this file is a data directory
  *   lock/        the lock, see `FolderLock`
  *   log/         the commit log; the store writes it, and quarantine/
  *   index/       the index, which the store writes; LMDB until format 3
@@ -80,7 +80,7 @@ export async function openDataFolder(path: string, create: boolean): Promise<Dat
 }
 
 async function open(root: string, create: boolean): Promise<DataFolder> {
-  // Checked before the lock is taken, so that nothing is written to a folder that is not a data folder.
+  // Checked before the lock is taken, so that nothing is written to a folder that is not a data directory.
   const isNew = identityOf(root) === undefined
   if (isNew && !create) throw new DataFolderError('missing', `${root} contains no store; check the name`)
   if (isNew) createFolder(root)

@@ -6,7 +6,7 @@ import { NodeDisk } from './node-disk.ts'
 import { lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 
-/** A data folder that no broker is using, opened read-only. */
+/** A data directory that no broker is using, opened read-only. */
 export interface ReadableFolder {
   readonly path: string
   /** Writes fail. */
@@ -20,7 +20,7 @@ export interface ReadableFolder {
 }
 
 /**
- * Opens a data folder for reading. It takes no lock, which would write to the folder, but checks it now and at the end.
+ * Opens a data directory for reading. It takes no lock, which would write to the folder, but checks it now and at the end.
  * @throws DataFolderError
  */
 export async function readDataFolder(path: string): Promise<ReadableFolder> {

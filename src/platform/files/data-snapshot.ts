@@ -2,12 +2,12 @@ import { closeSync, fstatSync, openSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { isMissing } from './file-system.ts'
 
-/** The state of a node in its data folder. A snapshot needs the index before the log, a restore `store.json` last. */
+/** The state of a node in its data directory. A snapshot needs the index before the log, a restore `store.json` last. */
 export const stateEntries = ['index', 'log', 'quarantine', 'cluster', 'admin-token', 'decoy-key', 'store.json'] as const
 
 /** The first `bytes` of an open file. They stay readable when the broker deletes the file. */
 export interface SnapshotFile {
-  /** Relative to the data folder. */
+  /** Relative to the data directory. */
   readonly name: string
   readonly descriptor: number
   readonly bytes: number
@@ -16,7 +16,7 @@ export interface SnapshotFile {
 const maxAttempts = 1000
 
 /**
- * The files of a data folder as a crash would leave them, taken without a lock while a broker writes to them.
+ * The files of a data directory as a crash would leave them, taken without a lock while a broker writes to them.
  *
  *   list ─▶ open ─▶ sizes of the index ─▶ sizes of the log ─▶ list again; repeat if the names have changed
  *
@@ -42,8 +42,8 @@ export class DataSnapshot {
           if (!this.#descriptors.has(name)) this.#descriptors.set(name, openSync(join(this.#root, name), 'r'))
         const files = names.map((name) => this.#measure(name))
         if (this.#names().join('\0') === names.join('\0')) return files
-      } catch (fault) {
-        if (!isMissing(fault)) throw fault
+      } catch (error) {
+        if (!isMissing(error)) throw error
       }
     return undefined
   }

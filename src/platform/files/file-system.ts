@@ -42,17 +42,17 @@ export function writeAtomically(file: string, text: string, flush: boolean): voi
   try {
     writeFileSync(draft, text, { mode: 0o600, flag: 'wx', flush })
     renameSync(draft, file)
-  } catch (fault) {
+  } catch (error) {
     rmSync(draft, { force: true })
-    throw fault
+    throw error
   }
 }
 
-export function isMissing(fault: unknown): boolean {
-  return (fault as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
+export function isMissing(error: unknown): boolean {
+  return (error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
 }
 
 /** Whether a system call has failed, as opposed to a bug or one of our own errors. */
-export function isSystemError(fault: unknown): fault is NodeJS.ErrnoException {
-  return (fault as NodeJS.ErrnoException).syscall !== undefined
+export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
+  return (error as NodeJS.ErrnoException).syscall !== undefined
 }

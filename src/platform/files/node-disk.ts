@@ -18,7 +18,7 @@ import {
   writev,
 } from 'node:fs'
 import { join } from 'node:path'
-import type { Disk, DiskFault, DiskFile } from '../../host.ts'
+import type { Disk, DiskError, DiskFile } from '../../host.ts'
 import { ifPresent } from './file-system.ts'
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
@@ -62,10 +62,10 @@ export class NodeDisk implements Disk {
     renameSync(join(this.#root, from), join(this.#root, to))
   }
 
-  syncFolder(folder: string, done: (fault: DiskFault | undefined) => void): void {
-    open(join(this.#root, folder), 'r', (fault, descriptor) => {
-      if (fault) return done(faultOf(fault))
-      fsync(descriptor, (fault) => close(descriptor, (closing) => done(faultOf(fault ?? closing ?? null))))
+  syncFolder(folder: string, done: (error: DiskError | undefined) => void): void {
+    open(join(this.#root, folder), 'r', (error, descriptor) => {
+      if (error) return done(faultOf(error))
+      fsync(descriptor, (error) => close(descriptor, (closing) => done(faultOf(error ?? closing ?? null))))
     })
   }
 
@@ -92,43 +92,43 @@ class NodeFile implements DiskFile {
     this.size = size
   }
 
-  write(pieces: readonly Uint8Array[], position: number, done: (fault: DiskFault | undefined) => void): void {
+  write(pieces: readonly Uint8Array[], position: number, done: (error: DiskError | undefined) => void): void {
     this.#begin()
     let left = pieces
     const next = () => writev(this.#descriptor, left, position, wrote)
     // The system may write only a part: on an almost full disk, and above 2 GiB.
-    const wrote = (fault: NodeJS.ErrnoException | null, count: number) => {
-      if (!fault) {
+    const wrote = (error: NodeJS.ErrnoException | null, count: number) => {
+      if (!error) {
         position += count
         this.size = Math.max(this.size, position)
         left = remaining(left, count)
         if (left.length > 0 && count > 0) return next()
       }
       this.#end()
-      done(faultOf(fault) ?? (left.length > 0 ? zeroWriteFault() : undefined))
+      done(faultOf(error) ?? (left.length > 0 ? zeroWriteFault() : undefined))
     }
     next()
   }
 
-  sync(done: (fault: DiskFault | undefined) => void): void {
+  sync(done: (error: DiskError | undefined) => void): void {
     this.#begin()
-    fdatasync(this.#descriptor, (fault) => {
+    fdatasync(this.#descriptor, (error) => {
       this.#end()
-      done(faultOf(fault))
+      done(faultOf(error))
     })
   }
 
-  read(into: Uint8Array, position: number, done: (fault: DiskFault | undefined, count: number) => void): void {
+  read(into: Uint8Array, position: number, done: (error: DiskError | undefined, count: number) => void): void {
     this.#begin()
     let from = 0
     const next = () => read(this.#descriptor, into, from, into.length - from, position + from, got)
-    const got = (fault: NodeJS.ErrnoException | null, count: number) => {
-      if (!fault) {
+    const got = (error: NodeJS.ErrnoException | null, count: number) => {
+      if (!error) {
         from += count
         if (from < into.length && count > 0) return next()
       }
       this.#end()
-      done(faultOf(fault), from)
+      done(faultOf(error), from)
     }
     next()
   }
@@ -178,8 +178,8 @@ class NodeFile implements DiskFile {
 }
 
 // Node's type allows an undefined `code`, which does not occur.
-function faultOf(error: NodeJS.ErrnoException | null): DiskFault | undefined {
-  return error === null ? undefined : (error as DiskFault)
+function faultOf(error: NodeJS.ErrnoException | null): DiskError | undefined {
+  return error === null ? undefined : (error as DiskError)
 }
 
 /** `pieces` without their first `count` bytes. */
@@ -190,6 +190,6 @@ function remaining(pieces: readonly Uint8Array[], count: number): readonly Uint8
   return [pieces[whole]!.subarray(count), ...pieces.slice(whole + 1)]
 }
 
-function zeroWriteFault(): DiskFault {
+function zeroWriteFault(): DiskError {
   return Object.assign(new Error('the system wrote no bytes'), { code: 'EIO' })
 }

@@ -73,9 +73,9 @@ export async function changeOwned(
       await writeInPlace(real, after)
       return await removeDraft(handle, draft)
     }
-  } catch (fault) {
+  } catch (error) {
     await removeDraft(handle, draft)
-    throw isSystemError(fault) ? new OwnedFileError(`cannot change ${file}: ${fault.message}`, { cause: fault }) : fault
+    throw isSystemError(error) ? new OwnedFileError(`cannot change ${file}: ${error.message}`, { cause: error }) : error
   }
   await syncFolder(dirname(real))
 }
@@ -85,9 +85,9 @@ async function replaceFile(draft: string, file: string): Promise<boolean> {
   try {
     await rename(draft, file)
     return true
-  } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'EBUSY') return false
-    throw fault
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EBUSY') return false
+    throw error
   }
 }
 
@@ -115,17 +115,17 @@ async function versionOf(file: string): Promise<string | undefined> {
   try {
     const { ino, size, mtimeNs, ctimeNs } = await stat(file, { bigint: true })
     return [ino, size, mtimeNs, ctimeNs].join(' ')
-  } catch (fault) {
-    if (isMissing(fault)) return undefined
-    throw fault
+  } catch (error) {
+    if (isMissing(error)) return undefined
+    throw error
   }
 }
 
-function orMissing(file: string): (fault: unknown) => string {
-  return (fault) => {
-    const { code, message } = fault as NodeJS.ErrnoException
+function orMissing(file: string): (error: unknown) => string {
+  return (error) => {
+    const { code, message } = error as NodeJS.ErrnoException
     if (code === 'ENOENT') return file
-    throw new OwnedFileError(`cannot change ${file}: ${message}`, { cause: fault })
+    throw new OwnedFileError(`cannot change ${file}: ${message}`, { cause: error })
   }
 }
 
@@ -133,8 +133,8 @@ function orMissing(file: string): (fault: unknown) => string {
 async function createDraft(draft: string, file: string): Promise<FileHandle | undefined> {
   try {
     return await open(draft, 'wx', 0o600)
-  } catch (fault) {
-    const { code, message } = fault as NodeJS.ErrnoException
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException
     if (code === 'EROFS' || code === 'EACCES' || code === 'EPERM') {
       const isWritable = await access(file, constants.W_OK).then(
         () => true,
@@ -142,14 +142,14 @@ async function createDraft(draft: string, file: string): Promise<FileHandle | un
       )
       if (isWritable) return undefined
     }
-    if (code !== 'EEXIST') throw new OwnedFileError(`cannot write ${draft}: ${message}`, { cause: fault })
+    if (code !== 'EEXIST') throw new OwnedFileError(`cannot write ${draft}: ${message}`, { cause: error })
   }
   const { mtimeMs } = await stat(draft).catch(() => ({ mtimeMs: Date.now() }))
   if (Date.now() - mtimeMs < staleDraftMs)
     throw new OwnedFileError(`another process is writing ${draft}: try again in a few seconds`)
   await rm(draft, { force: true })
-  return open(draft, 'wx', 0o600).catch((fault: Error) => {
-    throw new OwnedFileError(`cannot write ${draft}: ${fault.message}`, { cause: fault })
+  return open(draft, 'wx', 0o600).catch((error: Error) => {
+    throw new OwnedFileError(`cannot write ${draft}: ${error.message}`, { cause: error })
   })
 }
 

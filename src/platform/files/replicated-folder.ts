@@ -12,7 +12,7 @@ const historyName = 'replica-history'
 const acknowledgedName = 'replica-acknowledged'
 const storeEntries = ['log', 'index']
 
-/** A data folder as replication needs it; see `ReplicatedFolder`. */
+/** A data directory as replication needs it; see `ReplicatedFolder`. */
 export class MarkedFolder<Entry> {
   readonly disk: Disk
   storeId: number
@@ -77,7 +77,7 @@ export class MarkedFolder<Entry> {
     sync(this.#root)
   }
 
-  /** The result is a data folder of its own. It replaces the one of an earlier time. */
+  /** The result is a data directory of its own. It replaces the one of an earlier time. */
   #moveTo(aside: string): void {
     removeFolder(aside)
     createFolder(aside)
@@ -87,7 +87,7 @@ export class MarkedFolder<Entry> {
   }
 }
 
-/** Contains the data folders of stand-ins. Their content is in the replica, so they can be removed. */
+/** Contains the data directories of stand-ins. Their content is in the replica, so they can be removed. */
 export function standInFolder(data: string, node = ''): string {
   return join(data, 'stand-ins', node && `node-${encodeURIComponent(node)}`)
 }

@@ -50,20 +50,20 @@ export class HttpClient implements HttpService {
         late = new Error(`no answer within ${this.#options.timeoutMs} ms`)
         request.destroy(late)
       }, this.#options.timeoutMs)
-      const failed = (fault: Error): void => {
+      const failed = (error: Error): void => {
         clearTimeout(timer)
-        reject(late ?? fault)
+        reject(late ?? error)
       }
       const ask = (agent: HttpAgent): void => {
         request = this.#request(body.length, agent)
         let isAnswered = false
         let isUsed = false
         request.once('socket', (socket) => (isUsed = this.#used.has(socket)))
-        request.once('error', (fault: Error & { readonly code?: string }) => {
+        request.once('error', (error: Error & { readonly code?: string }) => {
           // The service may have closed an idle connection while the request was sent. It was not processed, so repeat it.
-          const isStale = !isAnswered && isUsed && (fault.code === 'ECONNRESET' || fault.code === 'EPIPE')
+          const isStale = !isAnswered && isUsed && (error.code === 'ECONNRESET' || error.code === 'EPIPE')
           if (isStale && late === undefined && !this.#closed) ask(this.#singleUseAgent)
-          else failed(fault)
+          else failed(error)
         })
         request.once('response', (response) => {
           isAnswered = true
@@ -73,8 +73,8 @@ export class HttpClient implements HttpService {
               clearTimeout(timer)
               resolve(answer)
             },
-            (fault: Error) => {
-              failed(fault)
+            (error: Error) => {
+              failed(error)
               request.destroy()
             },
           )

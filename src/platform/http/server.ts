@@ -68,10 +68,10 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
     if (declaredBytes(request) <= open.bodyBytes) response.writeContinue()
     serve(request, response, open, options)
   })
-  server.on('clientError', (fault: Error & { code?: string }, socket) => {
-    if (!socket.writable || fault.code === 'ECONNRESET') return void socket.destroy()
-    const status = { HPE_HEADER_OVERFLOW: 431, ERR_HTTP_REQUEST_TIMEOUT: 408 }[fault.code ?? ''] ?? 400
-    const { headers, body } = malformed(status, status === 400 ? 'this is not an HTTP request' : fault.message)
+  server.on('clientError', (error: Error & { code?: string }, socket) => {
+    if (!socket.writable || error.code === 'ECONNRESET') return void socket.destroy()
+    const status = { HPE_HEADER_OVERFLOW: 431, ERR_HTTP_REQUEST_TIMEOUT: 408 }[error.code ?? ''] ?? 400
+    const { headers, body } = malformed(status, status === 400 ? 'this is not an HTTP request' : error.message)
     const lines = Object.entries({ ...headers, 'content-length': Buffer.byteLength(body), connection: 'close' })
     const head = lines.map(([name, value]) => `${name}: ${value}\r\n`).join('')
     socket.once('finish', () => socket.destroy())

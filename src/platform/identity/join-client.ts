@@ -44,8 +44,8 @@ export async function fetchCertificate(options: FetchOptions): Promise<IssuedCer
       // The first connection only gets the authority with the right fingerprint; the second one verifies the node with it.
       const authority = typeof proof === 'string' ? await fetchAuthority(address, parsed!.fingerprint) : proof.authority
       return await fetchFrom(address, authority, options)
-    } catch (fault) {
-      faults.push(`${address}: ${(fault as Error).message}`)
+    } catch (error) {
+      faults.push(`${address}: ${(error as Error).message}`)
     }
   }
   throw new JoinError(
@@ -111,7 +111,7 @@ function connectTls(address: string, options: ConnectionOptions): Promise<TLSSoc
   return new Promise((resolve, reject) => {
     const socket = connect({ ...splitAddress(address), ALPNProtocols: [alpn.join], minVersion: 'TLSv1.3', ...options })
     const timer = setTimeout(() => socket.destroy(new Error('it does not answer in time')), timeoutMs)
-    socket.on('error', (fault: Error) => reject(new Error(reasonOf(fault))))
+    socket.on('error', (error: Error) => reject(new Error(reasonOf(error))))
     socket.once('close', () => {
       clearTimeout(timer)
       reject(new Error('it closed the connection: does it have the cluster directory (--cluster)?'))

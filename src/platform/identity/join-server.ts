@@ -16,8 +16,8 @@ export async function answerJoin(socket: TLSSocket, directory: ClusterDirectory 
     if ('refused' in answer) log.warn({ remote, why: answer.refused }, 'the certificate request of a node was refused')
     else log.info({ remote, node: request.node }, 'a certificate was issued to a node')
     writeLine(socket, answer)
-  } catch (fault) {
-    log.warn({ remote, err: (fault as Error).message }, 'the certificate request of a node could not be answered')
+  } catch (error) {
+    log.warn({ remote, err: (error as Error).message }, 'the certificate request of a node could not be answered')
   }
   socket.end()
   socket.setTimeout(timeoutMs, () => socket.destroy())
@@ -39,9 +39,9 @@ async function answerTo(
         ? await directory.redeem(token, node, publicKey)
         : await directory.renew(node, publicKey)
     return { certificate, authority: directory.authorities, signature: directory.signature() }
-  } catch (fault) {
-    if (fault instanceof JoinRefusal) return { refused: fault.message }
-    throw fault
+  } catch (error) {
+    if (error instanceof JoinRefusal) return { refused: error.message }
+    throw error
   }
 }
 

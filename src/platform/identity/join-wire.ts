@@ -32,7 +32,7 @@ export function readLine(socket: Socket, timeoutMs: number): Promise<object> {
       socket.off('data', take).off('error', fail).off('close', closed)
       settle()
     }
-    const fail = (fault: Error): void => end(() => reject(fault))
+    const fail = (error: Error): void => end(() => reject(error))
     const closed = (): void => fail(new Error('it closed the connection'))
     const take = (chunk: Buffer): void => {
       chunks.push(chunk)

@@ -25,14 +25,14 @@ export interface IdentityOptions {
   readonly joinToken: string | undefined
   /** Addresses of nodes that may issue a certificate. */
   readonly join: readonly string[]
-  /** Data folder; undefined: nothing is stored. */
+  /** Data directory; undefined: nothing is stored. */
   readonly data: string | undefined
   readonly log: Log
 }
 
 /**
  * Opens the identity of a node. Gets a new certificate when there is none, when it expires soon, or when the directory has
- * other authorities. Files in the data folder:
+ * other authorities. Files in the data directory:
  *
  *   cluster/node-key.pem    private key, created here and never sent
  *   cluster/node.pem        certificate of the node
@@ -55,10 +55,10 @@ export async function openNodeIdentity(options: IdentityOptions, current?: NodeI
       : await fetchIdentity(options, stored?.key, valid)
     if (data !== undefined) writeIdentity(data, fresh)
     return fresh
-  } catch (fault) {
-    if (!(fault instanceof JoinError) || !valid) throw fault
+  } catch (error) {
+    if (!(error instanceof JoinError) || !valid) throw error
     const until = certificate!.validTo
-    options.log.warn({ err: fault.message, until }, 'the certificate of this node could not be renewed; trying again')
+    options.log.warn({ err: error.message, until }, 'the certificate of this node could not be renewed; trying again')
     return valid
   }
 }
@@ -165,7 +165,7 @@ function writeIdentity(data: string, { key, certificate, authority }: NodeIdenti
   writeSecret(join(folder, files.certificate), certificate)
 }
 
-/** The private key in the data folder; created if it does not exist. */
+/** The private key in the data directory; created if it does not exist. */
 function openKey(data: string): string {
   const folder = folderOf(data)
   makeSecretFolder(folder)

@@ -18,9 +18,9 @@ export function readSecret(file: string): string | undefined {
         `other users of this machine can read the secret ${file}: if none of them has read it, run chmod 600`,
       )
     return text
-  } catch (fault) {
-    if (isMissing(fault)) return undefined
-    throw isSystemError(fault) ? cannot('read', file, fault) : fault
+  } catch (error) {
+    if (isMissing(error)) return undefined
+    throw isSystemError(error) ? cannot('read', file, error) : error
   }
 }
 
@@ -29,8 +29,8 @@ export function writeSecret(file: string, text: string): void {
   try {
     writeAtomically(file, text, true)
     sync(dirname(file))
-  } catch (fault) {
-    throw isSystemError(fault) ? cannot('write', file, fault) : fault
+  } catch (error) {
+    throw isSystemError(error) ? cannot('write', file, error) : error
   }
 }
 
@@ -40,9 +40,9 @@ export function claimFile(file: string, text: string): boolean {
     writeFileSync(file, text, { mode: 0o600, flag: 'wx', flush: true })
     sync(dirname(file))
     return true
-  } catch (fault) {
-    if ((fault as NodeJS.ErrnoException).code === 'EEXIST') return false
-    throw isSystemError(fault) ? cannot('write', file, fault) : fault
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
+    throw isSystemError(error) ? cannot('write', file, error) : error
   }
 }
 
@@ -51,8 +51,8 @@ export function removeSecret(file: string): void {
   try {
     rmSync(file, { force: true })
     sync(dirname(file))
-  } catch (fault) {
-    throw isSystemError(fault) ? cannot('remove', file, fault) : fault
+  } catch (error) {
+    throw isSystemError(error) ? cannot('remove', file, error) : error
   }
 }
 
@@ -60,11 +60,11 @@ export function removeSecret(file: string): void {
 export function makeSecretFolder(path: string): void {
   try {
     if (mkdirSync(path, { recursive: true, mode: 0o700 }) !== undefined) sync(dirname(path))
-  } catch (fault) {
-    throw isSystemError(fault) ? cannot('make', path, readOnlyCause(path, fault) as Error) : fault
+  } catch (error) {
+    throw isSystemError(error) ? cannot('make', path, readOnlyCause(path, error) as Error) : error
   }
 }
 
-function cannot(verb: string, path: string, fault: Error): ClusterIdentityError {
-  return new ClusterIdentityError(`cannot ${verb} ${path}: ${fault.message}`, { cause: fault })
+function cannot(verb: string, path: string, error: Error): ClusterIdentityError {
+  return new ClusterIdentityError(`cannot ${verb} ${path}: ${error.message}`, { cause: error })
 }

@@ -192,8 +192,8 @@ class ClientEvents implements StreamEvents {
     this.client.data(chunk)
   }
 
-  closed(fault?: Error): void {
-    this.client.closed(fault)
+  closed(error?: Error): void {
+    this.client.closed(error)
     this.ended(this.stream)
   }
 }

@@ -5,7 +5,7 @@ import { claimFile, ClusterIdentityError, readSecret } from '../identity/secret-
 const keyBytes = 32
 
 /**
- * The key in the data folder from which the SCRAM salts for unknown users are derived; created if it does not exist. It must stay
+ * The key in the data directory from which the SCRAM salts for unknown users are derived; created if it does not exist. It must stay
  * the same, because salts that change at a restart would show which users do not exist.
  * @throws ClusterIdentityError, which names the file
  */

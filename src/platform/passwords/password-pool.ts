@@ -14,7 +14,7 @@ export interface PasswordPoolOptions {
 interface PasswordJob {
   readonly work: PasswordWork
   readonly resolve: (hash: Bytes) => void
-  readonly reject: (fault: Error) => void
+  readonly reject: (error: Error) => void
 }
 
 /**
@@ -81,7 +81,7 @@ export class PasswordPool implements PasswordHasher {
 
   #start(): Worker {
     const worker = new Worker(this.#script, { execArgv: [] })
-    let fault = new Error('the thread that checked the password has ended')
+    let error = new Error('the thread that checked the password has ended')
     worker.on('message', (answer: { readonly hash: Bytes } | { readonly fault: string }) => {
       const job = this.#busy.get(worker)
       if (!job) return
@@ -92,13 +92,13 @@ export class PasswordPool implements PasswordHasher {
       else job.reject(new Error(answer.fault))
       this.#next()
     })
-    worker.on('error', (thrown) => (fault = thrown instanceof Error ? thrown : new Error(String(thrown))))
+    worker.on('error', (thrown) => (error = thrown instanceof Error ? thrown : new Error(String(thrown))))
     worker.on('exit', () => {
       const job = this.#busy.get(worker)
       this.#busy.delete(worker)
       const at = this.#idle.indexOf(worker)
       if (at >= 0) this.#idle.splice(at, 1)
-      job?.reject(fault)
+      job?.reject(error)
       this.#next()
     })
     return worker

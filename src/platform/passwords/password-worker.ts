@@ -7,7 +7,7 @@ import { hashNow } from './password-work.ts'
 parentPort!.on('message', (work: PasswordWork) => {
   try {
     parentPort!.postMessage({ hash: hashNow(work) })
-  } catch (fault) {
-    parentPort!.postMessage({ fault: (fault as Error).message })
+  } catch (error) {
+    parentPort!.postMessage({ fault: (error as Error).message })
   }
 })

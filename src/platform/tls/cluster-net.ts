@@ -113,9 +113,9 @@ export class TlsNet implements Net {
       handshakes--
       this.#accept(socket, accept)
     })
-    server.on('tlsClientError', (fault, socket) => {
+    server.on('tlsClientError', (error, socket) => {
       handshakes--
-      this.#logFailure(socket, 'a TLS handshake at the cluster port failed', fault.message)
+      this.#logFailure(socket, 'a TLS handshake at the cluster port failed', error.message)
       // Node does not close the socket after a handshake timeout.
       socket.destroy()
     })
@@ -189,13 +189,13 @@ const plainCauses = new Map([
   ['ECONNRESET', 'it closed the connection during the TLS handshake; is this a cluster port?'],
 ])
 
-function withPlainCause(fault: Error & { code?: string }): Error & { readonly code?: string } {
-  const { code = '', message } = fault
+function withPlainCause(error: Error & { code?: string }): Error & { readonly code?: string } {
+  const { code = '', message } = error
   const text = plainCauses.get(code)
-  if (text !== undefined) return Object.assign(new Error(text, { cause: fault }), { code })
+  if (text !== undefined) return Object.assign(new Error(text, { cause: error }), { code })
   const foreign = code.startsWith('ERR_SSL') || code.includes('CERT') || code.includes('SIGNATURE') || code === 'EPROTO'
-  if (!foreign) return fault
-  return Object.assign(new Error(`the server there is not a node of this cluster: ${message}`, { cause: fault }), {
+  if (!foreign) return error
+  return Object.assign(new Error(`the server there is not a node of this cluster: ${message}`, { cause: error }), {
     code,
   })
 }

@@ -128,8 +128,8 @@ function decrypted({ file, pem }: PemFile, passphrase: string | undefined): KeyO
   if (passphrase === undefined) throw new TlsFileError(`${file} is encrypted: it needs a passphraseFile`)
   try {
     return createPrivateKey({ key: pem, passphrase })
-  } catch (fault) {
-    throw new TlsFileError(`${file} cannot be decrypted with the passphrase in its passphraseFile`, { cause: fault })
+  } catch (error) {
+    throw new TlsFileError(`${file} cannot be decrypted with the passphrase in its passphraseFile`, { cause: error })
   }
 }
 
@@ -156,8 +156,8 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number): Promise<stri
 function checked<T>({ file, pem }: PemFile, use: (pem: string) => T): T {
   try {
     return use(pem)
-  } catch (fault) {
-    throw new TlsFileError(`${file} cannot be used: ${tlsErrorText(fault as Error)}`, { cause: fault })
+  } catch (error) {
+    throw new TlsFileError(`${file} cannot be used: ${tlsErrorText(error as Error)}`, { cause: error })
   }
 }
 

@@ -1,4 +1,4 @@
 /** OpenSSL's reason, without its source location. */
-export function tlsErrorText(fault: Error): string {
-  return (fault as { readonly reason?: string }).reason ?? fault.message
+export function tlsErrorText(error: Error): string {
+  return (error as { readonly reason?: string }).reason ?? error.message
 }

@@ -136,10 +136,10 @@ export class EventLog {
   }
 
   /** A connection has ended before its client was accepted. Ignored if the client has closed it. */
-  refused({ clientId: client, remote, topicPrefix }: Client, fault: Error | undefined): void {
-    if (!(fault instanceof MqttError || fault instanceof ClosedByBroker)) return
-    const why = fault instanceof MqttError ? fault.message : fault.why
-    const reason = `${reasonName(fault.reason)}${why === undefined ? '' : `: ${why}`}`
+  refused({ clientId: client, remote, topicPrefix }: Client, error: Error | undefined): void {
+    if (!(error instanceof MqttError || error instanceof ClosedByBroker)) return
+    const why = error instanceof MqttError ? error.message : error.why
+    const reason = `${reasonName(error.reason)}${why === undefined ? '' : `: ${why}`}`
     if (this.#isRepeated(client, reason, remote)) return
     const tenant = topicPrefix?.tenant
     this.#addFirst(client, remote, { type: 'refused', packet: 'CONNECT', client, tenant, remote, reason })

@@ -1,4 +1,4 @@
-import type { Clock, DiskFault } from '../../host.ts'
+import type { Clock, DiskError } from '../../host.ts'
 import type { Lsn, StateSource } from '../port.ts'
 import type { StoredTable, Tables } from '../tables/tables.ts'
 import { chunkOf, type TrackedSession, type DirtySessions } from './dirty-sessions.ts'
@@ -27,7 +27,7 @@ export interface CheckpointContext {
   /** The index contains all changes before `replayFrom`. */
   checkpointFinished(replayFrom: Lsn): void
   /** The disk is full, or a file cannot be opened. The next checkpoint writes these changes. */
-  checkpointRefused(fault: DiskFault): void
+  checkpointRefused(error: DiskError): void
 }
 
 /** Bytes that are encoded in one turn of the event loop: about a millisecond. */
@@ -88,8 +88,8 @@ export class Checkpoint {
     }
     try {
       this.#work = index.begin() ? this.#encodeAll() : this.#encodeChanges()
-    } catch (fault) {
-      return this.#refused(fault as DiskFault)
+    } catch (error) {
+      return this.#refused(error as DiskError)
     }
     this.#encodeInTurns()
   }
@@ -148,7 +148,7 @@ export class Checkpoint {
   }
 
   /** Earlier frames stay in the index, and become valid with the next checkpoint. */
-  #refused(fault: DiskFault): void {
+  #refused(error: DiskError): void {
     const { dirtySessions } = this.#context
     for (const tracked of this.#sessions) {
       tracked.headChanged = tracked.queueChanged = true
@@ -161,7 +161,7 @@ export class Checkpoint {
     for (const topic of this.#topicsLeft) dirtySessions.dirtyTopics.add(topic)
     for (const [table, keys] of this.#rows) for (const key of keys) table.dirty.add(key)
     this.#reset()
-    this.#context.checkpointRefused(fault)
+    this.#context.checkpointRefused(error)
   }
 
   #reset(): void {

@@ -22,7 +22,7 @@ export function generationsIn(disk: Disk): number[] {
 
 /**
  * Removes the files of all generations for which `isOld` is true. LMDB files count as generation 0.
- * @throws DiskFault
+ * @throws DiskError
  */
 export function removeGenerations(disk: Disk, isOld: (generation: number) => boolean): void {
   for (const own of disk.list(indexFolder)) {

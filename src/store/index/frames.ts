@@ -1,4 +1,4 @@
-import type { DiskFault, DiskFile } from '../../host.ts'
+import type { DiskError, DiskFile } from '../../host.ts'
 import type { FrameKey } from '../wal/frame-format.ts'
 
 // The format of the index files. Numbers are little-endian.
@@ -101,8 +101,8 @@ export class FrameReader {
       try {
         this.#filled = this.#file.readNow(this.buffer.subarray(0, bytes), position)
         break
-      } catch (fault) {
-        if ((fault as DiskFault).code !== 'EIO') throw fault
+      } catch (error) {
+        if ((error as DiskError).code !== 'EIO') throw error
       }
     return this.#filled >= count ? 0 : -1
   }

@@ -10,7 +10,7 @@ import { type IndexEnd, IndexReader } from './reader.ts'
  * Passes the records of the index to `replay`: of the newest generation with a complete checkpoint, or of the LMDB
  * index of formats 1 to 3. Blocks.
  * @returns where the next checkpoint continues; undefined: it must write the whole state to new files
- * @throws DamagedIndexError when a part is damaged in both files, StoreFormatError, CorruptRecordError, DiskFault
+ * @throws DamagedIndexError when a part is damaged in both files, StoreFormatError, CorruptRecordError, DiskError
  */
 export function loadIndex(options: DiskStoreOptions, key: FrameKey, replay: RecordReplay): IndexEnd | undefined {
   const index = findIndex(options, key)
@@ -35,7 +35,7 @@ export function loadIndex(options: DiskStoreOptions, key: FrameKey, replay: Reco
 
 /**
  * The newest index. It is empty if there is none and the log contains all changes.
- * @throws DamagedIndexError, DiskFault
+ * @throws DamagedIndexError, DiskError
  */
 export function findIndex(
   { disk, lmdb }: Pick<DiskStoreOptions, 'disk' | 'lmdb'>,

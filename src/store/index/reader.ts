@@ -1,4 +1,4 @@
-import type { Disk, DiskFault, DiskFile } from '../../host.ts'
+import type { Disk, DiskError, DiskFile } from '../../host.ts'
 import type { FrameKey } from '../wal/frame-format.ts'
 import { CorruptRecordError, RecordReader } from '../records/codec.ts'
 import { copies, fileName, generationsIn } from './files.ts'
@@ -34,7 +34,7 @@ interface IndexCopy {
   readonly name: string
   readonly file: DiskFile | undefined
   /** Why it could not be opened; undefined: it could. */
-  readonly fault: DiskFault | undefined
+  readonly fault: DiskError | undefined
   readonly frames: FrameReader | undefined
   /** Positions of frames that are damaged or missing. */
   readonly damaged: Set<number>
@@ -64,7 +64,7 @@ export class IndexReader {
   #last = 0
   #framesBehind = 0
 
-  /** The newest index; undefined: there is none. @throws DiskFault */
+  /** The newest index; undefined: there is none. @throws DiskError */
   static open(disk: Disk, key: FrameKey): IndexReader | undefined {
     for (const generation of generationsIn(disk)) {
       const reader = new IndexReader(disk, key, generation)
@@ -78,12 +78,12 @@ export class IndexReader {
     this.generation = generation
     this.#copies = copies.map((copy) => {
       const name = fileName(generation, copy)
-      const { file, fault } = opened(disk, name)
-      return { name, file, fault, frames: file && new FrameReader(file, key), damaged: new Set() }
+      const { file, fault: error } = opened(disk, name)
+      return { name, file, fault: error, frames: file && new FrameReader(file, key), damaged: new Set() }
     })
     // One file is enough.
-    const faults = this.#copies.flatMap(({ fault }) => fault ?? [])
-    if (faults.length === copies.length) throw faults.find((fault) => !isMissing(fault)) ?? faults[0]!
+    const faults = this.#copies.flatMap(({ fault: error }) => error ?? [])
+    if (faults.length === copies.length) throw faults.find((error) => !isMissing(error)) ?? faults[0]!
     this.#scan()
   }
 
@@ -92,12 +92,12 @@ export class IndexReader {
     // The names of new files are synced after the first checkpoint, and then an empty frame follows. Before that, one
     // file may be missing.
     const isNew = this.#end === this.#baseEnd && this.#framesBehind === 0
-    return this.#copies.flatMap(({ name, fault, damaged }) => {
-      if (fault && isMissing(fault) && isNew) return []
+    return this.#copies.flatMap(({ name, fault: error, damaged }) => {
+      if (error && isMissing(error) && isNew) return []
       // An incomplete checkpoint may have frames in one file only.
       const positions = [...damaged].filter((position) => position < Math.min(this.#last, this.#end))
       if (positions.length === 0) return []
-      return { file: name, frames: positions.length, from: Math.min(...positions), fault: fault?.message }
+      return { file: name, frames: positions.length, from: Math.min(...positions), fault: error?.message }
     })
   }
 
@@ -188,11 +188,11 @@ function frameAt(position: number, copy: IndexCopy, other: IndexCopy, kind?: num
 function opened(disk: Disk, name: string): Pick<IndexCopy, 'file' | 'fault'> {
   try {
     return { file: disk.open(name, false), fault: undefined }
-  } catch (fault) {
-    return { file: undefined, fault: fault as DiskFault }
+  } catch (error) {
+    return { file: undefined, fault: error as DiskError }
   }
 }
 
-function isMissing({ code }: DiskFault): boolean {
+function isMissing({ code }: DiskError): boolean {
   return code === 'ENOENT'
 }

@@ -1,4 +1,4 @@
-import type { Disk, DiskFault, DiskFile, Log } from '../../host.ts'
+import type { Disk, DiskError, DiskFile, Log } from '../../host.ts'
 import { isDiskFull } from '../faults.ts'
 import type { FrameKey } from '../wal/frame-format.ts'
 import type { RecordWriter } from '../records/codec.ts'
@@ -18,12 +18,12 @@ export interface IndexWriterOptions {
    * Called after a failed sync and other final errors. The files cannot be used any more, because a later frame might
    * follow one that never reached the disk. No other callback is called afterwards.
    */
-  failed(fault: DiskFault): void
+  failed(error: DiskError): void
 }
 
 /** @param refusal the disk is full: the frame was not written, and the checkpoint has failed */
-type IndexWriteDone = (refusal: DiskFault | undefined) => void
-type WriteCallback = (fault: DiskFault | undefined) => void
+type IndexWriteDone = (refusal: DiskError | undefined) => void
+type WriteCallback = (error: DiskError | undefined) => void
 type WriteStep = (next: IndexWriteDone) => void
 
 /**
@@ -57,7 +57,7 @@ export class IndexWriter {
   /**
    * Begins a checkpoint. Blocks while it opens files.
    * @returns true: the checkpoint must contain the whole state, not only the changes
-   * @throws DiskFault
+   * @throws DiskError
    */
   begin(): boolean {
     if (this.#isAppendable && !this.#isOutgrown()) {
@@ -70,9 +70,9 @@ export class IndexWriter {
     this.#end = { generation: (generationsIn(this.#disk)[0] ?? 0) + 1, position: 0, basePosition: 0 }
     try {
       for (const copy of copies) this.#open(copy, true)
-    } catch (fault) {
+    } catch (error) {
       this.#abandon()
-      throw fault
+      throw error
     }
     return true
   }
@@ -139,11 +139,11 @@ export class IndexWriter {
 
   #write(bytes: Uint8Array, next: IndexWriteDone): void {
     const { position } = this.#end
-    const answered = (fault: DiskFault | undefined) => {
-      if (fault && !isDiskFull(fault)) return this.#fail(fault)
+    const answered = (error: DiskError | undefined) => {
+      if (error && !isDiskFull(error)) return this.#fail(error)
       // The incomplete new files may have taken the last free space.
-      if (fault && !this.#isAppendable) this.#abandon()
-      next(fault)
+      if (error && !this.#isAppendable) this.#abandon()
+      next(error)
     }
     this.#each((file, done) => file.write([bytes], position, done), answered)
   }
@@ -151,10 +151,10 @@ export class IndexWriter {
   /** Calls `call` for both files, and `answered` with the worst error when both are done. */
   #each(call: (file: DiskFile, done: WriteCallback) => void, answered: WriteCallback): void {
     let left = this.#files.length
-    let worst: DiskFault | undefined
+    let worst: DiskError | undefined
     for (const file of this.#files)
-      call(file, (fault) => {
-        if (worst === undefined || isDiskFull(worst)) worst = fault ?? worst
+      call(file, (error) => {
+        if (worst === undefined || isDiskFull(worst)) worst = error ?? worst
         if (--left === 0) answered(worst)
       })
   }
@@ -163,7 +163,7 @@ export class IndexWriter {
   #run(steps: readonly WriteStep[], done: IndexWriteDone): void {
     this.#isBusy = true
     let at = 0
-    const next = (refusal: DiskFault | undefined) => {
+    const next = (refusal: DiskError | undefined) => {
       if (this.#closed) return this.#closed()
       const step = refusal ? undefined : steps[at++]
       if (step) return step(next)
@@ -174,13 +174,13 @@ export class IndexWriter {
   }
 
   #orFail(next: IndexWriteDone): WriteCallback {
-    return (fault) => (fault ? this.#fail(fault) : next(undefined))
+    return (error) => (error ? this.#fail(error) : next(undefined))
   }
 
-  #fail(fault: DiskFault): void {
+  #fail(error: DiskError): void {
     this.#isBusy = false
     this.#closed?.()
-    this.#options.failed(fault)
+    this.#options.failed(error)
   }
 
   #isOutgrown(): boolean {
@@ -200,10 +200,10 @@ export class IndexWriter {
         // Removes the frames of an incomplete checkpoint.
         if (file.size > position + frameHead) file.truncate(position)
       }
-    } catch (fault) {
+    } catch (error) {
       // Frames are written to all open files, so there must be both or none.
       this.#closeFiles()
-      throw fault
+      throw error
     }
   }
 
@@ -225,8 +225,8 @@ export class IndexWriter {
   #remove(isOld: (generation: number) => boolean): void {
     try {
       removeGenerations(this.#disk, isOld)
-    } catch (fault) {
-      this.#options.log.warn({ fault: String(fault) }, 'old files of the index could not be removed')
+    } catch (error) {
+      this.#options.log.warn({ fault: String(error) }, 'old files of the index could not be removed')
     }
   }
 }

@@ -73,7 +73,7 @@ export interface OfflineStore {
 
 /**
  * Reads a store like a start of the broker, but changes nothing. Blocks.
- * @throws StoreFormatError, LogFormatError when this version cannot read it, DiskFault
+ * @throws StoreFormatError, LogFormatError when this version cannot read it, DiskError
  */
 export function readStore(options: OfflineOptions): OfflineStore {
   const disk = readOnlyDisk(options.disk)
@@ -148,8 +148,8 @@ function readIndex(options: OfflineOptions, key: FrameKey, replay: RecordReplay,
   const addDamage = (place: string, what: string) => damage.push({ place, what, records: undefined, copies: noCopies })
   const check = (place: string, load: () => void) => {
     count++
-    const fault = faultOf(load)
-    if (fault !== undefined) addDamage(place, fault)
+    const error = faultOf(load)
+    if (error !== undefined) addDamage(place, error)
   }
   try {
     const index = findIndex(options, key)
@@ -157,15 +157,15 @@ function readIndex(options: OfflineOptions, key: FrameKey, replay: RecordReplay,
       for (const { files, from, to } of index.gaps)
         addDamage(`${files}, bytes ${from} to ${to}`, 'not as it was written')
       index.read((type, reader) => check('index', () => replay.indexed(type, reader)))
-      for (const { file, frames, from, fault } of index.damage)
-        if (fault) addDamage(file, `cannot be opened: ${fault}; the other file has it`)
+      for (const { file, frames, from, fault: error } of index.damage)
+        if (error) addDamage(file, `cannot be opened: ${error}; the other file has it`)
         else
           addDamage(`${file}, from byte ${from} on`, `not as it was written (frames: ${frames}); the other file has it`)
       index.close()
     } else for (const entry of index) check(`index, ${JSON.stringify(entry[0])}`, () => loadEntry(entry, replay))
-  } catch (fault) {
-    if (!(fault instanceof DamagedIndexError)) throw fault
-    addDamage('index', `it cannot be read: ${fault.message}; what follows is what the log alone has`)
+  } catch (error) {
+    if (!(error instanceof DamagedIndexError)) throw error
+    addDamage('index', `it cannot be read: ${error.message}; what follows is what the log alone has`)
   }
   for (const { head, subscriptions } of replay.sessions.values())
     for (const filter of subscriptions.keys()) check(`index, session ${head.number}`, () => checkFilter(filter))

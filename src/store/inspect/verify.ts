@@ -1,4 +1,4 @@
-import type { DiskFault } from '../../host.ts'
+import type { DiskError } from '../../host.ts'
 import { TopicTable } from '../../mqtt/topic.ts'
 import { checkFilter, faultOf } from '../faults.ts'
 import { frameHead, isTornFrame, recordHead, type SegmentHead, segmentHead } from '../wal/frame-format.ts'
@@ -11,7 +11,7 @@ import { type Segment, Segments } from '../wal/segments.ts'
 import { CorruptRecordError, RecordReader } from '../records/codec.ts'
 import { readRow } from '../tables/tables.ts'
 
-export interface SegmentFigures {
+export interface SegmentStats {
   readonly name: string
   readonly bytes: number
   frames: number
@@ -19,7 +19,7 @@ export interface SegmentFigures {
 }
 
 export interface VerificationReport {
-  readonly segments: readonly SegmentFigures[]
+  readonly segments: readonly SegmentStats[]
   /** How many records of each type there are, by the type's name. */
   readonly records: ReadonlyMap<string, number>
   /** All damage, also in parts that a start does not examine. */
@@ -40,7 +40,7 @@ interface FoundDamage extends Damage {
 class StoreVerification {
   readonly #store: OfflineStore
   readonly #segments: Segments
-  readonly #figures: SegmentFigures[] = []
+  readonly #stats: SegmentStats[] = []
   readonly #records = new Map<string, number>()
   readonly #found: FoundDamage[] = []
   readonly #queues = new Map<number, ExpectedMessages>()
@@ -59,13 +59,13 @@ class StoreVerification {
     for (const [at, segment] of all.entries()) this.#scan(segment, all[at - 1])
     this.#segments.close()
     this.#missed()
-    return { segments: this.#figures, records: this.#records, damage: [...this.#store.damage, ...this.#found] }
+    return { segments: this.#stats, records: this.#records, damage: [...this.#store.damage, ...this.#found] }
   }
 
   #scan(segment: Segment, before: Segment | undefined): void {
     const { name, first, end } = segment
-    const figures = { name, bytes: end - first, frames: 0, records: 0 }
-    this.#figures.push(figures)
+    const stats = { name, bytes: end - first, frames: 0, records: 0 }
+    this.#stats.push(stats)
     try {
       this.#segments.withFile(segment, (file) => {
         const visitor = {
@@ -81,16 +81,16 @@ class StoreVerification {
             this.#unread(Math.max(from, headEnd), to, 'not as it was written')
           },
           frame: (lsn: Lsn, buffer: Buffer, at: number, length: number) => {
-            figures.frames++
-            figures.records += this.#frame(lsn, buffer, at, length)
+            stats.frames++
+            stats.records += this.#frame(lsn, buffer, at, length)
           },
         }
         const whole = scanSegment(file, segment, this.#store.key, visitor)
         this.#unread(whole, end, 'not as it was written')
       })
-    } catch (fault) {
-      if ((fault as DiskFault).code === undefined) throw fault
-      this.#damaged(first, end, `cannot be read: ${(fault as DiskFault).message}`)
+    } catch (error) {
+      if ((error as DiskError).code === undefined) throw error
+      this.#damaged(first, end, `cannot be read: ${(error as DiskError).message}`)
     }
   }
 
@@ -125,8 +125,8 @@ class StoreVerification {
       const address = lsn + record - at
       const name = names.get(type) ?? `type ${type}`
       this.#records.set(name, (this.#records.get(name) ?? 0) + 1)
-      const fault = faultOf(() => this.#record(address, type, buffer, record + recordHead, end))
-      if (fault !== undefined) this.#damaged(address, lsn + end - at, `a record (${name}) that is not valid: ${fault}`)
+      const error = faultOf(() => this.#record(address, type, buffer, record + recordHead, end))
+      if (error !== undefined) this.#damaged(address, lsn + end - at, `a record (${name}) that is not valid: ${error}`)
     }
     return count
   }

@@ -23,7 +23,7 @@ export interface RecoveredStore {
 
 /**
  * Reads the index, replays the log behind it, and opens the log for appending. Blocks.
- * @throws StoreFormatError, LogFormatError, DamagedIndexError, DiskFault
+ * @throws StoreFormatError, LogFormatError, DamagedIndexError, DiskError
  */
 export function recover(options: DiskStoreOptions): RecoveredStore {
   const time = new StoreTime(options.clock)

@@ -141,10 +141,10 @@ export class RecordReplay implements WalVisitor {
     this.lastMs = Math.max(atMs, this.#indexedMs)
     try {
       this.#apply(lsn, type, bytes, start, end)
-    } catch (fault) {
+    } catch (error) {
       // The checksum is correct, so this is a bug and not damage. The other records are still useful.
-      if (!(fault instanceof CorruptRecordError || fault instanceof MqttError)) throw fault
-      this.#log.error({ lsn, type, fault: fault.message }, 'a record of the log is not valid, and was skipped')
+      if (!(error instanceof CorruptRecordError || error instanceof MqttError)) throw error
+      this.#log.error({ lsn, type, fault: error.message }, 'a record of the log is not valid, and was skipped')
     }
   }
 

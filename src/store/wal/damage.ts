@@ -4,7 +4,7 @@ import type { Lsn } from '../port.ts'
 
 /**
  * The bytes [from, to) of the segment that begins at `first`, without those behind the end of its file. Blocks.
- * @throws DiskFault
+ * @throws DiskError
  */
 export function bytesAt(file: DiskFile, first: Lsn, from: Lsn, to: Lsn): Buffer {
   const start = Math.max(0, from - first)

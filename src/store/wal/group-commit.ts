@@ -1,4 +1,4 @@
-import type { Clock, Disk, DiskFault } from '../../host.ts'
+import type { Clock, Disk, DiskError } from '../../host.ts'
 import { DurationHistogram } from '../duration-histogram.ts'
 import { isDiskFull } from '../faults.ts'
 import type { WalBatch } from './append-buffer.ts'
@@ -12,7 +12,7 @@ export interface GroupCommitSource {
   /** `durable`, `written` or `full` may have changed. */
   progress(): void
   /** Nothing will become durable any more. Called once. */
-  failed(fault: DiskFault): void
+  failed(error: DiskError): void
   /** There is nothing left to write or sync. */
   idle(): void
 }
@@ -47,9 +47,9 @@ export class GroupCommit {
   written: Lsn
   durable: Lsn
   /** The last write failed with this because the disk is full. */
-  fullFault: DiskFault | undefined
+  fullFault: DiskError | undefined
   /** Nothing will become durable any more because of this. */
-  fault: DiskFault | undefined
+  fault: DiskError | undefined
   /** Time from the oldest record of each synced batch to the end of the sync. */
   readonly latency = new DurationHistogram()
   readonly #disk: Disk
@@ -124,8 +124,8 @@ export class GroupCommit {
     const { segment } = batch
     try {
       this.#segments.create(segment)
-    } catch (fault) {
-      return this.#onFault(fault as DiskFault)
+    } catch (error) {
+      return this.#onFault(error as DiskError)
     }
     segment.users++
     if (this.#tail) this.#segments.release(this.#tail)
@@ -137,8 +137,8 @@ export class GroupCommit {
     segment.file!.write(pieces, from - segment.first, this.#onWritten)
   }
 
-  readonly #onWritten = (fault: DiskFault | undefined): void => {
-    if (fault) return this.#onFault(fault)
+  readonly #onWritten = (error: DiskError | undefined): void => {
+    if (error) return this.#onFault(error)
     const { to, sync } = this.#batch!
     if (this.#tail!.isDraft) return this.#tail!.file!.sync(this.#onFirstSync)
     this.#batchWritten(to)
@@ -148,12 +148,12 @@ export class GroupCommit {
   }
 
   /** The first batch of a new segment is synced. */
-  readonly #onFirstSync = (fault: DiskFault | undefined): void => {
-    if (fault) return this.#fail(fault)
+  readonly #onFirstSync = (error: DiskError | undefined): void => {
+    if (error) return this.#fail(error)
     try {
       this.#segments.publish(this.#tail!)
-    } catch (fault) {
-      return this.#onFault(fault as DiskFault)
+    } catch (error) {
+      return this.#onFault(error as DiskError)
     }
     this.#syncRequested = false
     this.#batchWritten(this.#batch!.to)
@@ -161,16 +161,16 @@ export class GroupCommit {
     this.#disk.syncFolder(logFolder, this.#onFolderSynced)
   }
 
-  readonly #onFolderSynced = (fault: DiskFault | undefined): void => {
-    if (fault) return this.#fail(fault)
+  readonly #onFolderSynced = (error: DiskError | undefined): void => {
+    if (error) return this.#fail(error)
     if (this.#folderDirty) {
       this.#folderDirty = false
       return this.#disk.syncFolder('', this.#onFolderSynced)
     }
     try {
       this.#segments.truncateReplaced()
-    } catch (fault) {
-      return this.#fail(fault as DiskFault)
+    } catch (error) {
+      return this.#fail(error as DiskError)
     }
     this.durable = this.written
     this.#batchSynced()
@@ -183,23 +183,23 @@ export class GroupCommit {
   }
 
   /** On a full disk, the same batch is written again to the same position. */
-  #onFault(fault: DiskFault): void {
-    if (!isDiskFull(fault)) return this.#fail(fault)
+  #onFault(error: DiskError): void {
+    if (!isDiskFull(error)) return this.#fail(error)
     this.#stopRetry = this.#clock.every(retryMs, () => {
       this.stopRetrying()
       this.#write(this.#batch!)
     })
     const already = this.full
-    this.fullFault = fault
+    this.fullFault = error
     if (!already) this.#source.progress()
   }
 
   #sync(then: () => void): void {
     const { written } = this
     this.#syncRequested = false
-    this.#tail!.file!.sync((fault) => {
+    this.#tail!.file!.sync((error) => {
       // The kernel may have dropped the data, and would report success for a second sync.
-      if (fault) return this.#fail(fault)
+      if (error) return this.#fail(error)
       this.durable = written
       then()
     })
@@ -216,9 +216,9 @@ export class GroupCommit {
     this.#source.progress()
   }
 
-  #fail(fault: DiskFault): void {
+  #fail(error: DiskError): void {
     this.stopRetrying()
-    this.fault = fault
-    this.#source.failed(fault)
+    this.fault = error
+    this.#source.failed(error)
   }
 }

@@ -1,4 +1,4 @@
-import type { Disk, DiskFault, DiskFile, Log } from '../../host.ts'
+import type { Disk, DiskError, DiskFile, Log } from '../../host.ts'
 import type { Lsn } from '../port.ts'
 
 const folder = 'quarantine'
@@ -29,18 +29,18 @@ export class Quarantine {
       if (this.#disk.list(folder).includes(own)) this.#disk.remove(name)
       this.#disk.makeFolder(folder)
       file = this.#disk.open(name, true)
-    } catch (fault) {
-      this.#log.error({ fault, name }, 'damaged bytes of the log could not be saved')
+    } catch (error) {
+      this.#log.error({ fault: error, name }, 'damaged bytes of the log could not be saved')
       return ''
     }
     this.#saving++
-    const done = (fault: DiskFault | undefined) => {
-      if (fault) this.#log.error({ fault, name }, 'damaged bytes of the log could not be saved')
+    const done = (error: DiskError | undefined) => {
+      if (error) this.#log.error({ fault: error, name }, 'damaged bytes of the log could not be saved')
       file.close()
       if (--this.#saving === 0) this.#idle?.()
     }
-    file.write([bytes], 0, (fault) => {
-      if (fault) done(fault)
+    file.write([bytes], 0, (error) => {
+      if (error) done(error)
       else file.sync(done)
     })
     return name

@@ -1,4 +1,4 @@
-import type { Clock, DiskFault, Log } from '../../host.ts'
+import type { Clock, DiskError, Log } from '../../host.ts'
 import { bytesAt } from './damage.ts'
 import type { WalReadCache } from './read-cache.ts'
 import { type FrameKey, frameHead, frameLength, isFrame, isWhole, recordHead, segmentHead } from './frame-format.ts'
@@ -67,8 +67,8 @@ export class WalReader {
     this.#reads.push(read)
     try {
       this.#segments.use(segment)
-    } catch (fault) {
-      return this.#options.clock.endOfTurn(() => this.#finish(read, fault as DiskFault))
+    } catch (error) {
+      return this.#options.clock.endOfTurn(() => this.#finish(read, error as DiskError))
     }
     this.#readStep(read)
   }
@@ -76,10 +76,10 @@ export class WalReader {
   #readStep(read: RecordRead): void {
     const { segment, length, position } = read
     const into = this.#cache.buffers.take(length)
-    segment.file!.read(into.subarray(0, length), position, (fault, count) => {
-      if (!fault && read.take(into, count)) return this.#readStep(read)
+    segment.file!.read(into.subarray(0, length), position, (error, count) => {
+      if (!error && read.take(into, count)) return this.#readStep(read)
       this.#segments.release(segment)
-      this.#finish(read, fault)
+      this.#finish(read, error)
     })
   }
 
@@ -98,8 +98,8 @@ export class WalReader {
           more = read.take(into, file.readNow(into.subarray(0, read.length), read.position))
         }
       })
-    } catch (fault) {
-      this.#options.log.error({ fault, file: segment.name }, 'the log could not be read')
+    } catch (error) {
+      this.#options.log.error({ fault: error, file: segment.name }, 'the log could not be read')
     }
     if (this.#cache.find(lsn)) return true
     this.#examine(segment)
@@ -118,16 +118,16 @@ export class WalReader {
     return segment && lsn < segment.end ? segment : undefined
   }
 
-  #finish(read: RecordRead, fault: DiskFault | undefined): void {
+  #finish(read: RecordRead, error: DiskError | undefined): void {
     const { segment, lsn, waiters } = read
-    if (fault) this.#options.log.error({ fault, file: segment.name }, 'the log could not be read')
+    if (error) this.#options.log.error({ fault: error, file: segment.name }, 'the log could not be read')
     this.#reads.splice(this.#reads.indexOf(read), 1)
     const found = this.#cache.find(lsn)
     if (!found) this.#examine(segment)
     for (const [wanted, then] of waiters) {
       if (this.#cache.find(wanted)) then(true)
       // It was behind the end of this read, or an earlier callback has caused its removal from the cache.
-      else if (found || (wanted !== lsn && !fault)) this.fetch(wanted, then)
+      else if (found || (wanted !== lsn && !error)) this.fetch(wanted, then)
       else then(false)
     }
     if (this.#reads.length === 0) this.#idle?.()
@@ -146,8 +146,8 @@ export class WalReader {
         const complete = Math.min(end, this.#options.written())
         if (whole < complete) gap(whole, complete)
       })
-    } catch (fault) {
-      this.#options.log.error({ fault, file: segment.name }, 'a segment of the log could not be read')
+    } catch (error) {
+      this.#options.log.error({ fault: error, file: segment.name }, 'a segment of the log could not be read')
       this.#reportDamage(first, end, Buffer.alloc(0))
     }
   }

@@ -88,7 +88,7 @@ export class WalReplay implements ScanVisitor {
     this.#handledTo = from === 0 ? undefined : from
   }
 
-  /** @throws LogFormatError, DiskFault */
+  /** @throws LogFormatError, DiskError */
   run(log: Log): WalReplayResult {
     const segments = this.#options.segments.all()
     const begin = segments.findLastIndex(({ first }) => first + segmentHead <= this.#from)

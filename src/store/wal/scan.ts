@@ -26,7 +26,7 @@ export interface ScanVisitor {
 /**
  * Reads the whole file of `segment`. Blocks.
  * @returns the end of its last intact frame, or else of its head; `segment.first` if nothing is intact
- * @throws LogFormatError, DiskFault
+ * @throws LogFormatError, DiskError
  */
 export function scanSegment(
   file: DiskFile,

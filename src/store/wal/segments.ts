@@ -58,7 +58,7 @@ export class Segments {
   /** Its file is longer than the segment, and is to be truncated. */
   #toTruncate: Segment | undefined
 
-  /** Lists the existing files. @throws DiskFault */
+  /** Lists the existing files. @throws DiskError */
   constructor(disk: Disk) {
     this.#disk = disk
     for (const name of disk.list(logFolder)) {
@@ -118,7 +118,7 @@ export class Segments {
     this.#drop(last)
   }
 
-  /** Creates the file of `segment` under a temporary name. Blocks. @throws DiskFault */
+  /** Creates the file of `segment` under a temporary name. Blocks. @throws DiskError */
   create(segment: Segment): DiskFile {
     this.#disk.makeFolder(logFolder)
     const file = this.#disk.open(draftName, true)
@@ -127,13 +127,13 @@ export class Segments {
     return file
   }
 
-  /** Renames the file of `segment`, whose first frames are synced. Blocks. @throws DiskFault */
+  /** Renames the file of `segment`, whose first frames are synced. Blocks. @throws DiskError */
   publish(segment: Segment): void {
     this.#disk.rename(draftName, segment.name)
     segment.isDraft = false
   }
 
-  /** Truncates the file whose end was copied, once the name of the new file is synced. Blocks. @throws DiskFault */
+  /** Truncates the file whose end was copied, once the name of the new file is synced. Blocks. @throws DiskError */
   truncateReplaced(): void {
     const segment = this.#toTruncate
     if (segment === undefined) return
@@ -149,7 +149,7 @@ export class Segments {
     }
   }
 
-  /** The open file of `segment`. The caller must call `release` afterwards. May block. @throws DiskFault */
+  /** The open file of `segment`. The caller must call `release` afterwards. May block. @throws DiskError */
   use(segment: Segment): DiskFile {
     const file = segment.file ?? this.#disk.open(segment.name, false)
     segment.users++
@@ -157,7 +157,7 @@ export class Segments {
     return file
   }
 
-  /** Calls `read` with the open file of `segment`. May block. @throws DiskFault */
+  /** Calls `read` with the open file of `segment`. May block. @throws DiskError */
   withFile<T>(segment: Segment, read: (file: DiskFile) => T): T {
     const file = this.use(segment)
     try {
@@ -171,7 +171,7 @@ export class Segments {
     if (--segment.users === 0 && segment.isRemoved) this.#close(segment)
   }
 
-  /** Deletes the file of `segment`. @throws DiskFault */
+  /** Deletes the file of `segment`. @throws DiskError */
   remove(segment: Segment): void {
     this.#disk.remove(segment.name)
     this.#all.splice(this.#all.indexOf(segment), 1)

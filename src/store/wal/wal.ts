@@ -1,4 +1,4 @@
-import type { Clock, DiskFault } from '../../host.ts'
+import type { Clock, DiskError } from '../../host.ts'
 import type { DurationHistogram } from '../duration-histogram.ts'
 import { keyOf } from './frame-format.ts'
 import { GroupCommit, type GroupCommitSource } from './group-commit.ts'
@@ -50,7 +50,7 @@ export class WriteAheadLog implements GroupCommitSource {
   readonly #quarantine: Quarantine
   readonly #commitListeners: (() => void)[] = []
   readonly #progressListeners: (() => void)[] = []
-  readonly #failureListeners: ((fault: DiskFault) => void)[] = []
+  readonly #failureListeners: ((error: DiskError) => void)[] = []
   /** A commit starts at the end of this turn. */
   #scheduled = false
   /** Commit even if there are no records yet: listeners of `onCommit` may add some. */
@@ -58,13 +58,13 @@ export class WriteAheadLog implements GroupCommitSource {
   #isWaiting = false
   #wasBehind = false
   #closing: Promise<void> | undefined
-  #closed: ((fault?: DiskFault) => void) | undefined
+  #closed: ((error?: DiskError) => void) | undefined
 
   /**
    * Passes all records from `from` on (0: from the oldest segment) to the visitor, and opens the log for appending at
    * its end, or at `floor` if that is higher. Records at the end that may not be synced are written again at the end of
    * this turn, and count as durable only after that. Blocks.
-   * @throws LogFormatError when the files are of another store or a newer version, DiskFault
+   * @throws LogFormatError when the files are of another store or a newer version, DiskError
    */
   constructor(options: WalOptions, from: Lsn, floor: Lsn, visitor: WalVisitor) {
     const { disk, clock, time, log, cacheBytes = 16 * MiB } = options
@@ -76,9 +76,9 @@ export class WriteAheadLog implements GroupCommitSource {
     let replayed
     try {
       replayed = new WalReplay({ segments, key, from, quarantine, visitor }).run(log)
-    } catch (fault) {
+    } catch (error) {
       segments.close()
-      throw fault
+      throw error
     }
     const { end, unsynced } = replayed
     if (end < floor) log.warn({ end, floor }, 'the log ends before what is known of it')
@@ -167,7 +167,7 @@ export class WriteAheadLog implements GroupCommitSource {
    * Calls `listener` once when a sync has failed, or a write for another reason than a full disk. Nothing becomes
    * durable afterwards.
    */
-  onFailure(listener: (fault: DiskFault) => void): void {
+  onFailure(listener: (error: DiskError) => void): void {
     this.#failureListeners.push(listener)
   }
 
@@ -237,7 +237,7 @@ export class WriteAheadLog implements GroupCommitSource {
   /**
    * Deletes the segments that end at or before `before` and that no recipient needs, but never the last one.
    * @returns their size in bytes
-   * @throws DiskFault
+   * @throws DiskError
    */
   dropBefore(before: Lsn): number {
     const { written } = this.#groupCommit
@@ -258,17 +258,17 @@ export class WriteAheadLog implements GroupCommitSource {
 
   /**
    * Commits and syncs everything, then closes the files. Does not wait for space on a full disk.
-   * @throws DiskFault when some records are not durable
+   * @throws DiskError when some records are not durable
    */
   close(): Promise<void> {
     return (this.#closing ??= new Promise((resolve, reject) => {
-      this.#closed = (fault) => {
+      this.#closed = (error) => {
         this.#closed = undefined
         this.#groupCommit.stopRetrying()
         this.#reader.whenIdle(() =>
           this.#quarantine.whenIdle(() => {
             this.#segments.close()
-            if (fault) reject(fault)
+            if (error) reject(error)
             else resolve()
           }),
         )
@@ -296,8 +296,8 @@ export class WriteAheadLog implements GroupCommitSource {
     if (this.#closing) this.#closeOnFault()
   }
 
-  failed(fault: DiskFault): void {
-    for (const listener of this.#failureListeners) listener(fault)
+  failed(error: DiskError): void {
+    for (const listener of this.#failureListeners) listener(error)
     if (this.#closing) this.#closeOnFault()
   }
 
@@ -308,8 +308,8 @@ export class WriteAheadLog implements GroupCommitSource {
 
   /** Completes `close` with an error if the remaining records cannot become durable. True: there is such an error. */
   #closeOnFault(): boolean {
-    const { fault, fullFault } = this.#groupCommit
-    const why = fault ?? fullFault
+    const { fault: error, fullFault } = this.#groupCommit
+    const why = error ?? fullFault
     if (why) this.#closed?.(why)
     return why !== undefined
   }

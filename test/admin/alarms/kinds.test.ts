@@ -39,7 +39,7 @@ function pretending(pretend: (parts: AdminNode['broker']['node']['broker']['part
 function withReplica(state: string, standIns: readonly string[]): Cause {
   return async () => {
     const node = await adminNode()
-    const replica = { replicator: { figures: { state }, refuses: true }, standIns } as ReplicaControl
+    const replica = { replicator: { stats: { state }, refuses: true }, standIns } as ReplicaControl
     const found = [...new NodeAlarms({ broker: node.broker.node.broker, replica }).problems(0, [])]
     vi.spyOn(NodeAlarms.prototype, 'problems').mockImplementation(function* () {
       yield* found

@@ -76,8 +76,8 @@ test('the link of npm start shows the traffic and topics of all nodes', { timeou
 
   let messages = 0
   for await (const [a, b] of liveEvents(url, cookie)) {
-    const figures = [a?.rates.messagesIn, a?.links[0]?.messagesOut, a?.eventLoop.utilization, b?.commits?.p99Ms]
-    if (figures.every((figure = 0) => figure > 0)) break
+    const stats = [a?.rates.messagesIn, a?.links[0]?.messagesOut, a?.eventLoop.utilization, b?.commits?.p99Ms]
+    if (stats.every((figure = 0) => figure > 0)) break
     await writer.publish('x/y', '1', { qos: 1, messageId: ++messages }).expect('puback')
   }
   expect(await topics()).toMatchObject({ items: [{ topic: 'x/y', messages, subscribers: 1 }] })

@@ -55,7 +55,7 @@ class Nodes {
     const node = this.running.get(name)!
     for (const [otherName, other] of this.running) {
       if (other === node) continue
-      const accepted = [other.came(other.accepted.length + 1), node.came(node.accepted.length + 1)]
+      const accepted = [other.acceptedStream(other.accepted.length + 1), node.acceptedStream(node.accepted.length + 1)]
       await Promise.all([node.dial(other.address), other.dial(node.address)])
       expect((await Promise.all(accepted)).map(({ peer }) => peer)).toEqual([name, otherName])
     }

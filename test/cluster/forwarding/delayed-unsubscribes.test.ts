@@ -4,18 +4,18 @@ import { TestCluster } from '../support/test-cluster.ts'
 
 // A session moves from a to b while c has no contact with b. Node c still sends messages for it to a, which forwards them to b.
 
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 
 /** Creates a session that subscribed to `t` and `u/x` on a, and is now connected to b. Node c is partitioned from b. */
 function moved() {
   const cluster = new TestCluster(['a', 'b', 'c'])
-  const first = cluster.keeper('a', 's', 't')
+  const first = cluster.persistentSubscriber('a', 's', 't')
   cluster.subscribe(first, 'u/x')
   first.disconnect()
   const publisher = cluster.client('c', 'p')
-  cluster.part(['a', 'b'], ['c'])
+  cluster.partition(['a', 'b'], ['c'])
   cluster.run(10_000)
-  return { cluster, client: cluster.client('b', 's', lasting), publisher }
+  return { cluster, client: cluster.client('b', 's', persistent), publisher }
 }
 
 function healPartition(cluster: TestCluster): void {
@@ -55,7 +55,7 @@ test.each([
   }
   healPartition(cluster)
   cluster.run(10_000)
-  const again = cluster.client('b', 's', lasting)
+  const again = cluster.client('b', 's', persistent)
   cluster.run(1000)
   // Another filter of the session matches this one.
   expect(again.texts).toEqual(['2'])
@@ -69,7 +69,7 @@ test('nor when the session returns to the old node', () => {
   client.disconnect()
   cluster.publish(publisher, 't', ['1'], 2)
   cluster.publish(publisher, 'u/x', ['2'], 2)
-  const again = cluster.client('a', 's', lasting)
+  const again = cluster.client('a', 's', persistent)
   healPartition(cluster)
   cluster.run(10_000)
   expect(again.texts).toEqual(['2'])

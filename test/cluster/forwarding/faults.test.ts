@@ -18,10 +18,10 @@ function runFaults(seed: number, print?: (line: string) => void): void {
   const random = new SimulationRandom(seed)
   const names = ['a', 'b', 'c'].slice(0, 2 + random.below(2))
   const cluster = new TestCluster(names, { settings: { handoffAfterMs: 300 } }, seed)
-  for (const name of names) cluster.keeper(name, `s${name}`, 't/#').disconnect()
+  for (const name of names) cluster.persistentSubscriber(name, `s${name}`, 't/#').disconnect()
   // The members of a shared group are on one or two nodes.
   const members = names.filter(() => random.chance(0.5)).slice(0, 2)
-  for (const name of members) cluster.keeper(name, `g${name}`, '$share/g/t/2').disconnect()
+  for (const name of members) cluster.persistentSubscriber(name, `g${name}`, '$share/g/t/2').disconnect()
   cluster.run(500)
   const publishers: Publisher[] = []
   const publish = (node: string) => {
@@ -60,7 +60,7 @@ function runFaults(seed: number, print?: (line: string) => void): void {
         if (!cluster.machine(one).isUp) cluster.restart(one)
         break
       case 3:
-        if (one !== other) cluster.part([one], [other])
+        if (one !== other) cluster.partition([one], [other])
         break
       case 4:
         cluster.heal()
@@ -81,10 +81,10 @@ function runFaults(seed: number, print?: (line: string) => void): void {
   cluster.until(settled, 60_000)
   cluster.run(1000)
   for (const name of names) {
-    const keeper = cluster.client(name, `s${name}`, { clean: false, expirySeconds: 10_000 })
+    const subscriber = cluster.client(name, `s${name}`, { clean: false, expirySeconds: 10_000 })
     cluster.run(3000)
     const firsts = new Map<string, number>()
-    keeper.texts.forEach((text, at) => {
+    subscriber.texts.forEach((text, at) => {
       if (!firsts.has(text)) firsts.set(text, at)
     })
     for (const { client, sent } of publishers) {
@@ -92,12 +92,12 @@ function runFaults(seed: number, print?: (line: string) => void): void {
       const missing = sent.filter(({ id, text }) => acked.has(id) && !firsts.has(text)).map(({ text }) => text)
       expect(missing, `acknowledged and not at ${name}`).toEqual([])
       for (const qos of [1, 2]) {
-        const came = sent.filter((message) => message.qos === qos && firsts.has(message.text))
-        const order = came.map(({ text }) => firsts.get(text)!)
+        const received = sent.filter((message) => message.qos === qos && firsts.has(message.text))
+        const order = received.map(({ text }) => firsts.get(text)!)
         expect(order, `in order at ${name}`).toEqual([...order].sort((a, b) => a - b))
       }
       const exact = new Set(sent.filter(({ qos }) => qos === 2).map(({ text }) => text))
-      const copies = keeper.texts.filter((text) => exact.has(text))
+      const copies = subscriber.texts.filter((text) => exact.has(text))
       const twice = copies.filter((text, at) => copies.indexOf(text) !== at)
       expect(twice, `twice at ${name}`).toEqual([])
     }

@@ -22,9 +22,9 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
     const publisher = network.client('a', 'p')
     for (const text of numbers(50)) publisher.publish(`t/${Number(text) % 3}`, text, qos)
     network.run(1000)
-    for (const { came } of subscribers) {
-      expect(came.map(({ text }) => text)).toEqual(numbers(50))
-      expect(new Set(came.map((message) => message.qos))).toEqual(new Set([qos]))
+    for (const { received } of subscribers) {
+      expect(received.map(({ text }) => text)).toEqual(numbers(50))
+      expect(new Set(received.map((message) => message.qos))).toEqual(new Set([qos]))
     }
     if (qos > 0) expect(publisher.acked.map(({ reason }) => reason)).toEqual(numbers(50).map(() => 0))
     network.audit()
@@ -44,7 +44,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
 
   test('a link that breaks during a burst loses and repeats no messages', () => {
     const network = new ForwardingNetwork(['a', 'b'], habits)
-    const keeper = network.keeper('b', 's', 't')
+    const persistentSubscriber = network.persistentSubscriber('b', 's', 't')
     const publisher = network.client('a', 'p')
     for (const qos of [1, 2] as const)
       for (const text of numbers(100)) {
@@ -57,7 +57,9 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
       }
     network.run(1000)
     for (const qos of [1, 2])
-      expect(keeper.texts.filter((text) => text.startsWith(`${qos}-`))).toEqual(numbers(100).map((n) => `${qos}-${n}`))
+      expect(persistentSubscriber.texts.filter((text) => text.startsWith(`${qos}-`))).toEqual(
+        numbers(100).map((n) => `${qos}-${n}`),
+      )
     expect(publisher.acked.length).toBe(200)
     network.audit()
   })
@@ -80,7 +82,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
         const publisher = network.client('a', `p${sent}`)
         for (let i = 0; i < burst; i++) publisher.publish('t', '', qos)
         const due = before + sent + burst
-        network.until(() => subscriber.came.length === due)
+        network.until(() => subscriber.received.length === due)
       }
       network.audit()
     },
@@ -95,7 +97,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
     publisher.publish('ü/€', '', 0, { retain: true })
     publisher.publish('late', 'y', 1, { expiry: 0 })
     network.run(100)
-    expect(subscriber.came.map(({ topic, text, retain }) => [topic, text, retain])).toEqual([
+    expect(subscriber.received.map(({ topic, text, retain }) => [topic, text, retain])).toEqual([
       ['ü/€', 'x', true],
       ['ü/€', '', true],
     ])
@@ -104,7 +106,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
 
   test('delivers stored messages once and in order when a node returns; its clients with clean sessions lose theirs', () => {
     const network = new ForwardingNetwork(['a', 'b'], habits)
-    const keeper = network.keeper('b', 's', 't')
+    const persistentSubscriber = network.persistentSubscriber('b', 's', 't')
     const momentary = network.client('b', 'm')
     network.subscribe(momentary, 'u')
     const publisher = network.client('a', 'p')
@@ -124,7 +126,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
     network.publish(publisher, 't', numbers(5, 21))
     network.publish(publisher, 'u', ['kept'])
     network.run(1000)
-    expect(keeper.texts).toEqual(numbers(26))
+    expect(persistentSubscriber.texts).toEqual(numbers(26))
     expect(momentary.texts).toEqual(['kept'])
     expect(network.node('a').forwarding.queueTo('b').storing).toBe(false)
     network.audit()
@@ -132,7 +134,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
 
   test('refuses a publish above the limit for an unreachable node before any delivery', () => {
     const network = new ForwardingNetwork(['a', 'b'], { ...habits, handoffMessages: 5 })
-    const keeper = network.keeper('b', 's', 't')
+    const persistentSubscriber = network.persistentSubscriber('b', 's', 't')
     const here = network.client('a', 'h')
     network.subscribe(here, 't')
     network.cut('a', 'b')
@@ -150,13 +152,13 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
     network.link('a', 'b')
     network.run(100)
     network.publish(publisher, 't', ['again'])
-    expect(keeper.texts).toEqual([...numbers(5), 'again'])
+    expect(persistentSubscriber.texts).toEqual([...numbers(5), 'again'])
     network.audit()
   })
 
   test('counts the stored messages of an evicted node, and releases their publishers', () => {
     const network = new ForwardingNetwork(['a', 'b'], habits)
-    network.keeper('b', 's', 't')
+    network.persistentSubscriber('b', 's', 't')
     network.cut('a', 'b')
     const publisher = network.client('a', 'p')
     const waits = publisher.publish('t', 'x')
@@ -172,7 +174,7 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
 
   test('on a slow link, drops and counts QoS 0, and delays QoS 1 and its publishers', () => {
     const network = new ForwardingNetwork(['a', 'b'], habits)
-    const keeper = network.keeper('b', 's', 't')
+    const persistentSubscriber = network.persistentSubscriber('b', 's', 't')
     const publisher = network.client('a', 'p')
     network.node('a').links.get('b')!.congested = true
     const big = 'x'.repeat(1_000_000)
@@ -182,12 +184,12 @@ describe.each(ways)('on $stores, wire version $wire', (habits) => {
     // The remaining messages have not been read yet.
     const { ledger, forwarding } = network.node('a').broker && { ...network.node('a').broker, ...network.node('a') }
     expect(ledger.published).toBeLessThan(8)
-    expect(keeper.came).toEqual([])
+    expect(persistentSubscriber.received).toEqual([])
     network.node('a').links.get('b')!.congested = false
     forwarding.uncongested('b')
     network.run(1000)
     // QoS 0 messages are still forwarded.
-    expect(keeper.texts.filter((text) => text !== 'QoS 0').map((text) => text[0])).toEqual(numbers(8))
+    expect(persistentSubscriber.texts.filter((text) => text !== 'QoS 0').map((text) => text[0])).toEqual(numbers(8))
     network.audit()
   })
 })
@@ -204,7 +206,7 @@ test('drops and counts QoS 0 on a slow link', () => {
 describe('acknowledgements', () => {
   test('PUBACK and PUBREC wait until the node of a persistent session has stored the message', () => {
     const network = new ForwardingNetwork(['a', 'b'], { syncMs: 100 })
-    network.keeper('b', 's', 't')
+    network.persistentSubscriber('b', 's', 't')
     const publisher = network.client('a', 'p')
     const [one, two] = [publisher.publish('t', 'x', 1), publisher.publish('t', 'x', 2)]
     network.run(80)
@@ -225,7 +227,7 @@ describe('acknowledgements', () => {
 
   test('a publisher that waits for a node does not delay others', () => {
     const network = new ForwardingNetwork(['a', 'b'], { syncMs: 50 })
-    network.keeper('b', 's', 't')
+    network.persistentSubscriber('b', 's', 't')
     network.subscribe(network.client('a', 'h'), 'u')
     const [waits, goes] = [network.client('a', 'p'), network.client('a', 'q')]
     network.cut('a', 'b')
@@ -240,7 +242,7 @@ describe('acknowledgements', () => {
     'when the receiver crashes (%s), stored messages are kept, and others are sent again',
     (how) => {
       const network = new ForwardingNetwork(['a', 'b'])
-      network.keeper('b', 's', 't').disconnect()
+      network.persistentSubscriber('b', 's', 't').disconnect()
       const publisher = network.client('a', 'p')
       network.run(10)
       for (const text of numbers(60)) publisher.publish('t', text, Number(text) % 2 ? 2 : 1)
@@ -251,16 +253,20 @@ describe('acknowledgements', () => {
       network.publish(publisher, 't', numbers(20, 60), 1)
       network.publish(publisher, 't', numbers(20, 80), 2)
       network.restart('b')
-      const keeper = network.client('b', 's', { clean: false, expirySeconds: 1000 })
+      const persistentSubscriber = network.client('b', 's', { clean: false, expirySeconds: 1000 })
       network.run(1000)
-      const firsts = [...new Set(keeper.texts.filter((text) => Number(text) % 2 === 1 || Number(text) >= 80))]
+      const firsts = [
+        ...new Set(persistentSubscriber.texts.filter((text) => Number(text) % 2 === 1 || Number(text) >= 80)),
+      ]
       expect(firsts).toEqual(numbers(100).filter((text) => Number(text) % 2 === 1 || Number(text) >= 80))
-      expect(new Set(keeper.texts)).toEqual(new Set(numbers(100)))
+      expect(new Set(persistentSubscriber.texts)).toEqual(new Set(numbers(100)))
       // Delivered exactly once, whichever node crashes.
-      const exact = keeper.texts.filter((text) => (Number(text) < 60 && Number(text) % 2 === 1) || Number(text) >= 80)
+      const exact = persistentSubscriber.texts.filter(
+        (text) => (Number(text) < 60 && Number(text) % 2 === 1) || Number(text) >= 80,
+      )
       expect(exact.length).toBe(new Set(exact).size)
       // The message was stored before the node returned, and is still not delivered twice.
-      const kept = keeper.texts.filter((text) => Number(text) >= 60)
+      const kept = persistentSubscriber.texts.filter((text) => Number(text) >= 60)
       expect(kept).toEqual(numbers(40, 60))
       network.audit()
     },
@@ -268,7 +274,7 @@ describe('acknowledgements', () => {
 
   test.each(['kill', 'power'] as const)('when the sender crashes (%s), QoS 2 messages arrive once', (how) => {
     const network = new ForwardingNetwork(['a', 'b'])
-    const keeper = network.keeper('b', 's', 't')
+    const persistentSubscriber = network.persistentSubscriber('b', 's', 't')
     let publisher = network.client('a', 'p', { clean: false, expirySeconds: 1000 })
     for (const text of numbers(40)) publisher.publish('t', text, 2)
     network.run(3.2)
@@ -278,19 +284,19 @@ describe('acknowledgements', () => {
     network.restart('a')
     network.run(1000)
     // All acknowledged messages have arrived, without duplicates.
-    expect(keeper.texts.length).toBe(new Set(keeper.texts).size)
-    expect(keeper.texts).toEqual(numbers(keeper.texts.length))
-    expect(keeper.texts.length).toBeGreaterThanOrEqual(acked)
+    expect(persistentSubscriber.texts.length).toBe(new Set(persistentSubscriber.texts).size)
+    expect(persistentSubscriber.texts).toEqual(numbers(persistentSubscriber.texts.length))
+    expect(persistentSubscriber.texts.length).toBeGreaterThanOrEqual(acked)
     publisher = network.client('a', 'p', { clean: false, expirySeconds: 1000 })
     network.publish(publisher, 't', ['after'])
-    expect(keeper.texts.at(-1)).toBe('after')
+    expect(persistentSubscriber.texts.at(-1)).toBe('after')
     expect([...network.node('a').forwarding.nodes()].map(({ messages }) => messages)).toEqual([0])
     network.audit()
   })
 
   test('when the sender crashes with messages for an unreachable node, they arrive once and in order', () => {
     const network = new ForwardingNetwork(['a', 'b', 'c'])
-    network.keeper('b', 's', 't').disconnect()
+    network.persistentSubscriber('b', 's', 't').disconnect()
     const publisher = network.client('a', 'p')
     // Some messages are only in memory when the link breaks, and later ones are stored before them.
     network.node('a').links.get('b')!.congested = true
@@ -307,11 +313,11 @@ describe('acknowledgements', () => {
     const next = network.client('a', 'p')
     // When the node returns, it sends its subscriptions again. Until then, no other node knows them.
     network.restart('b')
-    const keeper = network.client('b', 's', { clean: false, expirySeconds: 1000 })
+    const persistentSubscriber = network.client('b', 's', { clean: false, expirySeconds: 1000 })
     network.run(2000)
     network.publish(next, 't', ['new'])
     network.run(100)
-    expect(keeper.texts).toEqual([...numbers(701), 'new'])
+    expect(persistentSubscriber.texts).toEqual([...numbers(701), 'new'])
     network.audit()
   })
 })
@@ -325,13 +331,13 @@ describe('shared subscriptions', () => {
     const publisher = network.client('a', 'p')
     network.publish(publisher, 't', numbers(30))
     network.run(10)
-    expect(far.map(({ came }) => came.length)).toEqual([10, 10, 10])
+    expect(far.map(({ received }) => received.length)).toEqual([10, 10, 10])
     const near = network.client('a', 'a1')
     network.subscribe(near, '$share/g/t')
     network.publish(publisher, 't', numbers(30))
     network.run(10)
-    expect(near.came.length).toBe(30)
-    expect(far.map(({ came }) => came.length)).toEqual([10, 10, 10])
+    expect(near.received.length).toBe(30)
+    expect(far.map(({ received }) => received.length)).toEqual([10, 10, 10])
     network.audit()
   })
 
@@ -349,7 +355,7 @@ describe('shared subscriptions', () => {
     network.publish(network.client('a', 'p'), 't', numbers(4))
     network.run(10)
     expect(frames).toBe(4)
-    expect(clients.map(([client]) => client.came.length)).toEqual([4, 2, 2, 4])
+    expect(clients.map(([client]) => client.received.length)).toEqual([4, 2, 2, 4])
     network.audit()
   })
 
@@ -377,12 +383,12 @@ describe('shared subscriptions', () => {
 
   test('a stored message is returned again if its receiver had no member and crashed before its answer arrived', () => {
     const network = new ForwardingNetwork(['a', 'b', 'c'])
-    network.keeper('b', 'ended', '$share/g/t').disconnect()
+    network.persistentSubscriber('b', 'ended', '$share/g/t').disconnect()
     network.cut('a', 'b')
     network.run(3000)
     network.publish(network.client('a', 'p'), 't', ['kept'])
     network.client('b', 'ended', { clean: true }).disconnect()
-    const member = network.keeper('c', 'member', '$share/g/t')
+    const member = network.persistentSubscriber('c', 'member', '$share/g/t')
     network.link('a', 'b')
     const link = network.node('a').links.get('b')!
     const send = link.send.bind(link)
@@ -409,7 +415,7 @@ describe('shared subscriptions', () => {
 
   test('keep a message for the only persistent member while its node is down; clean sessions are skipped', () => {
     const network = new ForwardingNetwork(['a', 'b', 'c'])
-    network.keeper('b', 'k', '$share/g/t').disconnect()
+    network.persistentSubscriber('b', 'k', '$share/g/t').disconnect()
     const momentary = network.client('c', 'm')
     network.subscribe(momentary, '$share/g/t')
     const publisher = network.client('a', 'p')
@@ -420,9 +426,9 @@ describe('shared subscriptions', () => {
     network.link('a', 'b')
     network.link('a', 'c')
     network.run(200)
-    const keeper = network.client('b', 'k', { clean: false, expirySeconds: 1000 })
+    const persistentSubscriber = network.client('b', 'k', { clean: false, expirySeconds: 1000 })
     network.run(100)
-    expect(keeper.texts).toEqual(numbers(4))
+    expect(persistentSubscriber.texts).toEqual(numbers(4))
     expect(momentary.texts).toEqual([])
     network.audit()
   })

@@ -89,7 +89,7 @@ describe('an invalid frame', () => {
     receive(network, FrameType.streams, streams)
     const thrown = receive(network, type, write)
     expect(thrown instanceof WireError || thrown instanceof CorruptRecordError, String(thrown)).toBe(true)
-    expect(subscriber.came).toEqual([])
+    expect(subscriber.received).toEqual([])
     network.cut('a', 'b')
     network.run(10)
     network.link('a', 'b')
@@ -112,7 +112,7 @@ test('the unmodified frame is valid', () => {
 
 test('an acknowledgement for an unknown message or stream changes nothing', () => {
   const network = new ForwardingNetwork(['a', 'b'])
-  const keeper = network.keeper('b', 'k', 't')
+  const persistentSubscriber = network.persistentSubscriber('b', 'k', 't')
   const publisher = network.client('a', 'p')
   for (const numbers of [
     [0, 1_000_000],
@@ -122,6 +122,6 @@ test('an acknowledgement for an unknown message or stream changes nothing', () =
       undefined,
     )
   network.publish(publisher, 't', ['one', 'two'])
-  expect(keeper.texts).toEqual(['one', 'two'])
+  expect(persistentSubscriber.texts).toEqual(['one', 'two'])
   network.audit()
 })

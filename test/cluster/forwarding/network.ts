@@ -65,7 +65,7 @@ export class ForwardingNetwork {
   }
 
   /** Connects a client with a persistent session and a subscription. */
-  keeper(node: NodeId, id: string, filter: string, qos: 0 | 1 | 2 = 2): TestClient {
+  persistentSubscriber(node: NodeId, id: string, filter: string, qos: 0 | 1 | 2 = 2): TestClient {
     const client = this.client(node, id, { clean: false, expirySeconds: 1000 })
     this.subscribe(client, filter, qos)
     return client

@@ -4,11 +4,11 @@ import { TestCluster } from '../support/test-cluster.ts'
 // The order of messages from one publisher to one topic, as docs/cluster.md guarantees it. The session of the subscriber is on b.
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 
 function subscribed(): TestCluster {
   const cluster = new TestCluster(['a', 'b', 'c'])
-  cluster.keeper('b', 's', 't').disconnect()
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.run(500)
   return cluster
 }
@@ -16,7 +16,7 @@ function subscribed(): TestCluster {
 /** Waits until all messages have arrived. @returns them */
 function received(cluster: TestCluster): readonly string[] {
   cluster.run(10_000)
-  const client = cluster.client('b', 's', lasting)
+  const client = cluster.client('b', 's', persistent)
   cluster.run(1000)
   cluster.audit()
   return client.texts
@@ -43,7 +43,7 @@ test.each([1, 2] as const)(
   (qos) => {
     const cluster = subscribed()
     const first = cluster.client('a', 'p')
-    cluster.part(['a'], ['b'])
+    cluster.partition(['a'], ['b'])
     const id = first.publish('t', '0', qos)
     cluster.run(1000)
     expect(first.hasAck(id), 'b does not have it yet').toBe(false)
@@ -64,7 +64,7 @@ test("through two nodes, during an outage of the subscriber's node: all messages
   first.drop()
   cluster.publish(cluster.client('c', 'p'), 't', numbers(100, 100))
   // The first node learns later than the second one where the subscriber is.
-  cluster.part(['a'], ['b'])
+  cluster.partition(['a'], ['b'])
   cluster.restart('b')
   cluster.run(5000)
   cluster.heal()

@@ -6,11 +6,11 @@ import { TestCluster } from '../support/test-cluster.ts'
 function withSilentNode() {
   const keeps = { segmentBytes: 1_048_576, checkpointBytes: 262_144, cacheBytes: 262_144 }
   const cluster = new TestCluster(['a', 'b'], { keeps })
-  const subscriber = cluster.keeper('b', 's', 't')
+  const subscriber = cluster.persistentSubscriber('b', 's', 't')
   const publisher = cluster.client('a', 'p')
   const filler = cluster.client('a', 'filler')
-  cluster.keeper('a', 'local', 'u').disconnect()
-  cluster.part(['a'], ['b'])
+  cluster.persistentSubscriber('a', 'local', 'u').disconnect()
+  cluster.partition(['a'], ['b'])
   const checkpoint = () => {
     cluster.publish(filler, 'u', ['x'.repeat(300_000)])
     cluster.run(300)

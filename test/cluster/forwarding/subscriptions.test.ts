@@ -15,11 +15,11 @@ function expected(sessions: readonly { persistent: boolean; subscriptions: Reado
     const { filter, group } = parseFilter(text)
     if (filter.startsWith('$SYS/')) continue
     const all = sessions.filter(({ subscriptions }) => subscriptions.has(text))
-    const lasting = all.filter(({ persistent }) => persistent)
-    if (group === undefined) put(`f${filter}`, (all.length > 0 ? 1 : 0) + (lasting.length > 0 ? 2 : 0))
+    const persistentSessions = all.filter(({ persistent }) => persistent)
+    if (group === undefined) put(`f${filter}`, (all.length > 0 ? 1 : 0) + (persistentSessions.length > 0 ? 2 : 0))
     else {
       put(`g${group}/${filter}`, weight(all.length))
-      put(`p${group}/${filter}`, weight(lasting.length))
+      put(`p${group}/${filter}`, weight(persistentSessions.length))
     }
   }
   return table

@@ -64,9 +64,9 @@ describe('sessions that start on two nodes', () => {
 
   test('two clean starts during a partition, with the same random numbers: the older queue is merged', () => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
-    cluster.keeper('c', 's', 't').disconnect()
+    cluster.persistentSubscriber('c', 's', 't').disconnect()
     cluster.run(500)
-    cluster.part(['a', 'd'], ['b', 'c'])
+    cluster.partition(['a', 'd'], ['b', 'c'])
     cluster.run(10_000)
     const below = vi.spyOn(SimulationRandom.prototype, 'below').mockReturnValue(0)
     const [left, right] = ['a', 'b'].map((node) => cluster.client(node, 's', { clean: true, expirySeconds: 10_000 }))

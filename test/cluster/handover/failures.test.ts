@@ -4,11 +4,11 @@ import { caseCount } from '../../support/size.ts'
 
 // The session of client `s` moves while several nodes or links fail. The cluster has no replica.
 
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 
 function withSession() {
   const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
-  const first = cluster.keeper('a', 's', 't')
+  const first = cluster.persistentSubscriber('a', 's', 't')
   cluster.run(3000)
   const reboot = (node: string) => {
     cluster.run(200)
@@ -24,7 +24,7 @@ function withSession() {
   const rest = (node: string) => {
     cluster.heal()
     cluster.run(8000)
-    const client = cluster.client(node, 's', lasting)
+    const client = cluster.client(node, 's', persistent)
     cluster.audit()
     expect(client.present).toBe(true)
     return client.texts
@@ -34,12 +34,12 @@ function withSession() {
 
 test('no duplicate when the old owner fails at the end of the handover, and the new one restarts', () => {
   const { cluster, reboot, publish, rest } = withSession()
-  const client = cluster.dial('b', 's', lasting)
+  const client = cluster.dial('b', 's', persistent)
   cluster.until(() => cluster.machine('b').broker.sessions.get('s') !== undefined)
   cluster.crash('a')
   publish('c', 'once')
   reboot('b')
-  cluster.part(['a'], ['c'])
+  cluster.partition(['a'], ['c'])
   cluster.restart('a')
   cluster.run(1000)
   expect([client.texts, rest('b')]).toEqual([['once'], []])
@@ -47,14 +47,14 @@ test('no duplicate when the old owner fails at the end of the handover, and the 
 
 test.each([false, true])("no duplicate when the publisher's node reaches neither owner; restart: %s", (restarts) => {
   const { cluster, first, reboot, publish, rest } = withSession()
-  cluster.keeper('b', 'other', 't')
-  cluster.part(['c'], ['b'])
+  cluster.persistentSubscriber('b', 'other', 't')
+  cluster.partition(['c'], ['b'])
   publish('c', 'once')
-  cluster.part(['c'], ['a'])
+  cluster.partition(['c'], ['a'])
   publish('c', 'late')
   if (restarts) reboot('a')
   cluster.run(8000)
-  cluster.client('b', 's', lasting).disconnect()
+  cluster.client('b', 's', persistent).disconnect()
   expect([first.texts, rest('b')]).toEqual([['once'], ['late']])
 })
 
@@ -62,17 +62,17 @@ test.each([false, true])('a node that has missed the move waits for the new owne
   const { cluster, reboot, publish, rest } = withSession()
   cluster.crash('c')
   cluster.run(100)
-  cluster.client('b', 's', lasting).disconnect()
+  cluster.client('b', 's', persistent).disconnect()
   cluster.run(200)
   cluster.crash('b')
   reboot('a')
   cluster.restart('c')
   cluster.run(12_000)
   if (isAlone) {
-    cluster.part(['a'], ['c'])
+    cluster.partition(['a'], ['c'])
     reboot('c')
   }
-  const early = cluster.dial('c', 's', lasting)
+  const early = cluster.dial('c', 's', persistent)
   cluster.until(() => early.state !== 'new')
   publish('c', 'kept')
   cluster.restart('b')
@@ -83,14 +83,14 @@ test.each(['alive', 'dead'])(
   'a session moves only when its owner, which counts as %s, has stored its messages',
   (state) => {
     const { cluster, first } = withSession()
-    cluster.keeper('a', 'other', 'u')
-    cluster.keeper('b', 'same filter', 't')
+    cluster.persistentSubscriber('a', 'other', 'u')
+    cluster.persistentSubscriber('b', 'same filter', 't')
     cluster.run(200)
     const slow = vi.spyOn(cluster, 'syncMs').mockReturnValue(5000)
     const id = first.publish('u', 'text', 2)
     cluster.run(20)
     slow.mockRestore()
-    cluster.dial('b', 's', lasting)
+    cluster.dial('b', 's', persistent)
     cluster.until(() => first.state === 'closed')
     if (state === 'dead') vi.spyOn(cluster.node('b'), 'reachable').mockReturnValue(['c'])
     cluster.run(1000)
@@ -103,7 +103,7 @@ test('limits the log lines for clients whose node is not reachable', () => {
   const { cluster } = withSession()
   cluster.crash('a')
   cluster.run(100)
-  const clients = Array.from({ length: 20 }, () => cluster.dial('b', 's', lasting))
+  const clients = Array.from({ length: 20 }, () => cluster.dial('b', 's', persistent))
   cluster.run(100)
   expect(new Set(clients.map(({ reason }) => reason))).toEqual(new Set([0x88]))
   const lines = cluster.machine('b').log.filter(({ level, fields }) => level !== 'debug' && 'client' in fields)
@@ -115,9 +115,9 @@ test('messages are not lost when their node returns at any moment of a handover'
   const prepared = (seed: number) => {
     const networkConditions = { latencyMs: [0.5, 3], syncMs: [5, 20], spikeProbability: 0 } as const
     const cluster = new TestCluster(['a', 'b', 'c'], { networkConditions }, seed)
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     const local = cluster.client('a', 'local')
-    cluster.part(['a'], ['c'])
+    cluster.partition(['a'], ['c'])
     cluster.run(8000)
     cluster.publish(cluster.client('c', 'remote'), 't', ['late'], 2)
     cluster.heal()

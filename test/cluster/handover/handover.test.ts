@@ -4,28 +4,28 @@ import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 const stores: readonly TestClusterOptions[] = [{ stores: 'disk' }, { stores: 'memory' }]
 
 describe.each(stores)('a session moves with its client, %o', (options) => {
   test('subscriptions and queue, from node to node, without duplicates', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], options)
-    const first = cluster.keeper('a', 's', 't/#')
+    const first = cluster.persistentSubscriber('a', 's', 't/#')
     const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p${node}`))
     cluster.publish(publishers[0]!, 't/1', ['online'])
-    cluster.until(() => first.came.length === 1)
+    cluster.until(() => first.received.length === 1)
     first.disconnect()
     for (const text of numbers(20)) cluster.publish(publishers[Number(text) % 3]!, 't/x', [text], text < '5' ? 2 : 1)
-    const second = cluster.client('b', 's', lasting)
+    const second = cluster.client('b', 's', persistent)
     expect(second.present).toBe(true)
-    cluster.until(() => second.came.length === 20)
+    cluster.until(() => second.received.length === 20)
     expect(second.texts).toEqual(numbers(20))
     cluster.run(50)
     expect(cluster.machine('a').broker.sessions.get('s')).toBeUndefined()
     for (const publisher of publishers) cluster.publish(publisher, 't/y', ['later'])
     cluster.run(100)
     expect(second.texts.slice(20)).toEqual(['later', 'later', 'later'])
-    const third = cluster.client('c', 's', lasting)
+    const third = cluster.client('c', 's', persistent)
     expect([third.present, second.state, second.reason]).toEqual([true, 'closed', 0x8e])
     for (const publisher of publishers) cluster.publish(publisher, 't/z', ['last'])
     cluster.run(100)
@@ -35,15 +35,15 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test('resends in-flight messages with DUP', () => {
     const cluster = new TestCluster(['a', 'b'], options)
-    const first = cluster.client('a', 's', { ...lasting, acks: false })
+    const first = cluster.client('a', 's', { ...persistent, acks: false })
     cluster.subscribe(first, 't')
     const publisher = cluster.client('b', 'p')
     cluster.publish(publisher, 't', ['one'], 1)
     cluster.publish(publisher, 't', ['two'], 2)
-    cluster.until(() => first.came.length === 2)
-    const second = cluster.client('b', 's', lasting)
-    cluster.until(() => second.came.length === 2)
-    expect(second.came.map(({ text, qos, dup }) => [text, qos, dup])).toEqual([
+    cluster.until(() => first.received.length === 2)
+    const second = cluster.client('b', 's', persistent)
+    cluster.until(() => second.received.length === 2)
+    expect(second.received.map(({ text, qos, dup }) => [text, qos, dup])).toEqual([
       ['one', 1, true],
       ['two', 2, true],
     ])
@@ -52,7 +52,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test('a queue of 10,000 messages stays in order while all nodes publish', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], { ...options, limits: { queueMessages: 50_000 } })
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p${node}`))
     for (const text of numbers(10_000)) {
       publishers[0]!.publish('t', text, 1)
@@ -60,7 +60,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     }
     cluster.until(() => publishers[0]!.acked.length === 10_000)
     const startMs = cluster.time.now()
-    const second = cluster.dial('b', 's', lasting)
+    const second = cluster.dial('b', 's', persistent)
     for (let i = 0; i < 30; i++) {
       for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
       cluster.run(1)
@@ -71,9 +71,9 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
       for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
       cluster.run(1)
     }
-    cluster.until(() => second.came.length >= 10_180)
+    cluster.until(() => second.received.length >= 10_180)
     cluster.run(500)
-    expect(second.came.length).toBe(10_180)
+    expect(second.received.length).toBe(10_180)
     expect(second.texts.filter((text) => !text.startsWith('p'))).toEqual(numbers(10_000))
     for (const { id } of publishers)
       expect(second.texts.filter((text) => text.startsWith(id))).toEqual(numbers(60).map((text) => id + text))
@@ -82,7 +82,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test('a clean start ends the session on another node', () => {
     const cluster = new TestCluster(['a', 'b'], options)
-    const first = cluster.keeper('a', 's', 't')
+    const first = cluster.persistentSubscriber('a', 's', 't')
     const second = cluster.client('b', 's', { clean: true, expirySeconds: 1000 })
     expect([second.present, first.state]).toEqual([false, 'closed'])
     const publisher = cluster.client('a', 'p')
@@ -103,9 +103,9 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test('one client at two nodes at once: one connection stays', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], options)
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.publish(cluster.client('c', 'p'), 't', numbers(5))
-    const both = [cluster.dial('b', 's', lasting), cluster.dial('c', 's', lasting)]
+    const both = [cluster.dial('b', 's', persistent), cluster.dial('c', 's', persistent)]
     cluster.run(3000)
     expect(both.filter(({ state }) => state === 'connected').length).toBe(1)
     cluster.run(1000)
@@ -117,7 +117,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test('a new client at two nodes at once: one connection stays', () => {
     const cluster = new TestCluster(['a', 'b'], options)
-    const both = [cluster.dial('a', 's', lasting), cluster.dial('b', 's', lasting)]
+    const both = [cluster.dial('a', 's', persistent), cluster.dial('b', 's', persistent)]
     cluster.run(3000)
     expect(both.filter(({ state }) => state === 'connected').length).toBe(1)
     expect(['a', 'b'].filter((node) => cluster.machine(node).broker.sessions.get('s')).length).toBe(1)
@@ -128,7 +128,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     const cluster = new TestCluster(['a', 'b', 'c'], options)
     const watcher = cluster.client('c', 'watcher')
     cluster.subscribe(watcher, 'will')
-    const wanted = { ...lasting, will: { topic: 'will', payload: 'gone', delaySeconds: 30 } }
+    const wanted = { ...persistent, will: { topic: 'will', payload: 'gone', delaySeconds: 30 } }
     cluster.client('a', 's', wanted).drop()
     cluster.run(5000)
     const back = cluster.client('b', 's', wanted)
@@ -138,8 +138,8 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     cluster.run(100_000)
     expect(watcher.texts).toEqual(['gone'])
     // A will without a delay is published at the takeover.
-    const third = cluster.client('a', 's', { ...lasting, will: { topic: 'will', payload: 'taken over' } })
-    cluster.client('b', 's', lasting)
+    const third = cluster.client('a', 's', { ...persistent, will: { topic: 'will', payload: 'taken over' } })
+    cluster.client('b', 's', persistent)
     cluster.run(1000)
     expect([third.reason, watcher.texts]).toEqual([0x8e, ['gone', 'taken over']])
     cluster.audit()
@@ -147,15 +147,15 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test('shared subscriptions move, too', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], options)
-    cluster.keeper('a', 's', '$share/g/t').disconnect()
+    cluster.persistentSubscriber('a', 's', '$share/g/t').disconnect()
     const publisher = cluster.client('c', 'p')
     cluster.publish(publisher, 't', numbers(5))
-    const second = cluster.dial('b', 's', lasting)
+    const second = cluster.dial('b', 's', persistent)
     for (const text of numbers(20, 5)) {
       publisher.publish('t', text, 1)
       cluster.run(1)
     }
-    cluster.until(() => second.came.length >= 25)
+    cluster.until(() => second.received.length >= 25)
     cluster.run(100)
     expect([...second.texts].sort()).toEqual(numbers(25).sort())
     cluster.audit()
@@ -165,7 +165,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 test('when all clients of a restarting node connect to another one, none waits long for its session', () => {
   const cluster = new TestCluster(['a', 'b', 'c'])
   const ids = numbers(200)
-  for (const id of ids) cluster.keeper('a', id, `t/${id}`).disconnect()
+  for (const id of ids) cluster.persistentSubscriber('a', id, `t/${id}`).disconnect()
   const publisher = cluster.client('b', 'p')
   for (const id of ids) cluster.publish(publisher, `t/${id}`, [id], 2)
   cluster.crash('a')
@@ -173,7 +173,7 @@ test('when all clients of a restarting node connect to another one, none waits l
   cluster.restart('a')
   cluster.until(() => cluster.machine('a').ready && [...cluster.node('b').reachable()].includes('a'))
   const startMs = cluster.time.now()
-  const clients = ids.map((id) => cluster.dial('b', id, lasting))
+  const clients = ids.map((id) => cluster.dial('b', id, persistent))
   cluster.until(() => clients.every(({ state }) => state === 'connected'))
   // The number of simultaneous handovers is limited, and none of them waits for a timer.
   expect(cluster.time.now() - startMs).toBeLessThan(150)
@@ -185,12 +185,12 @@ test('when all clients of a restarting node connect to another one, none waits l
 describe('the owner is down', () => {
   test('wait: refuses the client until the owner returns', () => {
     const cluster = new TestCluster(['a', 'b'])
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.publish(cluster.client('b', 'p'), 't', ['x'])
     cluster.run(1000)
     cluster.crash('a')
     cluster.run(5000)
-    const refused = cluster.dial('b', 's', lasting)
+    const refused = cluster.dial('b', 's', persistent)
     cluster.until(() => refused.state === 'closed')
     expect(refused.reason).toBe(0x88)
     expect(cluster.machine('b').log).toContainEqual({
@@ -199,24 +199,24 @@ describe('the owner is down', () => {
       fields: { client: 's', remote: 's', reason: 'serverUnavailable' },
     })
     // A client with a clean start need not wait for the old session.
-    expect(cluster.client('b', 'other', lasting).present).toBe(false)
+    expect(cluster.client('b', 'other', persistent).present).toBe(false)
     cluster.restart('a')
     cluster.run(5000)
-    const client = cluster.client('b', 's', lasting)
-    cluster.until(() => client.came.length === 1)
+    const client = cluster.client('b', 's', persistent)
+    cluster.until(() => client.received.length === 1)
     expect(client.present).toBe(true)
     cluster.audit()
   })
 
   test('fresh: starts a new session, and merges the queue later', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner: 'fresh' } })
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     const publisher = cluster.client('b', 'p')
     cluster.publish(publisher, 't', numbers(5))
     cluster.run(1000)
     cluster.crash('a')
     cluster.run(5000)
-    const client = cluster.client('b', 's', lasting)
+    const client = cluster.client('b', 's', persistent)
     expect(client.present).toBe(false)
     cluster.subscribe(client, 't')
     cluster.publish(publisher, 't', ['new'])
@@ -232,18 +232,18 @@ describe('the owner is down', () => {
 describe('sessions of one client that start separately', () => {
   test('on two nodes, one of which moves: no message is lost', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    cluster.part(['a'], ['b', 'c'])
+    cluster.partition(['a'], ['b', 'c'])
     cluster.until(
       () => cluster.node('a').membership.state('b') === 'dead' && cluster.node('b').membership.state('a') === 'dead',
     )
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.publish(cluster.client('a', 'pa'), 't', numbers(5), 2)
-    cluster.keeper('b', 's', 't').disconnect()
-    cluster.client('c', 's', lasting).disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
+    cluster.client('c', 's', persistent).disconnect()
     cluster.publish(cluster.client('b', 'pb'), 't', numbers(5, 5), 2)
     cluster.heal()
     cluster.run(10_000)
-    const client = cluster.client('c', 's', lasting)
+    const client = cluster.client('c', 's', persistent)
     cluster.run(1000)
     expect([...client.texts].sort()).toEqual(numbers(10))
     cluster.audit()
@@ -252,8 +252,8 @@ describe('sessions of one client that start separately', () => {
   test('a clean start ends the session of an unreachable node, and its will is published', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
     const will = { topic: 'will', payload: 'gone', delaySeconds: 1000 }
-    const watcher = cluster.keeper('b', 'watcher', 'will')
-    const first = cluster.client('a', 's', { ...lasting, will })
+    const watcher = cluster.persistentSubscriber('b', 'watcher', 'will')
+    const first = cluster.client('a', 's', { ...persistent, will })
     cluster.subscribe(first, 't')
     first.drop()
     const publisher = cluster.client('b', 'p')
@@ -266,8 +266,8 @@ describe('sessions of one client that start separately', () => {
     second.disconnect()
     cluster.publish(publisher, 't', ['new'])
     // The new session moves on, and the old one has ended nevertheless.
-    const third = cluster.client('c', 's', lasting)
-    cluster.until(() => third.came.length === 1)
+    const third = cluster.client('c', 's', persistent)
+    cluster.until(() => third.received.length === 1)
     cluster.restart('a')
     cluster.run(10_000)
     expect([third.texts, watcher.texts]).toEqual([['new'], ['gone']])
@@ -277,12 +277,12 @@ describe('sessions of one client that start separately', () => {
 
   test('a clean start discards the queue of the session that a fresh one replaced', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner: 'fresh' } })
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.publish(cluster.client('b', 'p'), 't', ['old'])
     cluster.run(500)
     cluster.crash('a')
     cluster.run(5000)
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     const second = cluster.client('c', 's', { clean: true, expirySeconds: 1000 })
     cluster.subscribe(second, 't')
     cluster.restart('a')
@@ -293,9 +293,9 @@ describe('sessions of one client that start separately', () => {
 
   test('a clean start is merged with what the other session received on another node meanwhile', () => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
-    cluster.keeper('a', 's', 't').disconnect()
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.run(500)
-    cluster.part(['a', 'c'], ['b', 'd'])
+    cluster.partition(['a', 'c'], ['b', 'd'])
     cluster.until(
       () => cluster.node('a').membership.state('b') === 'dead' && cluster.node('b').membership.state('c') === 'dead',
     )
@@ -303,11 +303,11 @@ describe('sessions of one client that start separately', () => {
     cluster.subscribe(clean, 't')
     clean.disconnect()
     cluster.publish(cluster.client('d', 'pd'), 't', ['there'], 2)
-    for (const node of ['c', 'a', 'c']) cluster.client(node, 's', lasting).disconnect()
+    for (const node of ['c', 'a', 'c']) cluster.client(node, 's', persistent).disconnect()
     cluster.publish(cluster.client('c', 'pc'), 't', ['here'], 2)
     cluster.heal()
     cluster.run(10_000)
-    const client = cluster.client('d', 's', lasting)
+    const client = cluster.client('d', 's', persistent)
     cluster.run(1000)
     expect([...client.texts].sort()).toEqual(['here', 'there'])
   })
@@ -320,19 +320,19 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
     (how) => {
       for (const atMs of crashMoments(how, 40)) {
         const cluster = new TestCluster(['a', 'b', 'c'], {}, 7 + atMs)
-        cluster.keeper('a', 's', 't').disconnect()
+        cluster.persistentSubscriber('a', 's', 't').disconnect()
         const publisher = cluster.client('c', 'p')
         cluster.publish(publisher, 't', numbers(20), 2)
-        cluster.dial('b', 's', { ...lasting, acks: false })
+        cluster.dial('b', 's', { ...persistent, acks: false })
         cluster.run(atMs)
         cluster.crash(victim, how)
         cluster.run(500)
         cluster.restart(victim)
         cluster.run(4000)
-        let client = cluster.dial('c', 's', lasting)
+        let client = cluster.dial('c', 's', persistent)
         cluster.run(1000)
         for (let tries = 0; tries < 20 && client.state !== 'connected'; tries++) {
-          client = cluster.dial('c', 's', lasting)
+          client = cluster.dial('c', 's', persistent)
           cluster.run(1000)
         }
         cluster.run(500)

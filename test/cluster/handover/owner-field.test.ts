@@ -3,9 +3,9 @@ import { TestCluster } from '../support/test-cluster.ts'
 
 // Abuse class 11 in a cluster: a session belongs to its user on all nodes.
 
-const lasting = { clean: false, expirySeconds: 10_000 }
-const anna = { ...lasting, username: 'anna' }
-const eve = { ...lasting, username: 'eve' }
+const persistent = { clean: false, expirySeconds: 10_000 }
+const anna = { ...persistent, username: 'anna' }
+const eve = { ...persistent, username: 'eve' }
 
 test.each([
   ['resumed', eve],
@@ -22,7 +22,7 @@ test.each([
   expect(owner.state).toBe('connected')
   const publisher = cluster.client('b', 'p', { username: 'eve' })
   cluster.publish(publisher, 't', ['hers'])
-  cluster.until(() => owner.came.length === 1)
+  cluster.until(() => owner.received.length === 1)
   cluster.audit()
 })
 
@@ -35,9 +35,9 @@ test('abuse 11: an offline session with a queue belongs to its user on all nodes
   cluster.publish(publisher, 't', ['hers'])
   const otherUser = cluster.dial('b', 's', eve)
   cluster.until(() => otherUser.state === 'closed')
-  expect([otherUser.reason, otherUser.came]).toEqual([0x85, []])
+  expect([otherUser.reason, otherUser.received]).toEqual([0x85, []])
   const back = cluster.client('b', 's', anna)
-  cluster.until(() => back.came.length === 1)
+  cluster.until(() => back.received.length === 1)
   expect([back.present, back.texts]).toEqual([true, ['hers']])
   cluster.audit()
 })
@@ -49,13 +49,13 @@ test('abuse 11: does not merge sessions of two users that started during a parti
   owner.disconnect()
   const publisher = cluster.client('a', 'p', { username: 'anna' })
   cluster.publish(publisher, 't', ['hers'])
-  cluster.part(['a'], ['b', 'c'])
+  cluster.partition(['a'], ['b', 'c'])
   cluster.run(30_000)
   const other = cluster.client('b', 's', eve)
   expect(other.present).toBe(false)
   cluster.heal()
   cluster.run(30_000)
-  expect(other.came).toEqual([])
+  expect(other.received).toEqual([])
 })
 
 test('abuse 11: late messages of an ended session do not reach another user with the same client id', () => {
@@ -64,21 +64,21 @@ test('abuse 11: late messages of an ended session do not reach another user with
   cluster.subscribe(owner, 't')
   owner.disconnect()
   const publisher = cluster.client('a', 'p', { username: 'anna' })
-  cluster.part(['a'], ['b'])
+  cluster.partition(['a'], ['b'])
   cluster.until(() => !cluster.node('a').links.version('b') && !cluster.node('b').links.version('a'))
   cluster.run(3000)
   cluster.publish(publisher, 't', ['hers'])
   const moved = cluster.client('c', 's', anna)
   moved.disconnect()
   cluster.run(20_000)
-  cluster.part(['b'], ['a', 'c'])
+  cluster.partition(['b'], ['a', 'c'])
   cluster.run(3000)
   cluster.client('c', 's', { username: 'anna', clean: true, expirySeconds: 0 }).disconnect()
   const other = cluster.client('c', 's', eve)
   cluster.subscribe(other, 'u')
   cluster.heal()
   cluster.run(30_000)
-  expect(other.came).toEqual([])
+  expect(other.received).toEqual([])
   cluster.publish(publisher, 'u', ['his'])
-  cluster.until(() => other.came.length === 1)
+  cluster.until(() => other.received.length === 1)
 })

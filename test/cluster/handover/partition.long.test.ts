@@ -6,7 +6,7 @@ import { bySize } from '../../support/size.ts'
 // Messages that were stored for a session which is now on another node, and merged sessions: each message is delivered once.
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 const networkConditions: TestClusterOptions['networkConditions'] = {
   latencyMs: [0.5, 3],
   syncMs: [1, 5],
@@ -16,7 +16,7 @@ const fresh: TestClusterOptions = { settings: { absentOwner: 'fresh' } }
 const sorted = (texts: readonly string[]) => [...texts].sort((a, b) => Number(a) - Number(b))
 
 function apart(cluster: TestCluster, a: string, b: string): void {
-  cluster.part([a], [b])
+  cluster.partition([a], [b])
   cluster.until(() => !cluster.node(a).links.version(b) && !cluster.node(b).links.version(a))
   cluster.run(3000)
 }
@@ -24,14 +24,14 @@ function apart(cluster: TestCluster, a: string, b: string): void {
 describe('messages for a node that the session has left', () => {
   test.each(['a', 'c'])('with a fresh session at %s, while its node was down', (where) => {
     const cluster = new TestCluster(['a', 'b', 'c'], fresh)
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     const publisher = cluster.client('a', 'p')
     cluster.publish(publisher, 't', numbers(5), 2)
     cluster.run(500)
     cluster.crash('b')
     cluster.run(5000)
     cluster.publish(publisher, 't', numbers(300, 5), 2)
-    const client = cluster.keeper(where, 's', 't')
+    const client = cluster.persistentSubscriber(where, 's', 't')
     cluster.publish(publisher, 't', numbers(5, 305), 2)
     cluster.restart('b')
     for (const text of numbers(50, 310)) {
@@ -45,11 +45,11 @@ describe('messages for a node that the session has left', () => {
 
   test('moved to a third node, while the publisher could not reach the previous one', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     const publisher = cluster.client('a', 'p')
     apart(cluster, 'a', 'b')
     cluster.publish(publisher, 't', numbers(5), 2)
-    const client = cluster.client('c', 's', lasting)
+    const client = cluster.client('c', 's', persistent)
     cluster.publish(publisher, 't', numbers(5, 5), 2)
     cluster.heal()
     cluster.run(10_000)
@@ -59,17 +59,17 @@ describe('messages for a node that the session has left', () => {
 
   test.each(['kill', 'power'] as const)('which crashes meanwhile, by %s', (how) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     const publisher = cluster.client('a', 'p')
     apart(cluster, 'a', 'b')
     cluster.publish(publisher, 't', numbers(5), 2)
-    cluster.client('c', 's', { ...lasting, acks: false }).disconnect()
+    cluster.client('c', 's', { ...persistent, acks: false }).disconnect()
     cluster.publish(publisher, 't', numbers(5, 5), 2)
     cluster.crash('b', how)
     cluster.run(500)
     cluster.restart('b')
     cluster.run(3000)
-    const client = cluster.client('d', 's', lasting)
+    const client = cluster.client('d', 's', persistent)
     cluster.heal()
     cluster.run(10_000)
     expect(sorted(client.texts)).toEqual(numbers(10))
@@ -78,18 +78,18 @@ describe('messages for a node that the session has left', () => {
 
   test('moved from a restarted node that knows only the new one', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    cluster.keeper('c', 's', 't').disconnect()
+    cluster.persistentSubscriber('c', 's', 't').disconnect()
     const publisher = cluster.client('b', 'p')
     cluster.run(500)
     cluster.crash('c')
     cluster.run(3000)
     cluster.publish(publisher, 't', numbers(5), 2)
     cluster.crash('a')
-    cluster.part(['b'], ['a', 'c'])
+    cluster.partition(['b'], ['a', 'c'])
     cluster.restart('a')
     cluster.restart('c')
     cluster.run(15_000)
-    const client = cluster.client('a', 's', lasting)
+    const client = cluster.client('a', 's', persistent)
     cluster.run(15_000)
     cluster.heal()
     cluster.run(10_000)
@@ -99,13 +99,13 @@ describe('messages for a node that the session has left', () => {
 
   test("and the session returns before the publisher's node", () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     const publisher = cluster.client('a', 'p')
     apart(cluster, 'a', 'b')
     cluster.publish(publisher, 't', numbers(5), 2)
-    cluster.client('c', 's', { ...lasting, acks: false }).disconnect()
+    cluster.client('c', 's', { ...persistent, acks: false }).disconnect()
     cluster.publish(publisher, 't', numbers(5, 5), 2)
-    const client = cluster.client('b', 's', lasting)
+    const client = cluster.client('b', 's', persistent)
     cluster.heal()
     cluster.run(10_000)
     expect(sorted(client.texts)).toEqual(numbers(10))
@@ -116,11 +116,11 @@ describe('messages for a node that the session has left', () => {
 describe('a session moves twice, while late messages reach its first node', () => {
   /** Connects the client to one node after the other, and acknowledges all messages. @returns the messages received on each node */
   const visitNodes = (cluster: TestCluster, first = 'd') => {
-    const clients = [cluster.keeper(first, 's', 't')]
+    const clients = [cluster.persistentSubscriber(first, 's', 't')]
     return {
       goes: (node: string) => {
         clients.at(-1)!.drop()
-        clients.push(cluster.client(node, 's', lasting))
+        clients.push(cluster.client(node, 's', persistent))
         cluster.run(500)
       },
       texts: () => clients.flatMap(({ texts }) => texts),
@@ -130,7 +130,7 @@ describe('a session moves twice, while late messages reach its first node', () =
   test('direct messages are not forwarded again, even if they were the first of that publisher', () => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd', 'e'])
     const session = visitNodes(cluster)
-    cluster.keeper('d', 'other', 't').disconnect()
+    cluster.persistentSubscriber('d', 'other', 't').disconnect()
     const publisher = cluster.client('c', 'p')
     cluster.crash('e')
     cluster.run(3000)
@@ -152,7 +152,7 @@ describe('a session moves twice, while late messages reach its first node', () =
   ])('messages stored for its first node arrive, also if the session %s before', (_, nodes) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
     const session = visitNodes(cluster, nodes[0])
-    cluster.keeper('b', 'other', 'u')
+    cluster.persistentSubscriber('b', 'other', 'u')
     const publisher = cluster.client('c', 'p')
     cluster.publish(publisher, 'u', ['before'], 2)
     for (const node of nodes.slice(1)) session.goes(node)
@@ -172,12 +172,12 @@ describe('a session moves twice, while late messages reach its first node', () =
     const cluster = new TestCluster(['a', 'b', 'c', 'd'])
     const session = visitNodes(cluster)
     const publisher = cluster.client('c', 'p')
-    cluster.part(['c'], ['a', 'b', 'd'])
+    cluster.partition(['c'], ['a', 'b', 'd'])
     cluster.run(10_000)
     session.goes('b')
     cluster.run(1000)
     cluster.heal()
-    cluster.part(['b'], ['d'])
+    cluster.partition(['b'], ['d'])
     const sent = numbers(600)
     for (const text of sent) {
       publisher.publish('t', text, 2)
@@ -195,7 +195,7 @@ describe('a session moves twice, while late messages reach its first node', () =
     (nodes) => {
       const cluster = new TestCluster(['a', 'b', 'c', 'd', 'e'])
       const session = visitNodes(cluster)
-      cluster.keeper('d', 'other', 't').disconnect()
+      cluster.persistentSubscriber('d', 'other', 't').disconnect()
       const publisher = cluster.client('c', 'p')
       apart(cluster, 'c', 'd')
       session.goes('b')
@@ -216,12 +216,12 @@ describe("a session has moved while the publisher's node was cut off", () => {
   // The partitioned node learns from one node that the session is gone, and from another where it is, in either order.
   test.each([1, 2, 3, 4, 5, 6, 7, 8])('it receives all messages from the return of that node on, seed %i', (seed) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
-    const before = cluster.keeper('d', 's', 't')
+    const before = cluster.persistentSubscriber('d', 's', 't')
     const publisher = cluster.client('c', 'p')
-    cluster.part(['c'], ['a', 'b', 'd'])
+    cluster.partition(['c'], ['a', 'b', 'd'])
     cluster.run(10_000)
     before.drop()
-    const client = cluster.client('b', 's', lasting)
+    const client = cluster.client('b', 's', persistent)
     cluster.run(500)
     cluster.heal()
     for (const text of numbers(200)) {
@@ -236,12 +236,12 @@ describe("a session has moved while the publisher's node was cut off", () => {
 
   test.each([1, 2, 3, 4])('also if only its new node and that one have no link, seed %i', (seed) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
-    const before = cluster.keeper('d', 's', 't')
+    const before = cluster.persistentSubscriber('d', 's', 't')
     const publisher = cluster.client('c', 'p')
     apart(cluster, 'b', 'c')
     cluster.run(10_000)
     before.drop()
-    const client = cluster.dial('b', 's', lasting)
+    const client = cluster.dial('b', 's', persistent)
     for (const text of numbers(600)) {
       publisher.publish('t', text, 2)
       cluster.run(1)
@@ -258,12 +258,12 @@ describe("a session has moved while the publisher's node was cut off", () => {
     [3, 39],
   ])('also if its previous node crashes then, seed %i, after %i ms', (seed, atMs) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], { networkConditions }, seed)
-    const before = cluster.keeper('d', 's', 't')
+    const before = cluster.persistentSubscriber('d', 's', 't')
     const publisher = cluster.client('c', 'p')
     apart(cluster, 'b', 'c')
     cluster.run(2000)
     before.drop()
-    const client = cluster.dial('b', 's', lasting)
+    const client = cluster.dial('b', 's', persistent)
     for (const text of numbers(100)) {
       if (text === String(atMs)) cluster.crash('d')
       publisher.publish('t', text, 2)
@@ -274,7 +274,7 @@ describe("a session has moved while the publisher's node was cut off", () => {
     cluster.run(4000)
     cluster.heal()
     cluster.run(10_000)
-    const last = client.state === 'connected' ? client : cluster.client('b', 's', lasting)
+    const last = client.state === 'connected' ? client : cluster.client('b', 's', persistent)
     cluster.run(1000)
     expect(sorted(last.texts)).toEqual(numbers(100))
     cluster.audit()
@@ -285,8 +285,8 @@ test.each([false, true])(
   "a session moves to a node that the publisher's cannot reach: no duplicates; its old node was killed before: %s",
   (isKilled) => {
     const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
-    cluster.keeper('a', 'other', 't')
-    const first = cluster.keeper('b', 's', 't')
+    cluster.persistentSubscriber('a', 'other', 't')
+    const first = cluster.persistentSubscriber('b', 's', 't')
     const publisher = cluster.client('c', 'p')
     apart(cluster, 'a', 'c')
     // Messages that are stored for the session on a also belong to the session that arrives there later.
@@ -298,7 +298,7 @@ test.each([false, true])(
       cluster.restart('b')
       cluster.run(5000)
     }
-    const second = cluster.client('a', 's', lasting)
+    const second = cluster.client('a', 's', persistent)
     cluster.run(1000)
     cluster.heal()
     cluster.run(15_000)
@@ -314,12 +314,12 @@ test.each(bySize([2], [2], [2, 4]))(
   (seed) => {
     for (let atMs = 8; atMs < 40; atMs++) {
       const cluster = new TestCluster(['a', 'b', 'c', 'd'], { networkConditions }, seed)
-      const before = cluster.keeper('d', 's', 't')
+      const before = cluster.persistentSubscriber('d', 's', 't')
       const publisher = cluster.client('c', 'p')
-      cluster.keeper('d', 'other', 't').disconnect()
+      cluster.persistentSubscriber('d', 'other', 't').disconnect()
       cluster.run(5000)
       before.drop()
-      const client = cluster.dial('b', 's', lasting)
+      const client = cluster.dial('b', 's', persistent)
       for (const text of numbers(120)) {
         if (text === String(atMs)) cluster.breakLinks('c', 'd')
         publisher.publish('t', text, 2)
@@ -339,21 +339,21 @@ test("the publisher's node still knows of a move after a power failure", () => {
       { networkConditions: { latencyMs: [1, 1], syncMs: [1, 15], spikeProbability: 0 } },
       1,
     )
-    const before = cluster.keeper('d', 's', 't')
+    const before = cluster.persistentSubscriber('d', 's', 't')
     cluster.run(5000)
     before.drop()
-    const client = cluster.dial('b', 's', lasting)
+    const client = cluster.dial('b', 's', persistent)
     cluster.run(atMs)
     cluster.crash('c', 'power')
     cluster.run(2000)
-    cluster.part(['c'], ['a', 'b', 'd'])
+    cluster.partition(['c'], ['a', 'b', 'd'])
     cluster.restart('c')
     cluster.until(() => cluster.machine('c').ready)
     cluster.publish(cluster.client('c', 'p'), 't', numbers(2), 2)
     cluster.run(500)
     cluster.heal()
     cluster.run(15_000)
-    const last = client.state === 'connected' ? client : cluster.client('b', 's', lasting)
+    const last = client.state === 'connected' ? client : cluster.client('b', 's', persistent)
     cluster.run(1000)
     expect({ atMs, texts: last.texts }).toEqual({ atMs, texts: numbers(2) })
   }
@@ -362,12 +362,12 @@ test("the publisher's node still knows of a move after a power failure", () => {
 describe('merging two sessions of one client', () => {
   const merging = (seed = 7) => {
     const cluster = new TestCluster(['a', 'b', 'c'], fresh, seed)
-    cluster.keeper('b', 's', 't').disconnect()
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
     cluster.publish(cluster.client('a', 'p'), 't', numbers(20), 2)
     cluster.run(500)
     cluster.crash('b')
     cluster.run(5000)
-    const client = cluster.keeper('c', 's', 't')
+    const client = cluster.persistentSubscriber('c', 's', 't')
     cluster.restart('b')
     cluster.until(() => cluster.node('b').links.version('c') > 0)
     return { cluster, client }
@@ -391,14 +391,14 @@ describe('merging two sessions of one client', () => {
       (how) => {
         for (const atMs of crashMoments(how, 30)) {
           const { cluster } = merging(7 + atMs)
-          const keeper = cluster.machine('c').broker.sessions.get('s')!
-          keeper.connection?.close(0x98)
+          const subscriber = cluster.machine('c').broker.sessions.get('s')!
+          subscriber.connection?.close(0x98)
           cluster.run(atMs)
           cluster.crash(victim, how)
           cluster.run(500)
           cluster.restart(victim)
           cluster.run(15_000)
-          const client = cluster.client('a', 's', lasting)
+          const client = cluster.client('a', 's', persistent)
           cluster.run(1000)
           // Messages from before are not checked here.
           expect({ atMs, twice: client.texts.length - new Set(client.texts).size }).toEqual({ atMs, twice: 0 })
@@ -427,7 +427,7 @@ test.each([
       for (const text of numbers(20)) publisher.publish('t', text, qos)
       cluster.run(atMs)
       if (how === 'kill') cluster.crash('b')
-      else cluster.part(['b'], ['a', 'c'])
+      else cluster.partition(['b'], ['a', 'c'])
       cluster.until(() => publisher.acked.length === 20)
       cluster.run(5000)
       const texts = () => members.flatMap((member) => member.texts)
@@ -448,10 +448,10 @@ test.each([
 test('a shared message that arrives while its session moves reaches a member', () => {
   for (let atMs = 0; atMs < 30; atMs++) {
     const cluster = new TestCluster(['a', 'b', 'c'], {}, 7 + atMs)
-    cluster.keeper('a', 's', '$share/g/t').disconnect()
+    cluster.persistentSubscriber('a', 's', '$share/g/t').disconnect()
     const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p${node}`))
     cluster.run(300)
-    const client = cluster.dial('b', 's', lasting)
+    const client = cluster.dial('b', 's', persistent)
     for (let i = 0; i < 30; i++) {
       for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
       cluster.run(1)
@@ -459,10 +459,10 @@ test('a shared message that arrives while its session moves reaches a member', (
     }
     cluster.until(() => client.state !== 'new')
     cluster.run(10_000)
-    const last = client.state === 'connected' ? client : cluster.client('b', 's', lasting)
+    const last = client.state === 'connected' ? client : cluster.client('b', 's', persistent)
     cluster.run(1000)
-    const came = [...client.texts, ...(last === client ? [] : last.texts)]
-    expect({ atMs, count: new Set(came).size, twice: came.length - new Set(came).size }).toEqual({
+    const received = [...client.texts, ...(last === client ? [] : last.texts)]
+    expect({ atMs, count: new Set(received).size, twice: received.length - new Set(received).size }).toEqual({
       atMs,
       count: 90,
       twice: 0,
@@ -475,16 +475,16 @@ test.each([1, 2] as const)(
   "a shared subscription whose member moved while the publisher's node was cut off loses nothing, QoS %i",
   (qos) => {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    cluster.keeper('a', 's', '$share/g/t').disconnect()
+    cluster.persistentSubscriber('a', 's', '$share/g/t').disconnect()
     const publisher = cluster.client('b', 'p')
-    cluster.part(['b'], ['a', 'c'])
+    cluster.partition(['b'], ['a', 'c'])
     cluster.run(10_000)
     cluster.publish(publisher, 't', numbers(5), qos)
-    const client = cluster.client('c', 's', lasting)
+    const client = cluster.client('c', 's', persistent)
     cluster.run(500)
     cluster.heal()
     // It learns of the new node only from the old one.
-    cluster.part(['b'], ['c'])
+    cluster.partition(['b'], ['c'])
     for (const text of numbers(300, 5)) {
       publisher.publish('t', text, qos)
       cluster.run(5)

@@ -36,14 +36,14 @@ test('the received messages are the same as in a model, after any number of cras
     })
     for (const serial of [120, 110, 115]) model.get('a')!.add(serial)
     received.keep(notes)
-    let lasting = 3
+    let addedCount = 3
     for (let step = 0; step < 1000; step++) {
       const node = random.pick(nodes)
       const serial = 100 + random.below(2000)
       const isNew = !model.get(node)!.has(serial)
       expect(received.add(node, serial, true), `seed ${seed}, step ${step}`).toBe(isNew)
       model.get(node)!.add(serial)
-      if (isNew) lasting++
+      if (isNew) addedCount++
       if (random.chance(0.005)) received = ReceivedMessages.recover(restart()).received
     }
     received = ReceivedMessages.recover(restart()).received
@@ -63,7 +63,7 @@ test('the received messages are the same as in a model, after any number of cras
       ['node b', 60, 90],
     ])
     // Most serials share a note.
-    expect(rows.size).toBeLessThan(lasting / 2)
+    expect(rows.size).toBeLessThan(addedCount / 2)
   }
 })
 

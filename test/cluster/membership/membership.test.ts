@@ -35,7 +35,7 @@ for (const size of sizes)
     expect(worstDetection(size, 0, (_, about) => about.stall(1e9))).toBeLessThan(6000)
     expect(worstDetection(size, 0.05, (_, about) => about.stall(1e9))).toBeLessThan(6000)
     const cut = (simulation: MembershipSimulation, about: SimNode) =>
-      simulation.part(
+      simulation.partition(
         [about],
         simulation.nodes.filter((node) => node !== about),
       )
@@ -124,7 +124,7 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
         node.kill()
         simulation.run(5000)
         // A node that does not learn of the eviction still lists the evicted node when it returns.
-        simulation.part(
+        simulation.partition(
           [away],
           simulation.nodes.filter((other) => other !== away),
         )
@@ -272,9 +272,9 @@ const scenarios: readonly (readonly [what: string, size: number, play: (simulati
         joiner.kill()
         simulation.nodes[0]!.members.evict(joiner.name)
         simulation.run(3000)
-        simulation.part(first, second, [joiner])
+        simulation.partition(first, second, [joiner])
         simulation.run(10_000)
-        simulation.part(first, [...second, joiner])
+        simulation.partition(first, [...second, joiner])
         joiner.restart(second[0]!)
         simulation.run(3000)
         expect(simulation.agree(joiner, ['alive'], second)).toBe(true)
@@ -297,7 +297,7 @@ for (const breaksAfterMs of [1e9, 15_000, 2000])
           const count = parts.reduce<number>((sum, part) => sum + part, 0)
           const simulation = new MembershipSimulation(seed, { breaksAfterMs, loss: 0.02 }).start(count)
           let at = 0
-          simulation.part(...parts.map((part) => simulation.nodes.slice(at, (at += part))))
+          simulation.partition(...parts.map((part) => simulation.nodes.slice(at, (at += part))))
           simulation.run(forMs)
           allKnown(simulation)
           if (forMs > 10_000) expect(simulation.whole).toBe(false)
@@ -354,7 +354,7 @@ test('a seed gives the same traffic in each run', () => {
     simulation.nodes[4]!.stall(4000)
     simulation.run(5000)
     simulation.nodes[2]!.restart(simulation.nodes[0]!)
-    simulation.part(simulation.nodes.slice(0, 3), simulation.nodes.slice(3))
+    simulation.partition(simulation.nodes.slice(0, 3), simulation.nodes.slice(3))
     simulation.run(8000)
     simulation.heal()
     simulation.run(5000)

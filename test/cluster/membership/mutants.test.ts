@@ -13,7 +13,7 @@ import { MembershipSimulation, type SimNode } from './simulation.ts'
 /** Whether all nodes are alive again after a partition. */
 function recoversFromPartition(): boolean {
   const simulation = new MembershipSimulation(3).start(5)
-  simulation.part(simulation.nodes.slice(0, 1), simulation.nodes.slice(1))
+  simulation.partition(simulation.nodes.slice(0, 1), simulation.nodes.slice(1))
   simulation.run(8000)
   simulation.heal()
   simulation.run(5000)
@@ -76,7 +76,7 @@ function learnsMissedEviction(): boolean {
   const simulation = new MembershipSimulation(3).start(5)
   const [asked, gone, away] = simulation.nodes as [SimNode, SimNode, SimNode]
   gone.kill()
-  simulation.part(
+  simulation.partition(
     [away],
     simulation.nodes.filter((node) => node !== away),
   )

@@ -51,7 +51,7 @@ test(`${many} nodes join, and detect a killed node and a silent one`, { timeout:
 
 test('100 nodes see each other five seconds after a partition of half a minute', () => {
   const simulation = new MembershipSimulation(2).start(100)
-  simulation.part(simulation.nodes.slice(0, 50), simulation.nodes.slice(50))
+  simulation.partition(simulation.nodes.slice(0, 50), simulation.nodes.slice(50))
   simulation.run(30_000)
   const [first, last] = [simulation.nodes[0]!, simulation.nodes[99]!]
   expect([...first.members.alive()]).toHaveLength(49)

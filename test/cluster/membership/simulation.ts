@@ -107,7 +107,7 @@ export class MembershipSimulation {
   }
 
   /** Partitions the network: only nodes of the same group reach each other. */
-  part(...groups: SimNode[][]): void {
+  partition(...groups: SimNode[][]): void {
     const group = new Map(groups.flatMap((nodes, at) => nodes.map((node) => [node, at] as const)))
     this.passes = (from, to) => group.get(from) === group.get(to)
   }

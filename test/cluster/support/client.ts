@@ -35,7 +35,7 @@ type Any = Packet & Record<string, unknown>
 
 /** An MQTT client without a socket. */
 export class TestClient {
-  readonly came: ReceivedMessage[] = []
+  readonly received: ReceivedMessage[] = []
   /** Reason codes of the received PUBACK and PUBREC packets, by packet id. */
   readonly acked: { readonly id: number; readonly reason: number }[] = []
   readonly subacks: number[] = []
@@ -156,7 +156,7 @@ export class TestClient {
   }
 
   get texts(): string[] {
-    return this.came.map(({ text }) => text)
+    return this.received.map(({ text }) => text)
   }
 
   hasAck(id: number): boolean {
@@ -174,7 +174,7 @@ export class TestClient {
         if (this.reason === 0) this.state = 'connected'
         return
       case 'publish':
-        this.came.push({
+        this.received.push({
           topic: packet.topic,
           text: String(packet.payload),
           qos: packet.qos,

@@ -111,7 +111,7 @@ export class TestCluster {
     return new TestClient(id, broker, { later: (run) => lane.send(0, () => process.enter(run)) }, wanted)
   }
 
-  keeper(node: NodeId, id: string, filter: string, qos: 0 | 1 | 2 = 2): TestClient {
+  persistentSubscriber(node: NodeId, id: string, filter: string, qos: 0 | 1 | 2 = 2): TestClient {
     const client = this.client(node, id, { clean: false, expirySeconds: 10_000 })
     this.subscribe(client, filter, qos)
     return client
@@ -165,7 +165,7 @@ export class TestCluster {
   }
 
   /** Partitions the two sides. */
-  part(left: readonly NodeId[], right: readonly NodeId[]): void {
+  partition(left: readonly NodeId[], right: readonly NodeId[]): void {
     for (const a of left)
       for (const b of right) {
         this.cut(a, b)

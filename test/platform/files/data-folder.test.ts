@@ -65,7 +65,7 @@ const refusal = (path: string, create = true) =>
     },
   )
 
-describe('a data folder', () => {
+describe('a data directory', () => {
   test('is created for its owner alone, and found again later', async () => {
     const deep = join(folder, 'not', 'there', 'yet')
     const first = await openDataFolder(deep, true)

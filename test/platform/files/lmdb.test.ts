@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { DamagedIndexError } from '../../../src/host.ts'
 import { lmdbEntries } from '../../../src/platform/files/lmdb.ts'
 
-// The index of a data folder of format 3.
+// The index of a data directory of format 3.
 
 let folder: string
 let index: string

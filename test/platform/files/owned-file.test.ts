@@ -61,7 +61,7 @@ describe.skipIf(!canMount)('where files cannot be replaced', () => {
     expect(readFileSync(file, 'utf8')).toBe('before, and longer\n')
   })
 
-  test('writes the audit log to the data folder if the folder of the configuration is read-only', async () => {
+  test('writes the audit log to the data directory if the folder of the configuration is read-only', async () => {
     const [etc, data] = [temporaryFolder(), temporaryFolder()]
     readOnly(etc)
     const file = join(etc, 'audit.log')

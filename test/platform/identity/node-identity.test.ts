@@ -79,7 +79,7 @@ describe("a node's certificate", () => {
     expect(key).toContain('PRIVATE KEY')
   })
 
-  test('is stored in the data folder, readable only by the owner, and used again', async () => {
+  test('is stored in the data directory, readable only by the owner, and used again', async () => {
     const { directory } = await cluster()
     const data = folder()
     const first = await identity({ directory, data })
@@ -91,7 +91,7 @@ describe("a node's certificate", () => {
     expect(await identity({ data })).toEqual(first)
   })
 
-  test('is created at each start of a node without a data folder', async () => {
+  test('is created at each start of a node without a data directory', async () => {
     const { directory } = await cluster()
     const first = await identity({ directory })
     expect((await identity({ directory })).certificate).not.toBe(first.certificate)

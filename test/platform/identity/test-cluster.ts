@@ -146,7 +146,7 @@ export class TestNode {
   }
 
   /** Waits for `count` streams. @returns the last one */
-  async came(count = 1): Promise<StreamRecorder> {
+  async acceptedStream(count = 1): Promise<StreamRecorder> {
     await this.changed.until(
       () => this.accepted.length >= count,
       () => `${count} streams`,

@@ -39,7 +39,7 @@ describe('a connection between two nodes', () => {
   test('gives both nodes the name of the other, and transfers data in both directions', async () => {
     const { a, b } = await two()
     const near = await b.dial(a.address)
-    const far = await a.came()
+    const far = await a.acceptedStream()
     expect([near.peer, far.peer]).toEqual(['a', 'b'])
     near.say('hello')
     near.say(', a')
@@ -53,7 +53,7 @@ describe('a connection between two nodes', () => {
   test('closes when one end destroys it, and when its node closes', async () => {
     const { a, b } = await two()
     const first = await b.dial(a.address)
-    const far = await a.came()
+    const far = await a.acceptedStream()
     first.stream.destroy()
     await far.gone()
     const second = await b.dial(a.address)
@@ -82,7 +82,7 @@ describe('a connection between two nodes', () => {
     a.net.renew({ ...(await identity({ node: 'a', directory })), certificate, key })
     expect(await shown()).not.toBe(before)
     near.say('still here')
-    await (await a.came()).heard('still here')
+    await (await a.acceptedStream()).heard('still here')
     expect((await b.dial(a.address)).peer).toBe('a')
   })
 })
@@ -247,7 +247,7 @@ describe('joining with a token', () => {
     expect(got.key).toBe(readFileSync(join(data, 'cluster', 'node-key.pem'), 'utf8'))
     const d = new TestNode(got)
     expect((await d.dial(a.address)).peer).toBe('a')
-    expect((await a.came()).peer).toBe('d')
+    expect((await a.acceptedStream()).peer).toBe('d')
     // From now on, it starts without the token and without other nodes.
     expect(await identity({ node: 'd', data })).toEqual(got)
     await a.log.until('a certificate was issued to a node')

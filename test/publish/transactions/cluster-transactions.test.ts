@@ -19,13 +19,13 @@ test('a transaction belongs to its user, and publishes in its tenant', () => {
   const users = ['ann', 'bob@north', 'ann@south', 'ann@north']
   expect(users.map((user) => new Producer(cluster, 'b', user).send('$tx/1/$commit'))).toEqual([0x83, 0x83, 0x83, 0])
   cluster.run(100)
-  expect(subscriber.came).toMatchObject([{ topic: 't', text: 'x', retain: true }])
+  expect(subscriber.received).toMatchObject([{ topic: 't', text: 'x', retain: true }])
 })
 
 test('a transaction with parts on both sides of a partition is not committed', () => {
   const { cluster, received, a, b } = setUp()
   a.send('$tx/1/t', 'first')
-  cluster.part(['a'], ['b'])
+  cluster.partition(['a'], ['b'])
   b.send('$tx/1/t', 'second')
   expect([b.send('$tx/1/$commit'), a.send('$tx/1/$commit')]).toEqual([0x80, 0x80])
   cluster.heal()

@@ -1,6 +1,6 @@
 import type { Delivery, SubscriptionHistory, SessionHistory, Publication } from './history.ts'
 import { isShared, matches } from './history.ts'
-import { lasting } from './client.ts'
+import { persistentSeconds } from './client.ts'
 import type { ClusterSimulation } from './simulation.ts'
 
 /** Expiry counts in seconds and restarts on each hop, which takes some time. */
@@ -157,7 +157,7 @@ export class Checker {
     if (publication.isEmpty || publication.refused || !this.#simulation.survives(publication)) return false
     // With two sessions of its publisher, one of them may treat the packet id as a duplicate.
     if (publication.qos === 2 && !publication.isWill && publication.session.isUncertain) return false
-    if (publication.expirySeconds !== undefined && publication.expirySeconds < lasting) return false
+    if (publication.expirySeconds !== undefined && publication.expirySeconds < persistentSeconds) return false
     return publication.isWill
       ? publication.isDue && !publication.isWithdrawn && !this.#simulation.losses.wills.has(publication)
       : publication.ackedSeq < Infinity

@@ -7,11 +7,11 @@ import type { ClusterSimulation } from './simulation.ts'
 export interface SimulatedClientOptions {
   readonly id: string
   readonly version: 4 | 5
-  /** 0: the session ends with the connection; `lasting`: it outlives the simulation. */
+  /** 0: the session ends with the connection; `persistentSeconds`: it outlives the simulation. */
   readonly expirySeconds: number
 }
 
-export const lasting = 100_000
+export const persistentSeconds = 100_000
 
 export interface ConnectOptions {
   readonly clean: boolean
@@ -93,7 +93,7 @@ export class SimulatedClient implements WireEvents {
   }
 
   get isLasting(): boolean {
-    return this.options.expirySeconds === lasting
+    return this.options.expirySeconds === persistentSeconds
   }
 
   get online(): boolean {
@@ -386,7 +386,7 @@ export class SimulatedClient implements WireEvents {
       this.fail('session expired', `it was there ${Math.round(awayMs)} ms after its connection`)
     if (will === undefined) return
     if (present && nowMs - overMs < willDelayMs - 10) will.isWithdrawn = true
-    else if (awayMs > willDelayMs + toleranceMs && session.lasting) will.isDue = true
+    else if (awayMs > willDelayMs + toleranceMs && session.persistent) will.isDue = true
   }
 
   /** Whether it was offline for longer than its session expiry. Unknown if it was never accepted. */
@@ -427,7 +427,9 @@ export class SimulatedClient implements WireEvents {
       return
     }
     const sure =
-      session.lasting && !session.isUncertain && session.subscriptions.some(({ informed }) => informed.has(this.node))
+      session.persistent &&
+      !session.isUncertain &&
+      session.subscriptions.some(({ informed }) => informed.has(this.node))
     if (sure && !simulation.mayBeginAfresh) this.fail('session lost', `life ${session.number}`)
     this.#begin()
     session.successor = this.session

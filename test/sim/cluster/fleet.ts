@@ -1,7 +1,7 @@
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import type { SimulationRandom } from '../random.ts'
 import type { PublicationOptions } from './history.ts'
-import { lasting, type SimulatedClient } from './client.ts'
+import { persistentSeconds, type SimulatedClient } from './client.ts'
 import type { ClusterSimulation } from './simulation.ts'
 
 /** Relative probabilities of actions; 0: never. */
@@ -22,7 +22,7 @@ export interface LoadProfile {
   readonly sharedSubscriptions: boolean
   readonly retains: number
   readonly crash: number
-  readonly part: number
+  readonly partition: number
   readonly oneWay: number
   readonly breaks: number
   readonly pause: number
@@ -57,12 +57,12 @@ export class ClientFleet {
       simulation.client({
         id,
         version: random.pick([4, 5, 5]),
-        expirySeconds: random.pick([0, 3, lasting, lasting, lasting]),
+        expirySeconds: random.pick([0, 3, persistentSeconds, persistentSeconds, persistentSeconds]),
       })
     this.#others = Array.from({ length: profile.clients }, (_, number) => client(`c${number}`))
     const members = profile.sharedSubscriptions ? 2 + random.below(2) : 0
     this.#members = Array.from({ length: members }, (_, number) =>
-      simulation.client({ id: `m${number}`, version: 5, expirySeconds: lasting }),
+      simulation.client({ id: `m${number}`, version: 5, expirySeconds: persistentSeconds }),
     )
   }
 
@@ -123,7 +123,7 @@ export class ClientFleet {
   }
 
   #act(): void {
-    const { publish, subscribe, move, leave, race, burst, crash, part, oneWay, breaks, pause, drain, evict } =
+    const { publish, subscribe, move, leave, race, burst, crash, partition, oneWay, breaks, pause, drain, evict } =
       this.#profile
     const simulation = this.#simulation
     const random = this.#random
@@ -138,9 +138,9 @@ export class ClientFleet {
       [burst, () => this.#burst()],
       [crash, () => simulation.crash(one, random.pick(['kill', 'power']), random.chance(0.3))],
       [crash * 2, () => simulation.startNode(one)],
-      [part, () => this.#part()],
+      [partition, () => this.#partition()],
       [oneWay, () => this.#cut(one, other)],
-      [part + oneWay, () => this.#heal()],
+      [partition + oneWay, () => this.#heal()],
       [breaks, () => this.#break(one, other)],
       [pause, () => this.#pause(one)],
       [drain, () => simulation.drain(one)],
@@ -189,7 +189,7 @@ export class ClientFleet {
   #expiring({ options }: SimulatedClient, wanted: PublicationOptions): PublicationOptions {
     const { expires } = this.#profile
     if (expires === 0 || wanted.retain || options.version < 5 || this.#random.below(100) >= expires) return wanted
-    return { ...wanted, expirySeconds: this.#random.pick([1, 3, lasting]) }
+    return { ...wanted, expirySeconds: this.#random.pick([1, 3, persistentSeconds]) }
   }
 
   #publicationOptions(): PublicationOptions {
@@ -242,7 +242,7 @@ export class ClientFleet {
    * link between two nodes is cut before, so that one of them learns late which sessions have moved.
    */
   #burst(): void {
-    const { move, crash, part } = this.#profile
+    const { move, crash, partition } = this.#profile
     const simulation = this.#simulation
     const random = this.#random
     const [one, other, victim] = [
@@ -252,8 +252,8 @@ export class ClientFleet {
     ]
     const messages = random.pick([20, 60, 150])
     const killedAt = crash > 0 && random.chance(0.5) ? random.below(messages) : -1
-    const isCut = part > 0 && one !== other && random.chance(0.5)
-    if (isCut) simulation.part([one], [other])
+    const isCut = partition > 0 && one !== other && random.chance(0.5)
+    if (isCut) simulation.partition([one], [other])
     if (isCut) simulation.run(random.pick([0, 500, 3000]))
     for (let at = 0; at < messages; at++) {
       const publisher = random.pick(simulation.clients)
@@ -266,7 +266,7 @@ export class ClientFleet {
     if (killedAt >= 0 && random.chance(0.7)) simulation.startNode(victim)
   }
 
-  #part(): void {
+  #partition(): void {
     const simulation = this.#simulation
     const { nodes } = simulation
     const random = this.#random
@@ -274,14 +274,14 @@ export class ClientFleet {
     const at = 1 + random.below(Math.max(1, nodes.length - 1))
     const [left, right] = [shuffled.slice(0, at), shuffled.slice(at)]
     // A node that both sides can reach connects them.
-    if (nodes.length > 2 && random.chance(0.3)) simulation.part(left.slice(1), right)
+    if (nodes.length > 2 && random.chance(0.3)) simulation.partition(left.slice(1), right)
     else if (random.chance(0.2))
       for (const node of nodes)
-        simulation.part(
+        simulation.partition(
           [node],
           nodes.filter((other) => other !== node),
         )
-    else simulation.part(left, right)
+    else simulation.partition(left, right)
   }
 
   #cut(from: NodeId, to: NodeId): void {

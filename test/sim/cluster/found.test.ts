@@ -6,7 +6,7 @@ import { TestCluster, type TestClusterOptions } from '../../cluster/support/test
 // Regression tests for bugs that random seeds found. A scenario that depends on timing tries each delay, so it still
 // reaches the critical step of a protocol after a change.
 
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 const upTo = (count: number) => Array.from({ length: count }, (_, at) => at)
 const textsOf = (clients: readonly TestClient[]) => clients.flatMap(({ texts }) => texts)
 const ownersOf = (cluster: TestCluster) =>
@@ -14,14 +14,14 @@ const ownersOf = (cluster: TestCluster) =>
 
 /** Blocks all data between two nodes, and waits until their link has ended. */
 function separate(cluster: TestCluster, one: string, other: string): void {
-  cluster.part([one], [other])
+  cluster.partition([one], [other])
   cluster.run(8000)
 }
 
 /** Three nodes, with the offline session `s` on node a. */
 function withSession(options: TestClusterOptions = {}, seed?: number): TestCluster {
   const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true, ...options }, seed)
-  cluster.keeper('a', 's', 't').disconnect()
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
   cluster.run(200)
   return cluster
 }
@@ -33,9 +33,9 @@ test('a third node finds a session at each moment of its move, and creates no ne
       { networkConditions: { latencyMs: [0.2, 4], syncMs: [1, 1], spikeProbability: 0.05 } },
       ms,
     )
-    cluster.dial('b', 's', lasting)
+    cluster.dial('b', 's', persistent)
     cluster.run(ms)
-    const third = cluster.dial('c', 's', lasting)
+    const third = cluster.dial('c', 's', persistent)
     cluster.until(() => third.state !== 'new')
     expect(third.present || third.reason !== 0, `after ${ms} ms`).toBe(true)
     cluster.run(1000)
@@ -45,14 +45,14 @@ test('a third node finds a session at each moment of its move, and creates no ne
 
 test('a message that the client has acknowledged on the old node is not delivered again when it reaches the new node late', () => {
   const cluster = withSession()
-  const first = cluster.client('a', 's', lasting)
-  cluster.keeper('b', 'other', 't')
+  const first = cluster.client('a', 's', persistent)
+  cluster.persistentSubscriber('b', 'other', 't')
   const publisher = cluster.client('c', 'p')
-  cluster.part(['c'], ['b'])
+  cluster.partition(['c'], ['b'])
   publisher.publish('t', 'once', 2)
-  cluster.until(() => first.came.length === 1)
+  cluster.until(() => first.received.length === 1)
   cluster.run(50)
-  const second = cluster.dial('b', 's', lasting)
+  const second = cluster.dial('b', 's', persistent)
   cluster.run(50)
   cluster.heal()
   cluster.run(3000)
@@ -61,13 +61,13 @@ test('a message that the client has acknowledged on the old node is not delivere
 
 test('messages of a restarted node whose clock is years behind are not taken for duplicates', () => {
   const cluster = withSession({ skewMs: -5e11 })
-  const first = cluster.client('a', 's', lasting)
+  const first = cluster.client('a', 's', persistent)
   cluster.publish(cluster.client('c', 'p'), 't', upTo(40).map(String), 2)
   cluster.run(200)
   first.disconnect()
   cluster.crash('c')
   cluster.run(3000)
-  const second = cluster.client('b', 's', lasting)
+  const second = cluster.client('b', 's', persistent)
   cluster.restart('c')
   cluster.until(() => cluster.machine('c').ready)
   cluster.publish(cluster.client('c', 'p'), 't', ['after the start'], 2)
@@ -81,7 +81,7 @@ test('a client that waits for a slow handover gets a reason code before the conn
     cluster.publish(cluster.client('a', 'p'), 't', ['queued'])
     cluster.syncMs = () => syncMs
     cluster.latencyMs = () => 200
-    const client = cluster.dial('b', 's', lasting)
+    const client = cluster.dial('b', 's', persistent)
     // The connect timeout is 10 s.
     cluster.until(() => client.state !== 'new', 9000)
     return client.reason
@@ -92,8 +92,8 @@ test('a client that waits for a slow handover gets a reason code before the conn
 test('a shared message reaches another member when the reply that a node has no member is lost with its link', () => {
   for (const step of upTo(8)) {
     const cluster = new TestCluster(['a', 'b', 'c'])
-    const leaving = cluster.keeper('b', 'leaving', '$share/g/t')
-    const staying = cluster.keeper('c', 'staying', '$share/g/t')
+    const leaving = cluster.persistentSubscriber('b', 'leaving', '$share/g/t')
+    const staying = cluster.persistentSubscriber('c', 'staying', '$share/g/t')
     const publisher = cluster.client('a', 'p')
     cluster.run(200)
     leaving.unsubscribe('$share/g/t')
@@ -108,11 +108,11 @@ test('a shared message reaches another member when the reply that a node has no 
 
 test('a node that hears of a move from the old owner first creates no new session', () => {
   const cluster = withSession({ settings: { absentOwner: 'fresh' } })
-  cluster.dial('b', 's', lasting)
+  cluster.dial('b', 's', persistent)
   cluster.until(() => ownersOf(cluster).includes('b'))
   cluster.cut('b', 'c')
   cluster.run(100)
-  const third = cluster.dial('c', 's', lasting)
+  const third = cluster.dial('c', 's', persistent)
   cluster.run(100)
   cluster.heal()
   cluster.until(() => third.state !== 'new')
@@ -123,9 +123,9 @@ test('a session that moves to a node which knows of a newer one has one owner', 
   for (const ms of upTo(8)) {
     const cluster = withSession()
     separate(cluster, 'a', 'c')
-    cluster.dial('b', 's', lasting)
+    cluster.dial('b', 's', persistent)
     cluster.run(ms)
-    cluster.dial('c', 's', { ...lasting, clean: true })
+    cluster.dial('c', 's', { ...persistent, clean: true })
     cluster.run(1000)
     cluster.heal()
     cluster.run(5000)
@@ -137,14 +137,14 @@ test('a restarted node waits for a node that it remembers, although it has a lin
   const cluster = withSession()
   cluster.run(3000)
   for (const node of ['a', 'b']) cluster.crash(node)
-  cluster.client('c', 'new', { ...lasting, clean: true }).disconnect()
-  cluster.part(['a', 'b'], ['c'])
+  cluster.client('c', 'new', { ...persistent, clean: true }).disconnect()
+  cluster.partition(['a', 'b'], ['c'])
   for (const node of ['a', 'b']) cluster.restart(node)
   cluster.run(2000)
   expect(cluster.machine('b').ready).toBe(false)
   cluster.heal()
   cluster.until(() => cluster.machine('b').ready)
-  expect(cluster.client('b', 'new', lasting).present).toBe(true)
+  expect(cluster.client('b', 'new', persistent).present).toBe(true)
 })
 
 test('a previous owner keeps late messages while it has no link to the node where the session has moved on', () => {
@@ -153,11 +153,11 @@ test('a previous owner keeps late messages while it has no link to the node wher
   cluster.run(2000)
   separate(cluster, 'a', 'd')
   cluster.publish(cluster.client('d', 'p'), 't', ['late'], 2)
-  cluster.client('b', 's', lasting).disconnect()
+  cluster.client('b', 's', persistent).disconnect()
   separate(cluster, 'a', 'c')
-  const client = cluster.client('c', 's', lasting)
+  const client = cluster.client('c', 's', persistent)
   cluster.heal()
-  cluster.part(['a'], ['c'])
+  cluster.partition(['a'], ['c'])
   cluster.run(15_000)
   cluster.heal()
   cluster.run(5000)
@@ -173,12 +173,12 @@ test('a client that waits for its session gets the one that a draining node send
     cluster.restart('b')
     cluster.run(2000 + step * 10)
     cluster.syncMs = () => 30
-    const first = cluster.dial('b', 's', lasting)
+    const first = cluster.dial('b', 's', persistent)
     cluster.until(() => ownersOf(cluster).includes('b'))
     first.drop()
     for (const node of ['a', 'b']) cluster.node(node).drain(1000, () => {})
     // Until this move has ended, c is refused and tries again.
-    const second = cluster.dial('c', 's', lasting)
+    const second = cluster.dial('c', 's', persistent)
     cluster.until(() => second.state !== 'new')
     expect([second.present, cluster.machine('c').broker.tree.size], `step ${step}`).toEqual([true, 1])
   }

@@ -44,7 +44,7 @@ export interface SessionHistory {
   readonly client: SimulatedClient
   readonly number: number
   /** It outlives the simulation. */
-  readonly lasting: boolean
+  readonly persistent: boolean
   /** The client expects the session to exist. */
   alive: boolean
   /** The client may have two sessions, so deliveries to this one are not guaranteed. */
@@ -143,13 +143,13 @@ export class ClusterHistory {
     return new Set(this.publications.filter(({ retain }) => retain).map(({ topic }) => topic))
   }
 
-  newSession(client: SimulatedClient, lasting: boolean): SessionHistory {
+  newSession(client: SimulatedClient, persistent: boolean): SessionHistory {
     const number = this.sessions.length
     const homes = new Set<NodeId>()
     const session = {
       client,
       number,
-      lasting,
+      persistent,
       alive: true,
       isUncertain: false,
       successor: undefined,

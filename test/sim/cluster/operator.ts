@@ -69,7 +69,7 @@ export class Operator {
     return !this.lost.has(node) || this.isForgotten(node)
   }
 
-  /** Prepares the start of a node: after an eviction it joins as a new node, perhaps with its previous data folder. */
+  /** Prepares the start of a node: after an eviction it joins as a new node, perhaps with its previous data directory. */
   started(node: NodeId): void {
     const { losses } = this.#simulation
     if (this.#givenUp.has(node) && !this.lost.has(node))

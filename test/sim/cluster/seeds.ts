@@ -8,22 +8,22 @@ import { ClusterSimulation } from './simulation.ts'
 /** Clients publish continuously while sessions move, and nodes crash or lose their links. */
 const bursts: readonly Partial<LoadProfile>[] = [
   { clients: 5, move: 10, burst: 12, publish: 15, crash: 4 },
-  { clients: 5, move: 10, burst: 12, publish: 15, part: 2 },
-  { clients: 5, move: 10, burst: 12, publish: 15, crash: 4, part: 2 },
-  { move: 10, burst: 12, publish: 15, leave: 3, race: 2, crash: 3, part: 1, breaks: 2, pause: 1 },
+  { clients: 5, move: 10, burst: 12, publish: 15, partition: 2 },
+  { clients: 5, move: 10, burst: 12, publish: 15, crash: 4, partition: 2 },
+  { move: 10, burst: 12, publish: 15, leave: 3, race: 2, crash: 3, partition: 1, breaks: 2, pause: 1 },
 ]
 
 /** Load profiles: each with one kind of fault, and one with all kinds. */
 const shapes: readonly Partial<LoadProfile>[] = [
-  { crash: 4, part: 3, breaks: 3 },
+  { crash: 4, partition: 3, breaks: 3 },
   { move: 25 },
   { move: 25, leave: 6, race: 4, wills: 40 },
   { move: 15, crash: 4 },
-  { move: 10, leave: 4, part: 4, oneWay: 2, pause: 2 },
-  { move: 10, leave: 4, race: 3, wills: 30, crash: 4, part: 3, oneWay: 2, breaks: 3, pause: 2 },
+  { move: 10, leave: 4, partition: 4, oneWay: 2, pause: 2 },
+  { move: 10, leave: 4, race: 3, wills: 30, crash: 4, partition: 3, oneWay: 2, breaks: 3, pause: 2 },
   { move: 12, crash: 5, breaks: 2, expires: 25, classes: true },
   { move: 12, leave: 4, drain: 3, expires: 10 },
-  { move: 8, crash: 2, part: 2, evict: 2 },
+  { move: 8, crash: 2, partition: 2, evict: 2 },
   ...bursts,
 ]
 
@@ -33,7 +33,7 @@ const none: LoadProfile = {
     sharedSubscriptions: false,
     retains: 0,
     crash: 0,
-    part: 0,
+    partition: 0,
     oneWay: 0,
     breaks: 0,
     pause: 0,

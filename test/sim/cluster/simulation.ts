@@ -260,9 +260,9 @@ export class ClusterSimulation {
     this.#stands()
   }
 
-  part(left: readonly NodeId[], right: readonly NodeId[]): void {
+  partition(left: readonly NodeId[], right: readonly NodeId[]): void {
     this.print(`parted: ${left.join()} | ${right.join()}`)
-    this.cluster.part(left, right)
+    this.cluster.partition(left, right)
     this.#stands()
   }
 
@@ -320,7 +320,7 @@ export class ClusterSimulation {
     if (publication.qos === 0) return []
     const must: SubscriptionHistory[] = []
     for (const { session } of this.clients) {
-      if (!session.lasting || session.isUncertain || !session.alive) continue
+      if (!session.persistent || session.isUncertain || !session.alive) continue
       for (const subscription of session.subscriptions)
         if (
           subscription.qos > 0 &&

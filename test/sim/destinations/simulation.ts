@@ -101,7 +101,7 @@ export class DestinationSimulation {
       fail: [1, () => this.#failDisk(machine)],
       fill: [1, () => this.#fillDisk(machine)],
       free: [4, () => (disk.capacity = Infinity)],
-      partition: [1, () => cluster.part([name], others)],
+      partition: [1, () => cluster.partition([name], others)],
       unlink: [1, () => others.forEach((other) => cluster.breakLinks(name, other))],
       heal: [2, () => cluster.heal()],
     } as const

@@ -15,7 +15,7 @@ function loaded(prepare: (site: Deployment) => void = () => {}, site = new Deplo
 const continues = (site: Deployment) => (site.settings = { ...site.settings, whenUnreachable: 'continue' })
 
 function expectCompleteCopy(site: Deployment): void {
-  site.until(() => site.machine('a').replicator.figures.state === 'replicating')
+  site.until(() => site.machine('a').replicator.stats.state === 'replicating')
   site.checkSize('a')
   site.destroy('a')
   site.boot('a')
@@ -46,13 +46,13 @@ describe('a start', () => {
   test('copies a large existing store while it acknowledges messages', () => {
     const keeps = { segmentBytes: 1 << 20, checkpointBytes: 1 << 20, reserveBytes: 0 }
     const { site, a } = loaded((site) => site.machine('a').startAlone(), new Deployment(['a'], { keeps }))
-    site.keeper('a', 'offline', 'large').disconnect()
+    site.persistentSubscriber('a', 'offline', 'large').disconnect()
     site.publish(site.client('a', 'p'), 'large', Array<string>(40).fill('x'.repeat(250_000)))
     site.crash('a')
     site.boot('a')
     site.devices[1]!.connect(a)
     site.publish(site.client('a', 'p'), 't/p', ['early'])
-    expect(a.replicator.figures.state).toBe('copying')
+    expect(a.replicator.stats.state).toBe('copying')
     site.load(30)
     expectCompleteCopy(site)
     expect(site.devices[0]!.received).toContain('early')
@@ -192,7 +192,7 @@ describe('without the database', () => {
     site.run(3000)
     const before = site.accepted.length
     site.load(50)
-    expect([a.replicator.figures.state, site.accepted.length > before + 40]).toEqual(['unreachable', true])
+    expect([a.replicator.stats.state, site.accepted.length > before + 40]).toEqual(['unreachable', true])
     database.cut.clear()
     expectCompleteCopy(site)
   })
@@ -252,11 +252,11 @@ describe('a batch of the log', () => {
 
   test('is copied once while a full disk refuses it', () => {
     const { site, a, publisher } = idle()
-    const before = a.replicator.figures.copiedBytes
+    const before = a.replicator.stats.copiedBytes
     for (let next = 1; next < 20; next++) a.disk.fail('write', a.disk.calls.write + next, 'ENOSPC')
     publisher.publish('t/p', 'x'.repeat(1000), 1)
     site.run(5000)
-    expect(Math.floor((a.replicator.figures.copiedBytes - before) / 1000)).toBe(1)
+    expect(Math.floor((a.replicator.stats.copiedBytes - before) / 1000)).toBe(1)
   })
 
   test('waits for a slow transaction only briefly', () => {
@@ -285,7 +285,7 @@ test('the copy shrinks with the log', () => {
   const site = new Deployment(['a']).begin()
   site.load(300)
   site.run(5000)
-  expect(site.database.bytesOf('a')).toBeLessThan(site.machine('a').replicator.figures.copiedBytes / 5)
+  expect(site.database.bytesOf('a')).toBeLessThan(site.machine('a').replicator.stats.copiedBytes / 5)
 })
 
 test('a slow link that makes progress is not an outage', () => {

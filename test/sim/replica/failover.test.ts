@@ -4,7 +4,7 @@ import type { TestClient } from '../../cluster/support/client.ts'
 import { Deployment } from './deployment.ts'
 
 const nodes = ['a', 'b', 'c']
-const lasting = { clean: false, expirySeconds: 10_000 }
+const persistent = { clean: false, expirySeconds: 10_000 }
 
 /** All devices are at the node that has the queue. One is offline, and the others have messages in flight. */
 function loaded(seed = 1) {
@@ -29,9 +29,9 @@ function expectService(site: Deployment): void {
 
 test.each(['old', 'empty'])('takes over within 10 s, and the node returns with an %s disk', (disk) => {
   const { site, home, name, others, standIn } = loaded()
-  const watcher = site.keeper(others[0]!, 'watcher', 'will')
+  const watcher = site.persistentSubscriber(others[0]!, 'watcher', 'will')
   site.client(name, 'w', { will: { topic: 'will', payload: 'gone' } })
-  site.keeper(name, 'offline', 't/#').disconnect()
+  site.persistentSubscriber(name, 'offline', 't/#').disconnect()
   site.load(3)
   if (disk === 'old') site.crash(name)
   else site.destroy(name)
@@ -49,7 +49,7 @@ test.each(['old', 'empty'])('takes over within 10 s, and the node returns with a
 test('a node that was cut off exits when it reaches the database, and takes over no other', () => {
   const { site, home, name, others } = loaded()
   site.database.cut.add(name)
-  site.part([name], others)
+  site.partition([name], others)
   site.load(3)
   home.ready = false
   for (const device of site.devices) device.drop()
@@ -106,7 +106,7 @@ test.each([
 ])('an outage of %s causes no takeover', (_what, cutsDatabase, cutsLinks) => {
   const { site } = loaded()
   if (cutsDatabase) for (const node of nodes) site.database.cut.add(node)
-  if (cutsLinks) site.part(nodes, nodes)
+  if (cutsLinks) site.partition(nodes, nodes)
   site.run(20_000)
   // The nodes do not reach the database at the same moment.
   for (const node of nodes) {
@@ -148,25 +148,28 @@ test('a node that returns in time after an orderly stop keeps its store and sess
 test('a node that starts alone gives no empty session to a client that it has never heard of', () => {
   const site = new Deployment(nodes).begin()
   site.machine('c').stop()
-  site.keeper('a', 's', 'u').disconnect()
+  site.persistentSubscriber('a', 's', 'u').disconnect()
   site.destroy('a')
   site.destroy('b')
   site.boot('c')
-  const early = site.dial('c', 's', lasting)
+  const early = site.dial('c', 's', persistent)
   site.until(() => early.state !== 'new')
   expect(early.reason).toBe(0x88)
   site.client('c', 'clean')
   site.run(33_000)
-  expect([site.client('c', 's', lasting).present, site.client('c', 'new', lasting).present]).toEqual([true, false])
+  expect([site.client('c', 's', persistent).present, site.client('c', 'new', persistent).present]).toEqual([
+    true,
+    false,
+  ])
 })
 
 test.each([
-  ['slow', (site: Deployment) => site.part(['a'], ['b', 'c'])],
+  ['slow', (site: Deployment) => site.partition(['a'], ['b', 'c'])],
   ['interrupted', (site: Deployment) => ['b', 'c'].forEach((node) => site.breakLinks('a', node))],
 ])('a new session survives a failure just after its CONNACK when the links were %s', (_how, disturb) => {
   const site = new Deployment(nodes).begin()
   disturb(site)
-  const first = site.dial('a', 's', lasting)
+  const first = site.dial('a', 's', persistent)
   const healMs = site.time.now() + 600
   site.until(() => first.state !== 'new' || site.time.now() > healMs)
   if (first.state === 'new') site.heal()
@@ -174,7 +177,7 @@ test.each([
   site.destroy('a')
   let second: TestClient
   do {
-    second = site.dial('b', 's', lasting)
+    second = site.dial('b', 's', persistent)
     site.until(() => second.state !== 'new')
     site.run(500)
   } while (second.reason === 0x88)
@@ -183,26 +186,26 @@ test.each([
 
 test.each([
   ['has failed', (site: Deployment) => site.crash('b'), 3000],
-  ['reaches only the third node', (site: Deployment) => site.part(['a'], ['b']), 5500],
+  ['reaches only the third node', (site: Deployment) => site.partition(['a'], ['b']), 5500],
 ])('a new session begins although a node %s', (_what, disturb, mostMs) => {
   const site = new Deployment(nodes).begin()
   disturb(site)
-  const client = site.dial('a', 's', lasting)
+  const client = site.dial('a', 's', persistent)
   site.until(() => client.state !== 'new', mostMs)
   expect(client.reason).toBe(0)
 })
 
 test('the old copy of a session is not used while the node that has received it is down', () => {
   const site = new Deployment(['a', 'b']).begin()
-  site.keeper('a', 's', 'u').disconnect()
+  site.persistentSubscriber('a', 's', 'u').disconnect()
   site.publish(site.client('a', 'p'), 'u', ['once'], 2)
-  const first = site.dial('b', 's', lasting)
+  const first = site.dial('b', 's', persistent)
   site.until(() => site.machine('b').broker.sessions.get('s') !== undefined)
   site.crash('a')
   site.run(500)
   site.crash('b')
   site.boot('a')
-  const second = site.dial('a', 's', lasting)
+  const second = site.dial('a', 's', persistent)
   site.run(1000)
   site.boot('b')
   site.run(2000)
@@ -223,7 +226,7 @@ test('a node that fails at the end of a handover causes no duplicate after a res
   expect(device.received).toContain('once')
   site.crash('b')
   site.boot('b')
-  site.part(['a'], ['c'])
+  site.partition(['a'], ['c'])
   site.boot('a')
   site.heal()
   site.run(3000)
@@ -232,16 +235,16 @@ test('a node that fails at the end of a handover causes no duplicate after a res
 
 test('a message for another node is not repeated when the end of its stream was not replicated', () => {
   const site = new Deployment(nodes).begin()
-  const subscriber = site.keeper('b', 's', 'u')
+  const subscriber = site.persistentSubscriber('b', 's', 'u')
   site.run(500)
-  site.part(['a'], ['b'])
+  site.partition(['a'], ['b'])
   site.run(8000)
   site.publish(site.client('a', 'p'), 'u', ['once'], 2)
   site.crash('a')
   site.boot('a')
   site.database.cut.add('a')
   site.heal()
-  site.until(() => subscriber.came.length > 0)
+  site.until(() => subscriber.received.length > 0)
   site.run(100)
   site.breakLinks('a', 'b')
   site.run(1000)

@@ -41,7 +41,7 @@ function act(deployment: Deployment, name: string): void {
   const others = [...deployment.machines.keys()].filter((node) => node !== name)
   const isolate = () => {
     database.cut.add(name)
-    deployment.part([name], others)
+    deployment.partition([name], others)
   }
   const actions = {
     nothing: [4, () => {}],

@@ -5,7 +5,7 @@ import type { SimDisk } from '../../sim/disk.ts'
 
 const parts = ['index', 'log']
 
-/** Writes the files of a simulated disk as a data folder. */
+/** Writes the files of a simulated disk as a data directory. */
 export function saveFolder(disk: SimDisk, storeId: number, folder: string): void {
   for (const part of parts) {
     mkdirSync(join(folder, part), { recursive: true })
@@ -14,7 +14,7 @@ export function saveFolder(disk: SimDisk, storeId: number, folder: string): void
   writeFileSync(join(folder, 'store.json'), `${JSON.stringify({ store: 'godwit', format, id: storeId })}\n`)
 }
 
-/** Puts the files of a data folder on a simulated disk. */
+/** Puts the files of a data directory on a simulated disk. */
 export function loadFolder(folder: string, disk: SimDisk): void {
   // Git does not keep the empty index of a store without a checkpoint.
   for (const part of parts.filter((one) => existsSync(join(folder, one))))

@@ -52,7 +52,7 @@ export async function subscribeFromStart(client: RawClient, topic: string, qos: 
   await client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }], properties }).expect('suback')
 }
 
-/** Writes a data folder as a kill leaves it: the first half of its content is in the index, the second in the log. */
+/** Writes a data directory as a kill leaves it: the first half of its content is in the index, the second in the log. */
 export async function makeQueues(to: string): Promise<void> {
   setWallClock(writtenMs)
   const first = await start(temporaryFolder())

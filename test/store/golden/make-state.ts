@@ -87,7 +87,7 @@ function makeCluster(to: string): void {
   cluster.cut('c', 'a')
   producer.publish('far/a', 'not confirmed', 2)
   cluster.run(100)
-  cluster.part(['a', 'b'], ['c'])
+  cluster.partition(['a', 'b'], ['c'])
   cluster.run(40_000)
   cluster.publish(producer, 'far/a', ['queued'], 2)
   // Node c misses the move, so a relays its messages.
@@ -104,7 +104,7 @@ function makeCluster(to: string): void {
   cluster.run(3)
   cluster.dial('b', 'arriving', { ...persistent, acks: false })
   cluster.until(() => handover.counts.arrived > arrived)
-  cluster.part(['a'], ['b'])
+  cluster.partition(['a'], ['b'])
   cluster.run(20)
   // Otherwise the commit would wait for the answer of b.
   cluster.crash('b')

@@ -16,7 +16,7 @@ import type { TestBroker } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
 import { silent } from '../model.ts'
 
-// Creates a data folder with all kinds of data, in the index and only in the log.
+// Creates a data directory with all kinds of data, in the index and only in the log.
 
 const never = 0xffff_ffff
 const grant = { qos: 0, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -57,7 +57,7 @@ export interface Golden {
   readonly tombstones: Readonly<Record<string, string>>
 }
 
-/** The content of the data folder of format 1. */
+/** The content of the data directory of format 1. */
 const formatOne: Golden = {
   sessions: {
     'pump/1': {
@@ -107,7 +107,7 @@ const formatOne: Golden = {
   tombstones: {},
 }
 
-/** The content of the data folder of a format. */
+/** The content of the data directory of a format. */
 export function goldenOf(format: number): Golden {
   if (format === 1) return formatOne
   const stamped = [
@@ -121,7 +121,7 @@ export function goldenOf(format: number): Golden {
   }
 }
 
-/** Creates the data folder `to` in the state that a killed broker leaves. `work`: an empty temporary folder. */
+/** Creates the data directory `to` in the state that a killed broker leaves. `work`: an empty temporary folder. */
 export async function makeGolden(work: string, to: string): Promise<void> {
   const first = await start(work)
   const pump = await connect(first, 'pump/1', {

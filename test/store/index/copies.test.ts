@@ -88,6 +88,6 @@ test('after an incomplete checkpoint, the next one needs space only for the chan
   simulation.disk.capacity = roomBytes - simulation.disk.freeBytes()
   simulation.store.maintenance.startCheckpoint()
   simulation.rest()
-  expect(simulation.store.figures.checkpoints).toBe(1)
+  expect(simulation.store.stats.checkpoints).toBe(1)
   simulation.crash('crash')
 })

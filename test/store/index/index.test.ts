@@ -1,7 +1,7 @@
 // @run slow
 import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
-import { DamagedIndexError, type DiskFault } from '../../../src/host.ts'
+import { DamagedIndexError, type DiskError } from '../../../src/host.ts'
 import { verifyStore } from '../../../src/store/inspect/verify.ts'
 import { readStore } from '../../../src/store/inspect/offline.ts'
 import { SimDisk } from '../../sim/disk.ts'
@@ -97,7 +97,7 @@ describe('damage', () => {
 
   test('of missing files is an error, unless the log has all changes', async () => {
     const simulation = busySimulation(4)
-    while (simulation.store.figures.droppedBytes === 0) {
+    while (simulation.store.stats.droppedBytes === 0) {
       for (let deeds = 0; deeds < 60; deeds++) simulation.act()
       simulation.store.maintenance.startCheckpoint()
       simulation.rest()
@@ -140,12 +140,12 @@ describe('a checkpoint', () => {
   function forEachCall(
     kind: 'write' | 'sync',
     code: string,
-    run: (simulation: StoreSimulation, faults: DiskFault[], name: string) => void,
+    run: (simulation: StoreSimulation, faults: DiskError[], name: string) => void,
   ): void {
     for (const checkpoints of [0, 1, 2])
       for (let nth = 1; ; nth++) {
         const simulation = new StoreSimulation(nth, sizes)
-        const faults: DiskFault[] = []
+        const faults: DiskError[] = []
         for (let checkpoint = 0; checkpoint < checkpoints; checkpoint++) {
           for (let deeds = 0; deeds < 40; deeds++) simulation.act()
           simulation.store.maintenance.startCheckpoint()
@@ -177,7 +177,7 @@ describe('a checkpoint', () => {
       for (let deeds = 0; deeds < 20; deeds++) simulation.act()
       simulation.store.maintenance.startCheckpoint()
       simulation.rest()
-      expect(simulation.store.figures.checkpoints, name).toBeGreaterThan(0)
+      expect(simulation.store.stats.checkpoints, name).toBeGreaterThan(0)
       simulation.crash('crash')
     })
     expect(ends).toBeGreaterThan(6)
@@ -191,7 +191,7 @@ describe('a checkpoint', () => {
         faults.map((fault) => fault.code),
         name,
       ).toEqual([code])
-      expect(simulation.store.figures.checkpoints, name).toBe(0)
+      expect(simulation.store.stats.checkpoints, name).toBe(0)
       // After a failed sync, the data is still in the page cache and can be read.
       simulation.crash('kill')
       simulation.store.maintenance.startCheckpoint()
@@ -204,7 +204,7 @@ describe('a checkpoint', () => {
   test('whose second new file has lost its name in a power failure is no damage', () => {
     for (let seed = 0; seed < 20; seed++) {
       const simulation = new StoreSimulation(seed, sizes)
-      while (simulation.store.figures.checkpoints === 0) {
+      while (simulation.store.stats.checkpoints === 0) {
         simulation.act()
         simulation.rest()
       }
@@ -225,10 +225,10 @@ describe('a checkpoint', () => {
         const simulation = busySimulation(6, before)
         for (let deeds = 0; deeds < 40; deeds++) simulation.act()
         simulation.rest()
-        const { checkpoints } = simulation.store.figures
+        const { checkpoints } = simulation.store.stats
         simulation.store.maintenance.startCheckpoint()
         for (let step = 0; step < steps; step++) simulation.time.step()
-        isOver = simulation.store.figures.checkpoints > checkpoints
+        isOver = simulation.store.stats.checkpoints > checkpoints
         const told: string[] = []
         simulation.log.error = (_fields, message) => told.push(message)
         simulation.crash(how)

@@ -6,9 +6,9 @@ import { MessagePacker } from '../../../src/store/records/packed-message.ts'
 const topics = new TopicTable()
 const bytesOf = (length: number): Uint8Array => Uint8Array.from({ length }, (_, at) => (at * 7) % 256)
 const contentOf = (message: Message): object => {
-  const { topic, qos, retain, persistent: lasting, properties, expiresAtMs, publisher, stamp } = message
+  const { topic, qos, retain, persistent, properties, expiresAtMs, publisher, stamp } = message
   return {
-    ...{ qos, retain, lasting, expiresAtMs, publisher, stamp, name: topic.name },
+    ...{ qos, retain, persistent, expiresAtMs, publisher, stamp, name: topic.name },
     topic: Buffer.from(topic.bytes).toString(),
     wire: Buffer.from(topic.wire).toString(),
     properties: properties && [...properties],

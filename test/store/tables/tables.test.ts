@@ -145,11 +145,11 @@ describe('tables', () => {
     }
     grow()
     node.store.maintenance.startCheckpoint()
-    for (let steps = 0; steps < 60 && node.store.figures.checkpoints === 0; steps++) {
+    for (let steps = 0; steps < 60 && node.store.stats.checkpoints === 0; steps++) {
       grow()
       node.clock.step()
     }
-    expect(node.store.figures.checkpoints).toBe(1)
+    expect(node.store.stats.checkpoints).toBe(1)
   })
 
   test('a store without a disk has them in memory', () => {

@@ -70,7 +70,7 @@ export class SpanExporter {
       const batch = this.#waiting.splice(0, batchSpans)
       const failure = await collector.post(this.#encode(batch)).then(
         ({ status }) => (status >= 200 && status < 300 ? undefined : `it answered ${status}`),
-        (fault: Error) => fault.message,
+        (error: Error) => error.message,
       )
       if (failure !== undefined) {
         // What comes next would fail, too.

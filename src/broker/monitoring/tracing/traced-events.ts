@@ -78,8 +78,8 @@ class TracedEvents implements ConnectionEvents<Session> {
     senderOf(from).delivered(packetId, 0)
   }
 
-  closed(from: Client, fault: Error | undefined): void {
-    this.#events.closed(from, fault)
+  closed(from: Client, error: Error | undefined): void {
+    this.#events.closed(from, error)
     senderOf(from).closed()
   }
 

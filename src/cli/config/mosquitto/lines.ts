@@ -94,7 +94,7 @@ function linesIn(file: string): ConfLine[] {
 function reading<T>(source: string, read: () => T): T {
   try {
     return read()
-  } catch (fault) {
-    throw new ConfigError([{ source, message: `cannot be read: ${faultText(fault)}` }])
+  } catch (error) {
+    throw new ConfigError([{ source, message: `cannot be read: ${faultText(error)}` }])
   }
 }

@@ -130,7 +130,7 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.#owner.whenEnding(() => this.wire.end(), afterData)
   }
 
-  closed(fault?: Error): void {
+  closed(error?: Error): void {
     this.#hasEnded = true
     const { arrival, remote } = this
     const { options } = this.#owner
@@ -138,7 +138,7 @@ export class ClientStream implements ByteStream, LayerEvents {
     else options.pending.left(this.#admitted && remote.slice(0, remote.lastIndexOf(':')), this.#admitted === 'proxied')
     this.arrival = undefined
     if (this.#broker) {
-      this.#broker.closed(fault)
+      this.#broker.closed(error)
       options.closed(this)
     }
     this.#owner.closed()

@@ -67,14 +67,14 @@ export class EpollSocket implements Wire, Watched {
     if (this.#unsent === undefined) this.#allSent()
   }
 
-  destroy(fault?: Error): void {
+  destroy(error?: Error): void {
     if (this.#fd < 0) return
     this.#engine.close(this.#fd)
     this.#fd = -1
     clearTimeout(this.#linger)
     for (const { written } of this.#unsent ?? []) this.#engine.confirm(written)
     this.#unsent = undefined
-    this.#engine.whenEnding(() => this.events.closed(fault))
+    this.#engine.whenEnding(() => this.events.closed(error))
   }
 
   ready(events: number): void {

@@ -79,10 +79,10 @@ export class TlsWire implements Wire, WireEvents {
     else this.#events.ended(true)
   }
 
-  closed(fault?: Error): void {
-    if (this.#connection) this.#handshake?.events.failed('bad-tls', fault?.message ?? 'socket hang up')
+  closed(error?: Error): void {
+    if (this.#connection) this.#handshake?.events.failed('bad-tls', error?.message ?? 'socket hang up')
     this.#free()
-    this.#events.closed(fault)
+    this.#events.closed(error)
   }
 
   #step(handshake: Handshake): void {

@@ -88,9 +88,9 @@ class WireSocket extends Duplex {
     done()
   }
 
-  override _destroy(fault: Error | null, done: (fault: Error | null) => void): void {
-    if (this.#isWireClosed) return done(fault)
-    this.#destroyed = () => done(fault)
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    if (this.#isWireClosed) return done(error)
+    this.#destroyed = () => done(error)
     this.#below.destroy()
   }
 }

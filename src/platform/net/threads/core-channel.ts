@@ -10,7 +10,7 @@ import { systemError } from '../epoll/system-calls.ts'
 import { type LayerEvents, nothing, type Wire } from '../epoll/wire.ts'
 import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 import { RingChannel, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
-import type { ThreadData, ThreadFault } from './io-thread.ts'
+import type { ThreadData, ThreadError } from './io-thread.ts'
 
 /** Frames of the core that the thread handles before it reads sockets again. */
 const framesPerTurn = 1024
@@ -40,9 +40,9 @@ export class CoreChannel extends RingChannel {
     this.publishLater()
   }
 
-  closed(fd: number, fault: Error | undefined): void {
+  closed(fd: number, error: Error | undefined): void {
     this.#connections[fd] = undefined
-    this.send(ToCore.closed, fd, 0, fault && toJson(faultOf(fault)))
+    this.send(ToCore.closed, fd, 0, error && toJson(faultOf(error)))
   }
 
   whenEnding(run: () => void): void {
@@ -146,8 +146,8 @@ class ThreadConnection implements LayerEvents {
     this.#send(ToCore.ended)
   }
 
-  closed(fault?: Error): void {
-    this.#channel.closed(this.#fd, fault)
+  closed(error?: Error): void {
+    this.#channel.closed(this.#fd, error)
     this.#fd = -1
   }
 
@@ -156,8 +156,8 @@ class ThreadConnection implements LayerEvents {
   }
 }
 
-function faultOf(fault: Error): ThreadFault {
-  const { message, code } = fault as NodeJS.ErrnoException
-  if (fault instanceof MqttError) return { message, reason: fault.reason, clause: fault.clause }
+function faultOf(error: Error): ThreadError {
+  const { message, code } = error as NodeJS.ErrnoException
+  if (error instanceof MqttError) return { message, reason: error.reason, clause: error.clause }
   return code === undefined ? { message } : { message, code }
 }

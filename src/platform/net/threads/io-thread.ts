@@ -19,7 +19,7 @@ export interface ThreadData {
 }
 
 /** An error of a connection, as JSON. Only an `MqttError` has a reason and a clause. */
-export interface ThreadFault {
+export interface ThreadError {
   readonly message: string
   readonly code?: string
   readonly reason?: Reason
@@ -78,10 +78,10 @@ export class IoThread extends RingChannel {
   }
 
   /** Ends all connections after the thread has ended. */
-  exited(fault: Error): void {
+  exited(error: Error): void {
     this.#hasExited = true
     this.#waiting.length = 0
-    for (let fd = 0; fd < this.#wires.length; fd++) if (this.#wires[fd]) this.#close(fd, fault)
+    for (let fd = 0; fd < this.#wires.length; fd++) if (this.#wires[fd]) this.#close(fd, error)
   }
 
   // ── To the thread ──
@@ -172,21 +172,21 @@ export class IoThread extends RingChannel {
     }
   }
 
-  #close(fd: number, fault: Error | undefined): void {
+  #close(fd: number, error: Error | undefined): void {
     const wire = this.#wires[fd]!
     this.#wires[fd] = undefined
     this.connections--
     wire.closed()
     this.engine.whenEnding(() => {
       this.engine.calls.close(fd)
-      wire.events.closed(fault)
+      wire.events.closed(error)
       wire.caughtUp(Infinity)
     })
   }
 }
 
 function errorOf(json: Bytes): Error {
-  const { message, code, reason, clause } = fromJson(json) as ThreadFault
+  const { message, code, reason, clause } = fromJson(json) as ThreadError
   if (reason !== undefined && clause !== undefined) return new MqttError(reason, clause, message)
   return Object.assign(new Error(message), code !== undefined && { code })
 }

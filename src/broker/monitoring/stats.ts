@@ -7,7 +7,7 @@ import type { Ledger } from '../../sessions/ledger.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
 import type { BrokerCoreOptions } from '../options.ts'
-import type { SysFigures } from './sys.ts'
+import type { SysStats } from './sys.ts'
 import { totalTraffic, type TrafficParts } from './traffic-rates.ts'
 
 interface FigureParts extends TrafficParts {
@@ -46,10 +46,10 @@ export function heldMemory({
 }
 
 /** Counts and sizes for `$SYS` and metrics. */
-export function readFigures(
+export function readStats(
   parts: FigureParts,
   options: BrokerCoreOptions,
-): Omit<SysFigures, 'uptimeSeconds' | 'logInsDenied'> {
+): Omit<SysStats, 'uptimeSeconds' | 'logInsDenied'> {
   const { sessions, ledger, retained, memory } = parts
   const traffic = totalTraffic(parts)
   const { lostTotal } = ledger

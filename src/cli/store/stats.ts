@@ -6,7 +6,7 @@ import { filesIn, type OpenedData } from './open.ts'
 import { type ListedSession, listedSessions } from './sessions.ts'
 
 /** Figures of the queues that a start would restore. */
-export interface QueueFigures {
+export interface QueueStats {
   /** Of clients. */
   readonly sessions: number
   readonly queued: QueueSize
@@ -19,7 +19,7 @@ export interface QueueSize {
   readonly bytes: number
 }
 
-export function figuresOf(store: OfflineStore): QueueFigures {
+export function statsOf(store: OfflineStore): QueueStats {
   const { retained } = store
   const all = userQueues(store)
   return {
@@ -41,7 +41,7 @@ export function userQueues(store: OfflineStore): ListedSession[] {
 const ownMessages = ['\0dedup/', '\0tx/outcomes', internalQueues.arriving.prefix]
 
 /** The number of rows by table. */
-export function tableFigures({ tables }: OfflineStore): Record<string, number> {
+export function tableStats({ tables }: OfflineStore): Record<string, number> {
   const counts = Array.from(tables, ([name, rows]) => [name, rows.size] as const).filter(([, rows]) => rows > 0)
   return Object.fromEntries(counts.sort(([a], [b]) => (a < b ? -1 : 1)))
 }
@@ -51,7 +51,7 @@ export function tablesText(tables: Record<string, number>): string {
   return texts.join(', ') || 'none'
 }
 
-export function indexFigures({ folder, store }: OpenedData): { bytes: number; entries: number } {
+export function indexStats({ folder, store }: OpenedData): { bytes: number; entries: number } {
   return { bytes: sum(filesIn(folder, 'index'), ({ bytes }) => bytes), entries: store.indexEntries }
 }
 

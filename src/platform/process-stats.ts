@@ -1,6 +1,6 @@
 import { type IntervalHistogram, monitorEventLoopDelay, performance } from 'node:perf_hooks'
 
-export interface ProcessFigures {
+export interface ProcessStats {
   /** Unix time. */
   readonly startedSeconds: number
   readonly cpuSeconds: number
@@ -15,7 +15,7 @@ export interface ProcessFigures {
 /** The histogram gets the time between two ticks of this length, so the delay is what exceeds it. */
 const tickMs = 10
 
-export function processUsage(): Omit<ProcessFigures, 'delayP99Seconds' | 'delayMaxSeconds'> {
+export function processUsage(): Omit<ProcessStats, 'delayP99Seconds' | 'delayMaxSeconds'> {
   const { user, system } = process.cpuUsage()
   return {
     startedSeconds: performance.timeOrigin / 1000,
@@ -29,17 +29,17 @@ export function processUsage(): Omit<ProcessFigures, 'delayP99Seconds' | 'delayM
 export class ProcessMeter {
   #delays: IntervalHistogram | undefined
 
-  read(): ProcessFigures {
+  read(): ProcessStats {
     const delays = (this.#delays ??= startMonitor())
     const delaySeconds = (nanoseconds: number) =>
       delays.count === 0 ? 0 : Math.max(0, nanoseconds / 1e9 - tickMs / 1000)
-    const figures = {
+    const stats = {
       ...processUsage(),
       delayP99Seconds: delaySeconds(delays.percentile(99)),
       delayMaxSeconds: delaySeconds(delays.max),
     }
     delays.reset()
-    return figures
+    return stats
   }
 
   close(): void {
