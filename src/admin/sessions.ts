@@ -199,7 +199,7 @@ export class SessionAdmin {
           delaySeconds: will.delaySeconds,
         },
       }),
-      filters: Array.from(session.subscriptions, ([filter, grant]) => subscriptionOptions(filter, grant)),
+      filters: Array.from(session.subscriptions, ([filter, grant]) => subscriptionOptions(session, filter, grant)),
       limits: {
         queueMessages,
         queueBytes,
@@ -234,15 +234,21 @@ function disconnect(
 }
 
 /** The options of a subscription of a session, without the tenant's prefix. */
-export function subscriptionOptions(subscribed: string, packed: number): SubscriptionOptions {
-  const { filter, group } = parseFilter(subscribed)
+export function subscriptionOptions(session: Session, subscribed: string, packed: number): SubscriptionOptions {
   const { subscriptionId, ...options } = unpackGrant(packed)
-  const shown = clientFilter(filter)
+  const conditions = session.propertyFilters?.conditions.get(subscribed)?.map(([name, value]) => ({ name, value }))
   return {
-    filter: group === undefined ? shown : `$share/${group}/${shown}`,
+    filter: shownFilter(subscribed),
     ...options,
     ...(subscriptionId > 0 && { subscriptionId }),
+    ...(conditions && { conditions }),
   }
+}
+
+/** The filter as the client has written it. */
+export function shownFilter(subscribed: string): string {
+  const { filter, group } = parseFilter(subscribed)
+  return group === undefined ? clientFilter(filter) : `$share/${group}/${clientFilter(filter)}`
 }
 
 /** Characters of a client id in an error. */

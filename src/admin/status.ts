@@ -20,7 +20,7 @@ export function overviewOf({ broker, version, sockets, replica, alarms }: Overvi
     clients: sessions.online,
     sessions: sessions.size,
     subscriptions: sessions.subscriptions,
-    retainedMessages: retained.size,
+    retainedMessages: retained.userMessages,
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),
     ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),

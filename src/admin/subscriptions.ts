@@ -13,7 +13,7 @@ import { selectPageInSlices, shortKey } from './pages.ts'
 import { malformed, parseField } from './problem.ts'
 import { sessionConditions } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
-import { subscriptionOptions } from './sessions.ts'
+import { shownFilter, subscriptionOptions } from './sessions.ts'
 import { subscriptionSearch, type SubscriptionSearch } from './subscription-search.ts'
 
 const shared = '$share/'
@@ -52,7 +52,7 @@ export class SubscriptionAdmin {
         if (items.length === limit) break
         if (cursor !== undefined && key[0] === cursor[0] && key[1] <= cursor[1]) continue
         keys.push(key)
-        items.push({ ...this.#subscriber(session), ...subscriptionOptions(filter, grant) })
+        items.push({ ...this.#subscriber(session), ...subscriptionOptions(session, filter, grant) })
       }
     return { items, keys, total, descending: false }
   }
@@ -84,7 +84,7 @@ export class SubscriptionAdmin {
       qos,
       retainAsPublished,
       subscriptionIds: [...subscriptionIds],
-      filters: filters.map((filter) => subscriptionOptions(filter, 0).filter),
+      filters: filters.map((filter) => shownFilter(filter)),
       allowed: subscriber.mayReceive(topic),
       ...(group && { next: group.peek(topic) === delivery }),
     }

@@ -203,8 +203,17 @@ function* deliveryChecks(
     return topicMatches(filter, topic.name) && parseDestinationFilter(filter) === undefined
   })
   if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
-  const found = filters.map(([filter, packed]) => subscriptionText(filter, packed)).join(', ')
+  const found = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
   yield { check: 'subscriptions', result: 'ok', found }
+  const conditions = filters.flatMap(([filter]) => session.propertyFilters?.conditions.get(filter) ?? [])
+  if (session.excludes(message)) {
+    const wanted = conditions.map(([name, value]) => `${name}=${value}`).join(', ')
+    yield {
+      check: 'subscriptions',
+      result: 'note',
+      found: `a property filter passes only messages with the user properties ${wanted}`,
+    }
+  }
   const match = broker.tree.match(topic)
   const plain = match.deliveries.find(({ subscriber }) => subscriber === session)
   const delivery = isOwn ? plain?.own : plain
@@ -246,8 +255,14 @@ function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: S
   return { check: 'session', result: 'note', found: `offline, ${count}; ${end}` }
 }
 
-function subscriptionText(subscribed: string, packed: number): string {
-  const { filter, qos, noLocal, retainAsPublished, subscriptionId: id } = subscriptionOptions(subscribed, packed)
+function subscriptionText(session: Session, subscribed: string, packed: number): string {
+  const {
+    filter,
+    qos,
+    noLocal,
+    retainAsPublished,
+    subscriptionId: id,
+  } = subscriptionOptions(session, subscribed, packed)
   const options = [`QoS ${qos}`, noLocal && 'No Local', retainAsPublished && 'Retain As Published', id && `id ${id}`]
   return `${filter} (${options.filter(Boolean).join(', ')})`
 }

@@ -48,6 +48,10 @@ export const subscriptionFields = {
   noLocal: z.boolean(),
   retainAsPublished: z.boolean(),
   subscriptionId: int.optional(),
+  conditions: z
+    .array(z.object({ name: z.string(), value: z.string() }))
+    .optional()
+    .describe('The user properties that a property filter asks for.'),
 }
 
 const details = summary.extend({

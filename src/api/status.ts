@@ -87,7 +87,7 @@ export const nodeOverview = z.object({
   clients: int.describe('Connected clients.'),
   sessions: int,
   subscriptions: int,
-  retainedMessages: int,
+  retainedMessages: int.describe('Without the `$SYS` topics of the broker.'),
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
   listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),

@@ -160,12 +160,13 @@ function rowsOf(session: SessionDetails): readonly FieldRow[] {
 }
 
 export function optionsText(options: Omit<SubscriptionOptions, 'filter'>): string {
-  const { qos, noLocal, retainAsPublished, subscriptionId } = options
+  const { qos, noLocal, retainAsPublished, subscriptionId, conditions = [] } = options
   return [
     `QoS ${qos}`,
     ...(noLocal ? ['no local'] : []),
     ...(retainAsPublished ? ['retain as published'] : []),
     ...(subscriptionId === undefined ? [] : [`id ${subscriptionId}`]),
+    ...conditions.map(({ name, value }) => `match:${name}=${value}`),
   ].join(', ')
 }
 

@@ -37,6 +37,11 @@ export async function openStore(
     return { store, recovered, failed, storeStats: undefined, closeStore: () => store.close() }
   }
   const folder = await openDataFolder(data, true)
+  if (folder.olderFormat !== undefined)
+    host.log.warn(
+      { data, from: folder.olderFormat },
+      'the store is converted to a new format, which older releases cannot open',
+    )
   let replication: Replication | undefined
   const close = async (): Promise<void> => {
     await replication?.close()

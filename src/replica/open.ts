@@ -76,6 +76,11 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     else folder.setMark(owner.folder, folder.history)
     const copy = yield* claim(options, owner, found?.epoch ?? 0)
     if (copy === undefined) continue
+    if (found && found.format < format)
+      options.host.log.warn(
+        { node, from: found.format },
+        'the replica is converted to a new format, which older releases cannot open',
+      )
     if (restores) {
       const restored = { copy: yield* restore(options, copy), isIdentical: true }
       const history = begin(owner, historyOf(found!.folder, copy.history), logEndOf(copy.files))

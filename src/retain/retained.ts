@@ -164,6 +164,11 @@ export class RetainedStore {
     return this.#messages.size
   }
 
+  /** `size` without the broker's `$SYS` topics. */
+  get userMessages(): number {
+    return this.size - this.#sysVolume.messages
+  }
+
   /** Sum of `bytes` of all messages. */
   get bytes(): number {
     return this.#bytes

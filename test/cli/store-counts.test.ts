@@ -55,7 +55,13 @@ test('commands count only the sessions, subscriptions and messages of users', as
   expect(sessions).toMatchObject(clients.map((client) => ({ client, subscriptions: 1 })))
   const subscriptions = await records('subs', 'ls', ...online)
   expect(subscriptions.map(({ filter }) => filter).sort()).toEqual(['$stream/log', 'colour/#', 'in/#'])
-  expect(await records('status', ...online)).toMatchObject([{ nodes: [{ sessions: 3, subscriptions: 3 }] }])
+  expect(await records('status', ...online)).toMatchObject([
+    { nodes: [{ sessions: 3, subscriptions: 3, retainedMessages: 1 }] },
+  ])
+  expect(broker.log[0]).toMatchObject({ level: 'warn', fields: { from: 4 } })
+  expect(await output('subs', 'ls', ...online)).toContain('match:colour=red')
+  expect(await output('sessions', 'show', 'picky', ...online)).toContain('match:colour=red')
+  expect(await output('why', 'picky', 'colour/x', ...online)).toContain('user properties colour=red')
   await broker.node.close()
 
   // In the session inbox, queues and streams, delayed messages, the dead letter, and open transactions.

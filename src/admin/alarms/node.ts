@@ -72,6 +72,7 @@ function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<A
     yield {
       ...{ alarm: 'stand-in', names: { node } },
       text: `node ${node} has failed, and this one runs its stand-in`,
-      remedy: 'start or replace that node, or remove it with godwit cluster leave --node NODE',
+      remedy:
+        'start or replace that node (not with an older release), or remove it with godwit cluster leave --node NODE',
     }
 }

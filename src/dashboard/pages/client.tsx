@@ -17,6 +17,7 @@ import { Disconnect } from './clients.tsx'
 
 const filterColumns: Column<SubscriptionOptions>[] = [
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
+  { head: 'Conditions', cell: (row) => row.conditions?.map(({ name, value }) => `${name}=${value}`).join(', ') },
   { head: 'No local', cell: (row) => row.noLocal },
   { head: 'QoS', cell: (row) => row.qos, right: true },
 ]

@@ -30,6 +30,8 @@ export interface DataFolder {
   readonly lmdb: LmdbEntries | undefined
   /** Random 32 bits that identify the store, so that files copied from another one are detected. */
   readonly storeId: number
+  /** The format that it had when it was opened, if that is an older one. */
+  readonly olderFormat: number | undefined
   /** Converts an error of opening the store: a damaged index becomes a DataFolderError, others stay as they are. */
   refusal(error: unknown): unknown
   /** Releases the lock. Does not close files that were opened through `disk`. */
@@ -96,6 +98,7 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
       disk: new NodeDisk(root),
       lmdb,
       storeId,
+      olderFormat: found && found.format < dataFormat ? found.format : undefined,
       refusal: (fault) => (fault instanceof DamagedIndexError ? damaged(root, fault) : fault),
       close: () => Promise.resolve(lock.release()),
     }
