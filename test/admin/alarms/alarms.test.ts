@@ -129,7 +129,7 @@ describe('retention', () => {
     const present = await subscribed(broker, 'present', '$stream/s')
     for (const payload of payloads) {
       await publish(broker, '$stream/s', payload)
-      await present.expect('publish')
+      present.send({ cmd: 'puback', messageId: (await present.expect('publish')).messageId! })
     }
     await expect
       .poll(() => textsAt(broker), patient)
