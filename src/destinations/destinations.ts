@@ -46,6 +46,8 @@ export class Destinations {
   /** The name of this node; empty without a cluster. */
   readonly self: string
   configured: Definitions
+  /** Called on the node of a destination, before it is created or gets a consumer. @throws MqttError */
+  checkRequest = (_request: AttachRequest): void => {}
   readonly #parts: DestinationParts
   readonly #context: HostContext
   readonly #channel: Channel
@@ -175,6 +177,7 @@ export class Destinations {
   }
 
   readonly #attachHere: Attach = (consumer, request, attached) => {
+    this.checkRequest(request)
     const hosted = this.hosted.get(request.address) ?? this.#createFor(request)
     const [attachment, offset] = hosted.destination.attach(consumer, request)
     hosted.markUsed()
