@@ -59,6 +59,10 @@ const drained = z.object({
   remaining: int.describe('Sessions that could not be moved: the node has not left the cluster.'),
   waiting: z.array(queue),
   sources: sources.describe('Queues and streams on the node: it has not left the cluster.'),
+  unmoved: z
+    .array(z.string())
+    .optional()
+    .describe('Other state that could not be moved: the node has not left the cluster.'),
 })
 
 export const clusterContract = contractOf(paths.cluster, () => ({

@@ -7,6 +7,9 @@ const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 export const alone: Cluster = {
   alone: true,
   ready: true,
+  draining: false,
+  isMember: () => false,
+  onDrain() {},
   setBroker() {},
   channel: () => noChannel,
   restore() {},

@@ -1,6 +1,7 @@
 import {
   type BrokerSide,
   type Cluster,
+  type Drainable,
   type SessionDecision,
   type Forwarded,
   type SessionRequest,
@@ -88,6 +89,7 @@ export class ClusterNode implements Cluster {
   readonly #missedMoves: MissedMoves
   readonly #readiness: Readiness
   readonly #channels: Channels
+  readonly #drainables: Drainable[] = []
   #drain: Drain | undefined = undefined
   #stopTicking = () => {}
 
@@ -155,8 +157,8 @@ export class ClusterNode implements Cluster {
   }
 
   /**
-   * Accepts no new clients, disconnects the others, and gives all sessions and queues to other nodes. A repeated call continues the
-   * drain. Returns false when no node can take over.
+   * Accepts no new clients, disconnects the others, and gives all sessions and other state to other nodes. A repeated call
+   * continues the drain. Returns false when no node can take over.
    * @param then called at the end: the node may leave, or it keeps what could not be handed over
    */
   drain(clientsPerSecond: number, then: (drained: DrainProgress) => void): boolean {
@@ -167,6 +169,7 @@ export class ClusterNode implements Cluster {
     this.#drain = new Drain(
       {
         sessions: this.broker.sessions,
+        drainables: this.#drainables,
         now: () => this.#options.host.clock.now(),
         targets: () => nodes.drainTargets(),
         addressOf: (node) => nodes.clientAddress(node),
@@ -233,6 +236,14 @@ export class ClusterNode implements Cluster {
   }
 
   readonly channel: OpenChannel = (kind, listener) => this.#channels.open(kind, listener)
+
+  isMember(node: NodeId): boolean {
+    return [...this.nodes.all()].includes(node)
+  }
+
+  onDrain(state: Drainable): void {
+    this.#drainables.push(state)
+  }
 
   restore(sessions: readonly RecoveredSession[]): void {
     this.forwarding.restore(sessions)

@@ -1,3 +1,4 @@
+import type { Drainable } from '../services/cluster-port.ts'
 import type { Session } from '../sessions/session.ts'
 import type { NodeId } from './transport/peers.ts'
 
@@ -16,11 +17,14 @@ export interface DrainProgress {
   readonly remaining: number
   /** Queues that could not be delivered. */
   readonly waiting: readonly NodeBacklog[]
+  /** Descriptions of other state that could not be moved. Absent if there is none. */
+  readonly unmoved?: readonly string[]
 }
 
 export interface DrainParts {
   readonly now: () => number
   readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
+  readonly drainables: readonly Drainable[]
   /** Nodes that accept sessions and clients. */
   readonly targets: () => readonly NodeId[]
   /** Where clients of a node connect; undefined: not known. */
@@ -50,6 +54,7 @@ const sessionsPerTick = 2000
  *
  *   clients      are disconnected at a limited rate with 0x9D and the address of another node, where their sessions follow them
  *   sessions     without a client, or whose client did not reconnect, are distributed over the other nodes
+ *   other state  is moved by the feature that has it (`Drainable`)
  *   queues       for other nodes are delivered; if a node is unreachable, the drain ends without success
  *   settle       waits for the last messages from other nodes; if nothing is left afterwards, the drain is done
  */
@@ -69,6 +74,8 @@ export class Drain {
   #turn = 0
   /** Number of sessions, clients and messages that are left. */
   #left = Infinity
+  /** What each `Drainable` had at the last tick. */
+  readonly #stateLeft: number[] = []
   #progressMs: number
   #isSettling = false
   #isOver = false
@@ -97,10 +104,11 @@ export class Drain {
     const nowMs = now()
     this.#disconnectClients(nowMs)
     this.#handOverSessions(nowMs)
+    const hasState = this.#handOverState(nowMs)
     const waiting = backlogs().filter(({ messages }) => messages > 0)
     const moving = waiting.reduce((sum, { messages, reachable }) => sum + (reachable ? messages : 0), 0)
     this.#trackProgress(sessions.size + sessions.online + moving, transfers().leftMs, nowMs)
-    if (sessions.size > 0 || moving > 0 || this.#isSettling) {
+    if (sessions.size > 0 || hasState || moving > 0 || this.#isSettling) {
       if (nowMs - this.#progressMs >= stallMs) this.end()
     } else if (waiting.length > 0) this.end()
     else this.#settle()
@@ -110,9 +118,11 @@ export class Drain {
   end(done = false): void {
     if (this.#isOver) return
     this.#isOver = true
-    const { transfers, sessions, backlogs } = this.#parts
+    const { transfers, sessions, backlogs, drainables } = this.#parts
     const waiting = backlogs().flatMap(({ node, messages }) => (messages > 0 ? [{ node, messages }] : []))
-    this.#then({ done, moved: transfers().left - this.#movedBefore, remaining: sessions.size, waiting })
+    const unmoved = drainables.flatMap((state) => (state.left() > 0 ? state.describe() : []))
+    const moved = transfers().left - this.#movedBefore
+    this.#then({ done, moved, remaining: sessions.size, waiting, ...(unmoved.length > 0 && { unmoved }) })
   }
 
   #disconnectClients(nowMs: number): void {
@@ -149,6 +159,19 @@ export class Drain {
     }
   }
 
+  /** @returns whether something is left */
+  #handOverState(nowMs: number): boolean {
+    const { drainables, targets } = this.#parts
+    const nodes = targets()
+    for (const [at, state] of drainables.entries()) {
+      state.handOver(nodes)
+      const left = state.left()
+      if (left < (this.#stateLeft[at] ?? 0)) this.#progressMs = nowMs
+      this.#stateLeft[at] = left
+    }
+    return this.#stateLeft.some((left) => left > 0)
+  }
+
   #trackProgress(left: number, movedMs: number, nowMs: number): void {
     if (left < this.#left) {
       this.#left = left
@@ -160,7 +183,8 @@ export class Drain {
     this.#isSettling = true
     this.#parts.settle((settled) => {
       this.#isSettling = false
-      const { sessions, backlogs } = this.#parts
+      const { sessions, backlogs, drainables } = this.#parts
+      if (drainables.some((state) => state.left() > 0)) return
       // The last messages may have been for sessions that have moved. Then they are in queues again.
       if (settled && sessions.size === 0 && backlogs().every(({ messages }) => messages === 0)) this.end(true)
     })

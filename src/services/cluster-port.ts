@@ -94,12 +94,27 @@ export type SessionDecision =
   | { readonly epoch: number }
   | { readonly refused: Reason; readonly why: string; readonly serverReference?: string | undefined }
 
+/** State of a feature that a drain must move to other nodes. */
+export interface Drainable {
+  /** Things that are still here. The drain is done at 0, and a falling number is progress. */
+  left(): number
+  /** Called at each tick of a drain. @param targets the reachable nodes that are not drained; may be empty */
+  handOver(targets: readonly string[]): void
+  /** What is left, for the operator. */
+  describe(): string[]
+}
+
 /** What the broker needs from the cluster. `cluster/alone.ts` implements it for a node without a cluster. */
 export interface Cluster {
   /** The node has no cluster, so the other members need not be called. */
   readonly alone: boolean
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
   readonly ready: boolean
+  /** A drain has begun, so this node must not take over anything from others. It stays true until a restart. */
+  readonly draining: boolean
+  /** Whether a node belongs to the cluster, reachable or not. False after it has left or was evicted. */
+  isMember(node: string): boolean
+  onDrain(state: Drainable): void
   setBroker(broker: BrokerSide): void
   /** Call it before `restore`. */
   readonly channel: OpenChannel

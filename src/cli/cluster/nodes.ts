@@ -97,7 +97,14 @@ async function statusText(client: AdminClient): Promise<string | undefined> {
 }
 
 /** Why the node has not left the cluster; undefined if it has. */
-function failureText({ remaining, waiting, sources = [] }: DrainReport): string | undefined {
+function failureText({ remaining, waiting, sources = [], unmoved = [] }: DrainReport): string | undefined {
+  if (unmoved.length > 0) {
+    const all = [
+      ...(remaining > 0 ? [plural(remaining, 'session')] : []),
+      ...unmoved.map((text) => escapeControls(text)),
+    ]
+    return `the node has not left the cluster, and accepts no clients, because this could not be moved: ${all.join('; ')}`
+  }
   if (remaining > 0)
     return `${plural(remaining, 'session')} could not be moved: the node still has them, and has not left the cluster; try again, or see its log`
   const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)
