@@ -68,6 +68,8 @@ export interface AttachRequest {
   readonly prefetch: number
   /** Creates the destination with this filter if it does not exist. */
   readonly create?: string | undefined
+  /** The filter in a new subscription, which is compared with that of the destination. */
+  readonly expects?: { readonly filter: string; readonly mustCover: boolean } | undefined
   // For streams.
   readonly group?: string | undefined
   /** Where to begin when no offset is stored, or with `resets`. Default: latest. */

@@ -20,6 +20,8 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
   isStarted = false
   /** Undefined: all messages are wanted. */
   selects: ((message: Message) => boolean) | undefined = undefined
+  /** Gives the message as the client gets it, or undefined if it must not get it. */
+  adapt: ((message: Message) => Message | undefined) | undefined = undefined
   #hasRefusedRun = false
 
   /** @param competes other consumers can get a message that this one does not */
@@ -35,7 +37,8 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
   }
 
   get takesRuns(): boolean {
-    return this.qos === 0 && !this.competes && !this.subscriptionIds && !this.selects && !this.#hasRefusedRun
+    const isPlain = !this.subscriptionIds && !this.selects && !this.adapt
+    return this.qos === 0 && !this.competes && isPlain && !this.#hasRefusedRun
   }
 
   takeRun(run: PacketRun): boolean {
@@ -85,12 +88,14 @@ export class ClientFeeds {
     return false
   }
 
-  send(message: Message, target: ClientTarget, ticket: Ticket, link: FeedLink): Outcome | undefined {
+  send(stored: Message, target: ClientTarget, ticket: Ticket, link: FeedLink): Outcome | undefined {
     const { ledger, sessions } = this.#parts
     const { sender } = this.#client
     const { qos, subscriptionIds } = target
     const session = this.#session
-    if (session.rights?.receives(message.topic) === false) return this.#refuse('not-allowed', message, target)
+    if (session.rights?.receives(stored.topic) === false) return this.#refuse('not-allowed', stored, target)
+    const message = target.adapt === undefined ? stored : target.adapt(stored)
+    if (message === undefined) return this.#refuse('not-allowed', stored, target)
     if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, qos, subscriptionIds))
       return this.#refuse('too-large', message, target)
     ledger.copies++
@@ -113,10 +118,10 @@ export class ClientFeeds {
   /** False: the client cannot get all packets as they are. */
   sendRun(run: PacketRun): boolean {
     const { ledger } = this.#parts
-    const { version, sender, output } = this.#client
+    const { version, sender, output, topicPrefix } = this.#client
     const { rights } = this.#session
     const { packets, count } = run
-    if (version !== 5 || packets.length > sender.maximumPacketBytes) return false
+    if (version !== 5 || topicPrefix !== undefined || packets.length > sender.maximumPacketBytes) return false
     for (let at = 0; rights !== undefined && at < count; at++) if (!rights.receives(run.topicOf(at))) return false
     output.publishPackets(packets, count)
     ledger.copies += count

@@ -60,7 +60,7 @@ export class Feed {
     for (const node of directory.nodesOf(this.#request.address)) {
       const link = this.links.find((known) => known.node === node)
       if (link?.attachment !== undefined || link?.isComplete) continue
-      this.#linkTo(node, { ...this.#resumptionAt(node), create: undefined })
+      this.#linkTo(node, { ...this.#resumptionAt(node), create: undefined, expects: undefined })
     }
   }
 
