@@ -75,6 +75,8 @@ export interface AttachRequest {
   /** Where to begin when no offset is stored, or with `resets`. Default: latest. */
   readonly start?: StreamStart | undefined
   readonly resets?: boolean | undefined
+  /** Where the subscription has ended so far, by the identity of the stream. It comes before `start`. */
+  readonly positions?: Readonly<Record<string, number>> | undefined
   /** Stores the offset of a reader without a group for this time after it has left. */
   readonly keepSeconds?: number | undefined
   /** Ends after the messages that the stream has now. */

@@ -25,6 +25,10 @@ export class Feed {
   readonly #request: AttachRequest
   /** `Directory.version` when all nodes were last tried. */
   #version = -1
+  /** A node has accepted it. */
+  #hasBegun = false
+  /** See `AttachRequest.positions`. */
+  readonly #positions: Record<string, number> = {}
   #opened: ((refusal: MqttError | undefined) => void) | undefined = undefined
 
   constructor(destinations: Destinations, target: FeedTarget, request: AttachRequest) {
@@ -45,8 +49,8 @@ export class Feed {
       return opened(noSuchDestination(address))
     if (nodes.length === 0) this.#linkTo(destinations.creatorOf(address), this.#request)
     for (const node of nodes) {
-      const { start } = before === undefined ? this.#request : before.#resumptionAt(node)
-      this.#linkTo(node, { ...this.#request, start, create: undefined })
+      const { start, positions } = before === undefined ? this.#request : before.#resumptionAt(node)
+      this.#linkTo(node, { ...this.#request, start, positions, create: undefined })
     }
     this.#opened = opened
     this.#answered()
@@ -79,13 +83,19 @@ export class Feed {
   }
 
   #resumptionAt(node: string): AttachRequest {
+    const { links } = this
+    // A subscription that began during a move has its start from the old node.
+    const same = links.find((link) => link.node === node) ?? (this.#hasBegun ? undefined : links[0])
+    for (const { streamId, next } of links)
+      if (streamId !== undefined) this.#positions[streamId] = Math.max(next, this.#positions[streamId] ?? 0)
     // All messages of a new destination were published after the subscription.
-    return this.links.find((link) => link.node === node)?.resumption() ?? { ...this.#request, start: 'earliest' }
+    return { ...(same?.resumption() ?? { ...this.#request, start: 'earliest' }), positions: { ...this.#positions } }
   }
 
   #linkTo(node: string, request: AttachRequest): void {
-    const link = new FeedLink(node, request, this.#target, (isDetached) => {
+    const link: FeedLink = new FeedLink(node, request, this.#target, (isDetached) => {
       if (isDetached) this.#version = -1
+      else this.#hasBegun ||= link.next >= 0
       this.#answered()
     })
     const at = this.links.findIndex((known) => known.node === node)
@@ -112,6 +122,8 @@ export class FeedLink implements Consumer {
   attachment: Attachment | undefined = undefined
   refusal: MqttError | undefined = undefined
   isComplete = false
+  /** Undefined for a queue, and from a node of an earlier release. */
+  streamId: string | undefined = undefined
   /** The offset after the last message; -1: the destination has not answered yet. */
   #next = -1
   /** Unix time. */
@@ -126,6 +138,10 @@ export class FeedLink implements Consumer {
     readonly changed: (isDetached: boolean) => void,
   ) {}
 
+  get next(): number {
+    return this.#next
+  }
+
   get isAttaching(): boolean {
     return this.attachment !== undefined && this.#next < 0
   }
@@ -137,7 +153,7 @@ export class FeedLink implements Consumer {
   attach(destinations: Destinations): void {
     this.#requestedMs = Math.floor(destinations.wall())
     try {
-      this.attachment = destinations.attach(this.node, this, this.request, (result) => this.#attached(result))
+      this.attachment = destinations.attach(this.node, this, this.request, (...answer) => this.#attached(...answer))
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
       this.refusal = error
@@ -199,7 +215,8 @@ export class FeedLink implements Consumer {
     attachment?.close()
   }
 
-  #attached(result: number | MqttError): void {
+  #attached(result: number | MqttError, streamId?: string): void {
+    this.streamId = streamId
     if (typeof result === 'number') this.#next = result
     else {
       this.refusal = result

@@ -17,7 +17,7 @@ export const Frame = {
   /** tag of the last message that the consumer has taken varint */
   close: 4,
   // To the consumer.
-  /** first offset varint */
+  /** first offset varint · [identity of the stream text] */
   attached: 16,
   /** reason code u8 · text */
   refused: 17,
@@ -41,7 +41,7 @@ export function frameSender(channel: Channel, node: string, id: number): SendFra
 }
 
 /** Gets the offset from which a stream is read, or the refusal. Never called before the attach function returns. */
-export type Attached = (result: number | MqttError) => void
+export type Attached = (result: number | MqttError, streamId?: string) => void
 
 /** @throws MqttError */
 export type Attach = (consumer: Consumer, request: AttachRequest, attached: Attached) => Attachment

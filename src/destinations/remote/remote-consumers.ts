@@ -52,7 +52,7 @@ export class RemoteConsumers {
     this.#nodes.set(from, node)
     node.byId.set(id, consumer)
     try {
-      consumer.attachment = this.#attach(consumer, request, (result) => consumer.attached(result))
+      consumer.attachment = this.#attach(consumer, request, (...answer) => consumer.attached(...answer))
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
       consumer.attached(error)
@@ -80,13 +80,16 @@ class RemoteConsumer implements Consumer {
     return this.#isAttached && (size === 0 || hasRoom)
   }
 
-  attached(result: number | MqttError): void {
+  attached(result: number | MqttError, streamId?: string): void {
     if (typeof result !== 'number')
       return void this.send(Frame.refused, (writer) => {
         writer.u8(result.reason)
         writer.text(result.message)
       })
-    this.send(Frame.attached, (writer) => writer.varint(result))
+    this.send(Frame.attached, (writer) => {
+      writer.varint(result)
+      if (streamId !== undefined) writer.text(streamId)
+    })
     this.#isAttached = true
     this.attachment!.wake()
   }
