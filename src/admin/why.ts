@@ -199,8 +199,8 @@ function* deliveryChecks(
   const { topic } = message
   yield sessionCheck(broker, session)
   const filters = [...session.subscriptions].filter(([text]) => {
-    const { filter } = parseFilter(text)
-    return topicMatches(filter, topic.name) && parseDestinationFilter(filter) === undefined
+    const parsed = parseFilter(text)
+    return topicMatches(parsed.filter, topic.name) && parseDestinationFilter(parsed) === undefined
   })
   if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
   const found = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')

@@ -1,4 +1,4 @@
-import type { ParsedFilter } from '../mqtt/topic.ts'
+import type { ParsedFilter, TopicFilter } from '../mqtt/topic.ts'
 import { isDestinationKey, parseDestinationFilter } from '../destinations/address.ts'
 import type { Grant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
@@ -10,11 +10,13 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
  */
 export class SessionTree extends SubscriptionTree<LocalSubscriber> {
   override subscribe(session: LocalSubscriber, parsed: ParsedFilter, grant: Grant): boolean {
-    return (isDestinationKey(session.clientId) || isRouted(parsed.filter)) && super.subscribe(session, parsed, grant)
+    return (
+      (isDestinationKey(session.clientId) || isRouted(parsed.filter, parsed.group)) &&
+      super.subscribe(session, parsed, grant)
+    )
   }
 }
 
-/** @param filter without `$share/GROUP/` */
-export function isRouted(filter: string): boolean {
-  return parseDestinationFilter(filter) === undefined
+export function isRouted(filter: TopicFilter, group?: string): boolean {
+  return parseDestinationFilter(group === undefined ? { filter } : { filter, group }) === undefined
 }

@@ -1,8 +1,9 @@
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
-import { parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
-import { parseDestinationFilter } from '../destinations/address.ts'
+import { maxTopicBytes, parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
+import { type DestinationFilter, parseDestinationFilter, shownAddress } from '../destinations/address.ts'
+import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
@@ -50,10 +51,18 @@ interface RequestedFilter {
   denied: MqttError | undefined
   readonly conditions?: Conditions | undefined
   /** It reads a queue or stream. */
-  readonly destination?: {
-    readonly start: StreamStart | undefined
-    readonly create: string | undefined
-  }
+  readonly destination?: DestinationFilter
+  readonly start?: StreamStart | undefined
+  /** Its filter may create the queue or stream. */
+  mayCreate?: boolean
+}
+
+/** What the hook `authorizeSubscribe` is asked. */
+interface HookFilter {
+  readonly filter: string
+  readonly group: string | undefined
+  /** A denial only keeps the subscription from creating a queue or stream. */
+  readonly isForCreation: boolean
 }
 
 /** A SUBACK while it is put together. */
@@ -100,14 +109,15 @@ export class SubscribeHandler {
     let at = 0
     const proceed = (): void => {
       while (at < questions.length) {
-        const { request, filter, group } = questions[at++]!
-        if (request.denied) continue
+        const { request, filter, group, isForCreation } = questions[at++]!
+        if (request.denied || (isForCreation && !request.mayCreate)) continue
         let state: 'asking' | 'answered' | 'later' = 'asking'
         hookRunner.run(
           from,
           () => hooks.authorizeSubscribe!(info, { filter, group, qos: request.entry.qos }),
           (result) => {
-            if ('denied' in result) request.denied = result.denied
+            if ('denied' in result && isForCreation) request.mayCreate = false
+            else if ('denied' in result) request.denied = result.denied
             if (state === 'later') proceed()
             else state = 'answered'
           },
@@ -179,25 +189,29 @@ export class SubscribeHandler {
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
   #consume(
     from: Client,
-    { entry, filter, destination }: RequestedFilter,
+    { entry, filter, destination, start, mayCreate }: RequestedFilter,
     existed: boolean,
     answer: SubscribeAnswer,
   ): void {
     const at = answer.codes.push(grantedQos(from.session!, filter, entry.qos)) - 1
     const wait = (answer.wait ??= new RemoteAckCounter())
-    const { start, create } = destination!
+    const { address, filter: named, routesByFilter } = destination!
+    const options = {
+      start,
+      resets: start !== undefined || !existed,
+      create: mayCreate ? named : undefined,
+      expects: named === undefined ? undefined : { filter: named, mustCover: routesByFilter },
+    }
     const opened = (refusal: MqttError | undefined): void => {
       if (refusal) {
-        answer.why ??= refusal.message
-        answer.codes[at] = this.#refuse(from, filter, refusal)
+        answer.why ??= refusal.message.replaceAll(address, () => shownAddress(address))
+        answer.codes[at] = this.#refuse(from, entry.filter, refusal)
         this.#remove(from, filter)
       }
       wait.release()
     }
     wait.hold()
-    answer.starts.push(
-      this.#consuming.subscribe(from, filter, { start, create, resets: start !== undefined || !existed }, opened),
-    )
+    answer.starts.push(this.#consuming.subscribe(from, filter, options, opened))
   }
 
   /** Counts a refused filter. @returns its reason code */
@@ -252,24 +266,28 @@ export class SubscribeHandler {
 }
 
 function checkPermissions({ session, topicPrefix }: Client, requests: readonly RequestedFilter[]): void {
-  const permitted = { rights: session!.rights, hasTenant: topicPrefix !== undefined }
-  for (const request of requests)
-    if (request.parsed && !request.denied)
-      request.denied = subscribeDenial(permitted, topicPrefix ? parseFilter(request.entry.filter) : request.parsed)
+  const { rights } = session!
+  const permitted = { rights, hasTenant: topicPrefix !== undefined }
+  for (const request of requests) {
+    if (!request.parsed || request.denied) continue
+    const asSent = topicPrefix ? parseFilter(request.entry.filter) : request.parsed
+    request.denied = subscribeDenial(permitted, asSent)
+    if (request.destination?.routesByFilter && rights?.mayConsume(asSent.filter, undefined) === false)
+      request.mayCreate = false
+  }
 }
 
 /** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
-function hookFilters(
-  { parsed, denied }: RequestedFilter,
-  { topicPrefix }: Client,
-): { filter: string; group?: string | undefined }[] {
+function hookFilters({ entry, parsed, denied, destination }: RequestedFilter, { topicPrefix }: Client): HookFilter[] {
   if (parsed === undefined || denied) return []
   const prefix = topicPrefix?.text ?? ''
   const withOriginals = (filter: string): string[] =>
     isAboutDeadLetters(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
-  return neededFilters(parsed).flatMap(({ filter, group }) =>
-    withOriginals(filter.slice(prefix.length)).map((one) => ({ filter: prefix + one, group })),
-  )
+  const questions = ({ filter, group }: ParsedFilter, isForCreation: boolean): HookFilter[] =>
+    withOriginals(filter).map((one) => ({ filter: prefix + one, group, isForCreation }))
+  const asSent = topicPrefix ? parseFilter(entry.filter) : parsed
+  const needed = neededFilters(asSent).flatMap((one) => questions(one, false))
+  return destination?.routesByFilter ? [...needed, ...questions({ filter: asSent.filter }, true)] : needed
 }
 
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
@@ -300,21 +318,26 @@ function withOptions(request: RequestedFilter, { userProperties = [] }: Subscrib
     ...request,
     denied: new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why),
   })
-  const destination = parseDestinationFilter(parsed.filter)
+  const destination = parseDestinationFilter(parsed)
+  if (/^\$(queue|stream):/.test(parsed.group ?? '') && !destination?.routesByFilter)
+    return invalid('the form is $share/$queue:NAME/FILTER or $share/$stream:NAME[:GROUP]/FILTER, with a valid name')
+  const { group } = destination ?? parsed
   const conditions = conditionsOf(userProperties)
   if (conditions !== undefined && propertyEntry(filter, conditions).length > maxEntryLength)
     return invalid('the filter and its match: properties are too long')
-  if (conditions !== undefined && (parsed.group !== undefined || destination?.kind === 'queue'))
+  if (conditions !== undefined && (group !== undefined || destination?.kind === 'queue'))
     return invalid('match: properties are not possible where subscribers share messages')
   if (destination === undefined) return conditions === undefined ? request : { ...request, conditions }
-  const { kind, address, filter: create } = destination
-  if (kind === 'queue' && parsed.group !== undefined)
-    return invalid(`consumers of a queue share its messages: subscribe to ${address}`)
+  const { kind, address, filter: create, routesByFilter } = destination
+  if (kind === 'queue' && group !== undefined)
+    return invalid(`consumers of a queue share its messages: subscribe to ${shownAddress(address)}`)
+  if (routesByFilter && Buffer.byteLength(substituteTopic(destination)) > maxTopicBytes)
+    return invalid('the filter is too long')
   if (create?.startsWith('$share')) return invalid('the filter of a queue or stream cannot be a shared subscription')
   const offset = userProperties.find(([name]) => name === 'stream-offset')?.[1]
   const start = offset === undefined ? undefined : parseStart(offset)
   if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
-  return { ...request, conditions, destination: { start, create } }
+  return { ...request, conditions, destination, start, mayCreate: true }
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */

@@ -1,14 +1,22 @@
 import { z } from 'zod'
 import { definitionSchemas, type DestinationKind } from '../api/destination-settings.ts'
-import { isDestinationName, destinationNameRule } from '../destinations/address.ts'
+import { isDestinationName, destinationNameRule, withTenantFilter } from '../destinations/address.ts'
 
 /** The section `queues` or `streams`, as pairs of address and definition. */
 export function destinationsSchema(kind: DestinationKind) {
   const error: z.core.$ZodErrorMap = ({ code }) => {
-    if (code === 'invalid_key') return `must be a name of ${destinationNameRule}`
+    if (code === 'invalid_key') return `must be a name of ${destinationNameRule}, or NAME@TENANT`
     return code === 'invalid_type' ? `must be a map of ${kind}s by name` : undefined
   }
-  return z
-    .record(z.string().refine(isDestinationName), definitionSchemas[kind], { error })
-    .transform((map) => Object.entries(map).map(([name, definition]) => [`$${kind}/${name}`, definition] as const))
+  return z.record(z.string().refine(isDestinationName), definitionSchemas[kind], { error }).transform((map, context) =>
+    Object.entries(map).map(([name, definition]) => {
+      const address = `$${kind}/${name}`
+      try {
+        return [address, withTenantFilter(address, definition)] as const
+      } catch (error) {
+        context.addIssue({ code: 'custom', path: [name, 'filter'], message: (error as Error).message })
+        return z.NEVER
+      }
+    }),
+  )
 }

@@ -11,6 +11,7 @@ const tenantLimitsShape = {
   connections: count(1).describe('Open connections.'),
   sessions: count(1).describe('Sessions, including those of clients that are offline.'),
   subscriptions: count(0).describe('Subscriptions of all sessions together.'),
+  queues: count(0).describe('Queues and streams that its clients create by subscribing.'),
   retainedMessages: count(0).describe('Retained messages.'),
   retainedBytes: wholeNumber(0, 2 ** 40)
     .optional()
@@ -26,6 +27,7 @@ const tenantLimitsSchema = object(
   connections: given.connections ?? Infinity,
   sessions: given.sessions ?? Infinity,
   subscriptions: given.subscriptions ?? Infinity,
+  queues: given.queues,
   retained: { messages: given.retainedMessages ?? Infinity, bytes: given.retainedBytes ?? Infinity },
   rates: given.rates ?? {},
 }))

@@ -1,28 +1,93 @@
+import { hiddenPrefixLength, isTenantName } from '../mqtt/tenant-name.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import type { ParsedFilter } from '../mqtt/topic.ts'
 import type { Definition } from './definition.ts'
 
+// An address names a queue or stream in the store, between nodes and for operators.
+//
+//   address               its topic                      as clients write it
+//   $queue/jobs           $queue/jobs                    $queue/jobs
+//   $queue/jobs@north     $tenant/north/$queue/jobs      $queue/jobs, in the tenant north
+
 const name = '[A-Za-z0-9._-]{1,128}'
-const namePattern = new RegExp(`^${name}$`)
-const filterPattern = new RegExp(`^(\\$(queue|stream)/${name})(?:/(.+))?$`, 's')
+const namePattern = new RegExp(`^${name}(?:@(.*))?$`, 's')
+const filterPattern = new RegExp(`^\\$(queue|stream)/(${name})(?:/(.+))?$`, 's')
+const groupPattern = new RegExp(`^\\$(?:queue:(${name})|stream:(${name})(?::(.+))?)$`, 's')
 
 export const destinationNameRule = '1 to 128 letters, digits, ".", "_" and "-"'
 
+/** `NAME`, or `NAME@TENANT`. */
 export function isDestinationName(text: string): boolean {
-  return namePattern.test(text)
+  const match = namePattern.exec(text)
+  return match !== null && (match[1] === undefined || isTenantName(match[1]))
 }
 
-/** A subscription to `$queue/NAME[/FILTER]` or `$stream/NAME[/FILTER]`. */
+/**
+ * A subscription to a queue or stream.
+ *
+ *   $queue/NAME[/FILTER]                    $share/$queue:NAME/FILTER
+ *   [$share/GROUP/]$stream/NAME[/FILTER]    $share/$stream:NAME[:GROUP]/FILTER
+ */
 export interface DestinationFilter {
   readonly kind: Definition['kind']
-  /** `$queue/NAME` or `$stream/NAME`. */
+  readonly name: string
   readonly address: string
-  /** Creates the destination if it does not exist. */
+  readonly group: string | undefined
+  /** Creates the destination if it does not exist. It has the prefix of the tenant. */
   readonly filter: string | undefined
+  /** A form on the right: the client's library discards messages that do not match `filter`. */
+  readonly routesByFilter: boolean
 }
 
-/** @param text without `$share/GROUP/` @returns undefined for an ordinary filter */
-export function parseDestinationFilter(text: string): DestinationFilter | undefined {
-  const match = text.startsWith('$') ? filterPattern.exec(text) : null
-  return match ? { kind: match[2] as Definition['kind'], address: match[1]!, filter: match[3] } : undefined
+/** @param parsed with the prefix of its tenant @returns undefined for an ordinary filter */
+export function parseDestinationFilter({ filter, group }: ParsedFilter): DestinationFilter | undefined {
+  if (!filter.startsWith('$') && !group?.startsWith('$')) return undefined
+  const prefix = filter.slice(0, hiddenPrefixLength(filter))
+  const inGroup = groupPattern.exec(group ?? '')
+  if (inGroup !== null) {
+    const named = namesOf(inGroup[1] === undefined ? 'stream' : 'queue', inGroup[1] ?? inGroup[2]!, prefix)
+    return { ...named, group: inGroup[3], filter, routesByFilter: true }
+  }
+  const match = filterPattern.exec(filter.slice(prefix.length))
+  if (match === null) return undefined
+  const named = namesOf(match[1] as Definition['kind'], match[2]!, prefix)
+  return { ...named, group, filter: match[3] && prefix + match[3], routesByFilter: false }
+}
+
+function namesOf(kind: Definition['kind'], own: string, prefix: string) {
+  const tenant = prefix === '' ? '' : `@${TenantTopicPrefix.tenantOf(prefix)}`
+  return { kind, name: own, address: `$${kind}/${own}${tenant}` }
+}
+
+/** The address as the clients of its tenant write it. */
+export function shownAddress(address: string): string {
+  return address.split('@', 1)[0]!
+}
+
+/** Undefined: it belongs to no tenant. */
+export function topicPrefixOf(address: string): TenantTopicPrefix | undefined {
+  const at = address.indexOf('@')
+  return at < 0 ? undefined : new TenantTopicPrefix(address.slice(at + 1))
+}
+
+/** The topic of the messages that are published directly to a destination. */
+export function topicOfAddress(address: string): string {
+  const prefix = topicPrefixOf(address)
+  return prefix === undefined ? address : prefix.text + shownAddress(address)
+}
+
+/** The inverse of `topicOfAddress`. Undefined: no destination can have this topic. */
+export function addressOfTopic(topic: string): string | undefined {
+  const destination = parseDestinationFilter({ filter: topic as ParsedFilter['filter'] })
+  return destination?.filter === undefined ? destination?.address : undefined
+}
+
+/** Adds the prefix of its tenant to the filter that an operator has written. @throws MqttError if it is too long then */
+export function withTenantFilter(address: string, definition: Definition): Definition {
+  const prefix = topicPrefixOf(address)
+  return prefix && definition.filter !== undefined
+    ? { ...definition, filter: prefix.filter(definition.filter) }
+    : definition
 }
 
 const keyPrefix = '\u0001source\u0001'

@@ -8,7 +8,7 @@ export function keyFunction(expression: string): KeyOf {
   const argument = expression.slice(expression.indexOf(':') + 1)
   if (expression.startsWith('level:')) {
     const level = Number(argument)
-    return ({ topic }) => topic.name.split('/', level)[level - 1] ?? topic.name
+    return ({ topic }) => topic.shown.split('/', level)[level - 1] ?? topic.name
   }
   if (!expression.startsWith('property:')) return ({ topic }) => topic.name
   const name = Buffer.from(argument)

@@ -7,6 +7,8 @@ export interface TenantLimits {
   readonly sessions: number
   /** For all sessions of the tenant together. */
   readonly subscriptions: number
+  /** Queues and streams that its clients create. Undefined: no limit. */
+  readonly queues?: number | undefined
   readonly retained: { readonly messages: number; readonly bytes: number }
 }
 

@@ -54,11 +54,11 @@ test.each([queue, stream])('a reload ends the access to %s, also for a resumed s
   expect([first.reason, first.texts, second.texts]).toEqual([0x87, [], []])
 })
 
-test('clients of tenants neither read nor fill a queue', () => {
+test('clients of tenants neither read nor fill a queue without a tenant', () => {
   const cluster = new DestinationCluster('a', { logIns: true }).configure(queue, { filter: '#' })
   const client = cluster.consume('a', queue, { username: 'ann@acme' })
   for (const topic of ['t/a', queue]) client.publish(topic, 'm')
   cluster.run(500)
-  expect([client.granted, cluster.destination(queue).messages]).toEqual([0x87, 0])
+  expect([client.granted, cluster.destination(queue).messages]).toEqual([0x8f, 0])
   expect(cluster.consume('a', '$queue/new/$tenant/#', { username: 'bob' }).granted).toBe(0x87)
 })

@@ -1,6 +1,8 @@
 import type { Client } from '../../services/client.ts'
 import type { BrokerEvent } from '../../services/monitoring/events.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
+import { parseDestinationFilter } from '../../destinations/address.ts'
+import { parseFilter } from '../../mqtt/topic.ts'
 import type { Session } from '../../sessions/session.ts'
 import { unacknowledgedSeconds } from '../slow.ts'
 import { clientNames, counted, maxPerKind, namesText, type AlarmCause, shortened } from './alarm.ts'
@@ -8,8 +10,6 @@ import { clientNames, counted, maxPerKind, namesText, type AlarmCause, shortened
 const stalledSeconds = 30
 /** Connections that one search visits, so that its time does not grow with their number. */
 const searchStep = 5000
-/** Queues and consumer groups have their own time limit, `ackSeconds`. */
-const withTimeLimit = /^(\$share\/[^/]+\/\$stream|(\$share\/[^/]+\/)?\$queue)\//
 
 const loopMs = 60_000
 /** One or two takeovers can be a client that reconnects before its old connection is known to be dead. */
@@ -64,7 +64,7 @@ export class ClientAlarms {
   #isStalled(session: Session): boolean {
     if (session.connection === undefined) return false
     if (unacknowledgedSeconds(session, this.#parts.sessions.seconds) < stalledSeconds) return false
-    for (const filter of session.subscriptions.keys()) if (withTimeLimit.test(filter)) return false
+    for (const filter of session.subscriptions.keys()) if (hasTimeLimit(filter)) return false
     return true
   }
 
@@ -89,4 +89,10 @@ export class ClientAlarms {
       }
     }
   }
+}
+
+/** Queues and consumer groups have their own time limit, `ackSeconds`. */
+function hasTimeLimit(subscription: string): boolean {
+  const destination = parseDestinationFilter(parseFilter(subscription))
+  return destination?.kind === 'queue' || destination?.group !== undefined
 }

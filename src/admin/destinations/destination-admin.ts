@@ -4,6 +4,7 @@ import type { SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
+import { topicPrefixOf, withTenantFilter } from '../../destinations/address.ts'
 import type { Definition } from '../../destinations/definition.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { RequestMessageReader } from '../messages.ts'
@@ -67,7 +68,9 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   async declare(name: string, definition: Definition): Promise<SourceDetails> {
     this.#refuseConfigured(name)
     this.#refuseFullDisk()
-    const hosted = this.broker.destinations.declare(this.addressOf(name), definition, 'api')
+    const address = this.addressOf(name)
+    const stored = parseField('filter', () => withTenantFilter(address, definition))
+    const hosted = this.broker.destinations.declare(address, stored, 'api')
     await this.#effective(hosted)
     return detailsOf(hosted, this.#node)
   }
@@ -81,7 +84,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     })
   }
 
-  /** Adds a message without publishing it. */
+  /** Adds a message without publishing it. For a tenant, the topic is as its clients see it. */
   add(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): Promise<void> {
     const { parts, destinations } = this.broker
     const hosted = this.#hosted(name)
@@ -89,7 +92,11 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     if (hosted.destination.rejects || hosted.isFull)
       throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
-    const named = parseField('topic', () => parts.topics.named(topic))
+    const named = parseField('topic', () => {
+      const checked = parts.topics.named(topic)
+      const prefix = topicPrefixOf(hosted.destination.address)
+      return prefix === undefined ? checked : parts.topics.named(prefix.topic(checked.name))
+    })
     const message = new RequestMessageReader(this.broker).message(named, false, content)
     if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
     message.persistent = parts.store.hasDisk

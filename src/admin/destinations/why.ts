@@ -1,19 +1,24 @@
 import type { Check } from '../../api/diagnostics.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
-import { parseDestinationFilter } from '../../destinations/address.ts'
+import { parseDestinationFilter, topicOfAddress } from '../../destinations/address.ts'
 
 /** Whether a message reaches a client through a queue or stream. Undefined: not with this subscription. */
 export function consumerCheck(destinations: Destinations, subscription: string, topic: string): Check | undefined {
-  const { filter, group } = parseFilter(subscription)
-  const destination = parseDestinationFilter(filter)
+  const destination = parseDestinationFilter(parseFilter(subscription))
   if (destination === undefined) return undefined
-  const { kind, address } = destination
+  const { kind, address, group, filter, routesByFilter } = destination
   const [node] = destinations.directory.nodesOf(address)
   if (node === undefined) return undefined
   const definition = destinations.hosted.get(address)?.state.definition ?? destinations.configured.get(address)
-  const matches = topic === address || topicMatches(definition?.filter ?? address, topic)
+  const isDirect = topic === topicOfAddress(address)
+  const matches = isDirect || (definition?.filter !== undefined && topicMatches(definition.filter, topic))
   if (!matches && definition !== undefined) return undefined
+  if (routesByFilter && !isDirect && !topicMatches(filter!, topic)) {
+    if (!matches) return undefined
+    const found = `it is stored in ${address}, but does not match the filter in the subscription of this client`
+    return { check: 'subscriptions', result: 'no', found, change: `subscribe with the filter of the ${kind}` }
+  }
   const condition = matches ? '' : `if it matches the filter on node ${node} (see godwit ${kind}s ls), `
   const reader = kind === 'queue' || group !== undefined ? 'this client or another consumer' : 'this client'
   return { check: 'subscriptions', result: 'waits', found: `${condition}it is stored in ${address} for ${reader}` }

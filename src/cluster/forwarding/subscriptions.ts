@@ -46,7 +46,7 @@ export class LocalSubscriptions {
   persistence({ persistent, subscriptions }: Session): void {
     for (const filter of subscriptions.keys()) {
       const parsed = parseFilter(filter)
-      if (isRouted(parsed.filter)) this.#count(parsed, persistent ? persistentUnit : -persistentUnit)
+      if (isRouted(parsed.filter, parsed.group)) this.#count(parsed, persistent ? persistentUnit : -persistentUnit)
     }
   }
 

@@ -49,7 +49,7 @@ export function Diagnostics({ query }: PageProps): VNode {
           <Select
             label="Type"
             name="type"
-            options={['', 'connected', 'disconnected', 'refused', 'taken-over', 'dropped', 'limit']}
+            options={['', 'connected', 'disconnected', 'refused', 'taken-over', 'dropped', 'limit', 'warning']}
           />
           <Field label="Client id" name="client" />
         </Form>

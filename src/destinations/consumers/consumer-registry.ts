@@ -1,18 +1,23 @@
-import { type MqttError, Reason } from '../../mqtt/reason.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { parseFilter, type QoS } from '../../mqtt/topic.ts'
+import type { Tenants } from '../../services/tenants.ts'
 import type { Limits } from '../../services/limits.ts'
-import { parseDestinationFilter } from '../address.ts'
+import { type DestinationFilter, parseDestinationFilter, shownAddress, topicPrefixOf } from '../address.ts'
 import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Client } from '../../services/client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
+import { type ConsumerFilterParts, ConsumerFilters } from './consumer-filters.ts'
 import { Feed } from './feed.ts'
 import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
 import type { Destinations } from '../destinations.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
 
-interface ConsumerParts extends ClientFeedParts, SessionReplayParts {
+interface ConsumerParts extends ClientFeedParts, SessionReplayParts, ConsumerFilterParts {
   readonly limits: Limits
+  readonly tenants: Tenants
 }
 
 /** JSON has no Infinity. */
@@ -22,12 +27,15 @@ const maxKeepSeconds = 0xffff_ffff
 export class ConsumerRegistry {
   readonly #parts: ConsumerParts
   readonly #destinations: Destinations
+  readonly #filters: ConsumerFilters
   readonly #clients = new Map<Client, ClientFeeds>()
   readonly #replays = new Set<SessionReplay>()
 
   constructor(parts: ConsumerParts, destinations: Destinations) {
     this.#parts = parts
     this.#destinations = destinations
+    this.#filters = new ConsumerFilters(parts)
+    destinations.checkRequest = (request) => this.#check(request)
   }
 
   /** Undefined: the client has not subscribed to a destination. */
@@ -43,13 +51,13 @@ export class ConsumerRegistry {
   subscribe(
     client: Client,
     filter: string,
-    options: Pick<AttachRequest, 'start' | 'resets' | 'create'>,
+    options: Pick<AttachRequest, 'start' | 'resets' | 'create' | 'expects'>,
     opened: (refusal: MqttError | undefined) => void,
   ): () => void {
     const session = client.session!
     const feeds = this.#open(client)
-    const { filter: plain, group } = parseFilter(filter)
-    const { kind, address } = parseDestinationFilter(plain)!
+    const destination = destinationOf(filter)!
+    const { kind, address, group } = destination
     const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
     const ids = subscriptionId === 0 ? undefined : [subscriptionId]
     const target = new ClientTarget(
@@ -59,6 +67,7 @@ export class ConsumerRegistry {
       kind === 'queue' || group !== undefined,
     )
     target.selects = session.propertyFilters?.of(filter)
+    if (destination.routesByFilter) target.adapt = this.#filters.adapterFor(session.clientId, destination)
     const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
     const before = feeds.feeds.get(filter)
     const feed = new Feed(this.#destinations, target, {
@@ -87,7 +96,7 @@ export class ConsumerRegistry {
   resume(client: Client): void {
     const session = client.session!
     for (const filter of session.subscriptions.keys())
-      if (filter.startsWith('$') && parseDestinationFilter(parseFilter(filter).filter) && mayConsume(session, filter))
+      if (filter.startsWith('$') && destinationOf(filter) && mayConsume(session, filter))
         this.subscribe(client, filter, { start: 'earliest' }, () => {})()
   }
 
@@ -122,6 +131,30 @@ export class ConsumerRegistry {
     }
   }
 
+  /** On the node of the destination. @throws MqttError */
+  #check(request: AttachRequest): void {
+    const { hosted, configured } = this.#destinations
+    const definition = hosted.get(request.address)?.state.definition ?? configured.get(request.address)
+    if (definition !== undefined) this.#filters.check(request, definition)
+    else if (request.create !== undefined) this.#checkTenantLimit(request)
+  }
+
+  #checkTenantLimit({ address, client }: AttachRequest): void {
+    const { tenants, events } = this.#parts
+    const tenant = topicPrefixOf(address)?.tenant
+    const most = tenant === undefined ? undefined : tenants.get(tenant).limits.queues
+    if (most === undefined) return
+    const isOwn = ([other, { state }]: [string, HostedDestination]) =>
+      state.origin === 'client' && other.endsWith(`@${tenant}`)
+    if ([...this.#destinations.hosted].filter(isOwn).length < most) return
+    events.limitReached(`${tenants.keyOf(tenant!)}.queues`, clientIdOf(client), address)
+    throw new MqttError(
+      Reason.quotaExceeded,
+      'MQTT-3.9.3',
+      `the clients of its tenant may create ${most} queues and streams`,
+    )
+  }
+
   #requestOf(session: Session, address: string): AttachRequest {
     return {
       address,
@@ -146,10 +179,14 @@ export class ConsumerRegistry {
  * message that may go to another consumer, and would take a later message with this id for a duplicate.
  */
 export function grantedQos(session: Session, filter: string, wanted: QoS): QoS {
-  return wanted === 2 && (session.persistent || !filter.startsWith('$queue/')) ? 1 : wanted
+  return wanted === 2 && (session.persistent || destinationOf(filter)!.kind !== 'queue') ? 1 : wanted
 }
 
 function mayConsume({ rights }: Session, text: string): boolean {
-  const { filter, group } = parseFilter(text)
-  return rights?.mayConsume(parseDestinationFilter(filter)!.address, group) !== false
+  const { address, group } = destinationOf(text)!
+  return rights?.mayConsume(shownAddress(address), group) !== false
+}
+
+function destinationOf(subscription: string): DestinationFilter | undefined {
+  return parseDestinationFilter(parseFilter(subscription))
 }

@@ -58,16 +58,17 @@ export function beginsWithDollar({ bytes, wire }: Topic, hasTenant: boolean): bo
   return (hasTenant ? wire : bytes)[0] === dollar
 }
 
-/** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$". */
-export function isReserved({ name, wire }: Topic, retain: boolean, hasTenant: boolean): boolean {
-  if (hasTenant) return wire[0] === dollar
+/** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$", except its queues and streams. */
+export function isReserved(topic: Topic, retain: boolean, hasTenant: boolean): boolean {
+  const { name, wire } = topic
+  if (hasTenant) return wire[0] === dollar && !isForDestination(topic)
   if (isBelow(name, '$SYS')) return !(retain && bridgeState.test(name))
   return isBelow(name, '$share') || isAboutDeadLetters(name) || isTenantTopic(name)
 }
 
 /** Whether a topic is meant for a queue or stream. */
-export function isForDestination({ name }: Topic): boolean {
-  return isBelow(name, '$queue') || isBelow(name, '$stream')
+export function isForDestination({ shown }: Topic): boolean {
+  return isBelow(shown, '$queue') || isBelow(shown, '$stream')
 }
 
 /** Mosquitto's bridges publish their connection state here, and leave a will for it. */

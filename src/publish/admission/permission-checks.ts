@@ -2,7 +2,7 @@ import { Act } from '../../access/rules.ts'
 import { isAboutDeadLetters } from '../../mqtt/dead-letter-topic.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
-import { type ParsedFilter, parseFilter } from '../../mqtt/topic.ts'
+import { type ParsedFilter, parseFilter, type TopicFilter } from '../../mqtt/topic.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import { isPropertyEntry } from '../../sessions/property-entries.ts'
 import type { Rights } from '../../sessions/rights.ts'
@@ -50,20 +50,28 @@ export function publishDenial(
   return actions & Act.will ? notAllowed.will : retain ? notAllowed.retain : notAllowed.publish
 }
 
-/** The filters that a subscription needs permissions for: its own, or the address of its destination and the filter that creates it. */
+/**
+ * The filters that a subscription needs permissions for: its own, or the address of its destination and the filter that creates it.
+ * @param parsed as the client sends it
+ */
 export function neededFilters(parsed: ParsedFilter): readonly ParsedFilter[] {
-  const destination = parseDestinationFilter(parsed.filter)
-  if (destination?.filter === undefined) return [parsed]
-  return [{ ...parsed, filter: parseFilter(destination.address).filter }, parseFilter(destination.filter)]
+  const destination = parseDestinationFilter(parsed)
+  if (destination === undefined) return [parsed]
+  const { address, group, filter, routesByFilter } = destination
+  const reading = { filter: address as TopicFilter, ...(group !== undefined && { group }) }
+  // Where the filter cannot be left out, a client without the permission for it can still read what exists.
+  return filter === undefined || routesByFilter ? [reading] : [reading, parseFilter(filter)]
 }
 
 /** Why a client may not subscribe. @param parsed as the client sends it, without the prefix of its tenant */
 export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: ParsedFilter): MqttError | undefined {
-  const isDestination = parseDestinationFilter(parsed.filter) !== undefined
+  const destination = parseDestinationFilter(parsed)
+  const topics = destination === undefined ? parsed.filter : destination.filter
+  if (isTenantTopic(parsed.filter) || (topics !== undefined && isReservedFilter(topics, hasTenant)))
+    return reservedFilter
+  if (rights === undefined) return undefined
   for (const { filter, group } of neededFilters(parsed)) {
-    if (isReservedFilter(filter, hasTenant)) return reservedFilter
-    if (rights === undefined) continue
-    const isAllowed = isDestination ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
+    const isAllowed = destination ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
     if (!isAllowed) return notAllowed.subscribe
   }
   return undefined

@@ -96,7 +96,7 @@ function maySubscribe(basis: Basis, { topic }: Question): RuleResult {
   const parsed = parseFilter(topic)
   const denial = subscribeDenial(basis, parsed)
   if (denial === reservedFilter) return refusedFor('subscribe', denial.message)
-  const destination = parseDestinationFilter(parsed.filter)
+  const destination = parseDestinationFilter(parsed)
   const asked: Action[] = parsed.group === undefined ? ['subscribe'] : ['subscribe', 'shared']
   const decisions = destination
     ? neededFilters(parsed).flatMap(({ filter, group }) => explainConsuming(policies, subject, filter, group))

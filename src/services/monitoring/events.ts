@@ -7,7 +7,7 @@ import type { MessageProblem } from '../../sessions/ledger.ts'
 import type { Client } from '../client.ts'
 import type { Observer } from '../observer.ts'
 
-export const eventTypes = ['connected', 'refused', 'disconnected', 'taken-over', 'dropped', 'limit'] as const
+export const eventTypes = ['connected', 'refused', 'disconnected', 'taken-over', 'dropped', 'limit', 'warning'] as const
 export type EventType = (typeof eventTypes)[number]
 
 /** Something rare that has happened to a client or a message. Texts of clients are cut to `maxText` characters. */
@@ -149,6 +149,13 @@ export class EventLog {
     if (this.#isRepeated(client, reason, topic)) return
     const common = { client, tenant: topicPrefix?.tenant, remote, topic, reason }
     this.#addFirst(client, topic, { type: 'refused', packet: 'SUBSCRIBE', ...common })
+  }
+
+  /** A subscription is accepted, but does not do what its client probably expects. @param key session key */
+  subscriptionWarning(key: string, topic: string, reason: string): void {
+    if (this.#isRepeated(key, reason, topic)) return
+    const common = { client: clientIdOf(key), tenant: tenantOf(key), topic, reason }
+    this.#addFirst(key, topic, { type: 'warning', packet: 'SUBSCRIBE', ...common })
   }
 
   /** A message was refused, or did not reach a subscriber. @param key session key or client id */

@@ -1,0 +1,83 @@
+import { filterCovers } from '../../mqtt/filter-cover.ts'
+import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import { Message } from '../../mqtt/message.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
+import { type TopicFilter, topicMatches } from '../../mqtt/topic.ts'
+import type { BrokerServices } from '../../services/services.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import { type DestinationFilter, shownAddress, topicOfAddress } from '../address.ts'
+import type { AttachRequest } from '../consumer.ts'
+import type { Definition } from '../definition.ts'
+
+export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'events' | 'topics'>
+
+/**
+ * Compares the filter in a subscription with what its queue or stream delivers. Some libraries acknowledge and discard a
+ * message whose topic does not match the filter of their subscription.
+ */
+export class ConsumerFilters {
+  readonly #parts: ConsumerFilterParts
+  readonly #log: LogThrottle
+
+  constructor(parts: ConsumerFilterParts) {
+    this.#parts = parts
+    this.#log = new LogThrottle(parts.clock)
+  }
+
+  /** Checks a new subscription on the node of its destination. @throws MqttError 0x8F */
+  check({ address, client, expects }: AttachRequest, definition: Definition): void {
+    if (expects === undefined || expects.filter === definition.filter) return
+    const given = shown(expects.filter)
+    const own = definition.filter === undefined ? undefined : shown(definition.filter)
+    const has = `${shownAddress(address)} has ${own === undefined ? 'no filter' : `the filter ${own}`}`
+    if (!expects.mustCover)
+      return this.#warn(client, address, given, `${has}, and the one in the subscription has no effect`)
+    if (own !== undefined && !filterCovers(given, own))
+      throw new MqttError(
+        Reason.topicFilterInvalid,
+        'MQTT-3.9.3',
+        `${has}, which the filter in the subscription must cover`,
+      )
+  }
+
+  /**
+   * For a subscription that routes by filter. `check` is not enough: the filter of a destination can change, and it may hold
+   * messages from before a change.
+   * @param client session key
+   * @returns a function that gives a message as the client gets it, or undefined if the client would discard it
+   */
+  adapterFor(client: string, destination: DestinationFilter): (message: Message) => Message | undefined {
+    const { address } = destination
+    const filter = destination.filter!
+    const direct = topicOfAddress(address)
+    const substitute = this.#parts.topics.named(substituteTopic(destination))
+    const reason = `${shownAddress(address)} has messages that the filter does not match, and the client does not get them`
+    return (message) => {
+      const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
+      if (topicMatches(filter, topic.name)) return message
+      if (topic.name !== direct) return void this.#warn(client, address, shown(filter), reason)
+      return new Message(substitute, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    }
+  }
+
+  #warn(client: string, address: string, filter: string, reason: string): void {
+    const { events, host } = this.#parts
+    events.subscriptionWarning(client, filter, reason)
+    this.#log.log(`${address} ${client}`, (more) =>
+      host.log.warn(
+        { client: clientIdOf(client), address, filter, reason, ...more },
+        'the filter in a subscription differs from that of its queue or stream',
+      ),
+    )
+  }
+}
+
+/** The topic under which a subscription that routes by filter gets the messages that are published to the address. */
+export function substituteTopic({ name, filter }: DestinationFilter): string {
+  return filter!.replaceAll(/[+#]/g, name)
+}
+
+function shown(filter: string): string {
+  return clientFilter(filter as TopicFilter)
+}
