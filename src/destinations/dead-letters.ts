@@ -258,7 +258,7 @@ export class DeadLetters extends StoredMessages {
   #removeExpired(): void {
     const { store } = this.context
     const nowSeconds = (this.#context.clock.now() + store.offsetMs) / 1000
-    while (this.size > 0 && this.expiryOf(this.head) <= nowSeconds) this.remove(this.head)
+    while (this.size > 0 && (this.expiryOf(this.head) || Infinity) <= nowSeconds) this.remove(this.head)
   }
 }
 

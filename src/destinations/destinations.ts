@@ -152,7 +152,9 @@ export class Destinations {
 
   tick(nowMs: number): void {
     this.#createConfigured()
+    const wallMs = this.wall()
     for (const hosted of this.#nextToTick()) {
+      hosted.correctCreation(wallMs)
       hosted.destination.tick(nowMs)
       hosted.checkFull()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)

@@ -8,6 +8,7 @@ import { destinationKey } from './address.ts'
 import { InternalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
+import { isClockSet } from '../store/store-time.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import type { Directory } from './remote/directory.ts'
 import type { BrokerServices } from '../services/services.ts'
@@ -87,6 +88,13 @@ export class HostedDestination extends InternalSubscriber {
         : (destination as MessageStream).isRead
     if (isUsed) this.#usedMs = nowMs
     return unusedSeconds !== 0 && nowMs - this.#usedMs >= unusedSeconds * 1000
+  }
+
+  /** Replaces a creation time that a wrong clock has given: one from before the clock was set, or in the future. */
+  correctCreation(wallMs: number): void {
+    const createdMs = this.state.createdSeconds * 1000
+    if (isClockSet(wallMs) && (!isClockSet(createdMs) || createdMs > wallMs))
+      this.update({ createdSeconds: Math.floor(wallMs / 1000) })
   }
 
   /** A consumer may leave again before the next call of `isAbandoned`. */

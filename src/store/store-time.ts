@@ -5,11 +5,18 @@ import type { Clock } from '../host.ts'
  * behind may have been set back on purpose.
  */
 const wrongClockMs = 3_600_000
+/** A stop that seems to be longer is a step of the wall clock, for example from 1970 or from the date of a firmware. */
+const maxDowntimeMs = 366 * 86_400_000
 /** Smaller differences between the wall clock and the monotonic clock are not recorded. */
-const driftMs = 1000
+export const driftMs = 1000
+
+/** False: the time is before September 2001, so it is that of a machine that has not learned the date yet. */
+export function isClockSet(wallMs: number): boolean {
+  return wallMs >= 1e12
+}
 
 /**
- * The time that is used in the store's files, for expiries and for the time of each frame. While the process runs, it
+ * The time that is used in the store's files, for durations and for the time of each frame. While the process runs, it
  * follows the monotonic clock, so setting the wall clock does not change lifetimes. The duration of a stop is measured
  * with the wall clock; for that, its lead is recorded whenever it is set.
  *
@@ -30,17 +37,19 @@ export class StoreTime {
   }
 
   /**
-   * Continues the time of a store after a stop. If the wall clock is behind the last recorded time, the downtime is
-   * unknown and counts as zero. If it was far behind while the broker ran and is not any more, it was corrected in
-   * between, and its old lead is ignored.
-   * @param lastMs the last recorded time of the store
+   * Continues the time of a store after a stop. The downtime counts as zero if there is a sign that the wall clock was
+   * set meanwhile: it is behind the last recorded time, implausibly far ahead of it, or no longer far behind the
+   * store's time.
+   * @param lastMs the last recorded time of the store; 0: the store is new
    * @param aheadMs the last recorded lead of the wall clock
    */
   resume(lastMs: number, aheadMs: number): void {
     const wallMs = this.#clock.wall()
+    const downtimeMs = wallMs - aheadMs - lastMs
     const wasCorrected = aheadMs < -wrongClockMs && wallMs >= lastMs
+    const isKnown = downtimeMs > 0 && (lastMs === 0 || (downtimeMs <= maxDowntimeMs && !wasCorrected))
     this.#writtenMs = aheadMs
-    this.offsetMs = Math.max(lastMs, wasCorrected ? wallMs : wallMs - aheadMs) - this.#clock.now()
+    this.offsetMs = lastMs + (isKnown ? downtimeMs : 0) - this.#clock.now()
   }
 
   now(): number {

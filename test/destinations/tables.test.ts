@@ -11,7 +11,8 @@ const tablesOf = (cluster: DestinationCluster) => openDestinationTables(cluster.
 function filled(checkpointBytes: number) {
   const cluster = new DestinationCluster('a', { keeps: { checkpointBytes } })
   cluster.configure(queue).withSmallTail(queue).configure(stream).withSmallTail(stream)
-  for (const hosted of cluster.machine('a').broker.destinations.hosted.values()) hosted.update({ createdSeconds: 7 })
+  for (const hosted of cluster.machine('a').broker.destinations.hosted.values())
+    hosted.update({ createdSeconds: 1e9 + 7 })
   const member = cluster.consume('a', group)
   cluster.send('a', numbers(0, 5))
   member.disconnect()
@@ -91,7 +92,7 @@ test.each<[string, (index: number) => boolean]>([
   const cluster = filled(1_000_000)
   writeFormat4(cluster, selects)
   expect(storedSessions(cluster).some(({ username }) => username !== undefined)).toBe(true)
-  expect([...tablesOf(cluster).states].map(([, state]) => state.createdSeconds)).toEqual([7, 7])
+  expect([...tablesOf(cluster).states].map(([, state]) => state.createdSeconds)).toEqual([1e9 + 7, 1e9 + 7])
   expect(cluster.consume('a', stream, earliest).texts).toEqual(numbers(2, 12))
   expect(cluster.consume('a', group, earliest).texts).toEqual(numbers(5, 12))
   expect(cluster.consume('a', queue).texts).toEqual(numbers(0, 12))

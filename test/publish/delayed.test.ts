@@ -1,7 +1,7 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
 import { TopicTable } from '../../src/mqtt/topic.ts'
-import { dueTime, isDelayed, parseDelayed } from '../../src/publish/delayed/delayed-topic.ts'
+import { isDelayed, parseDelayed, parseStoredTopic, storedTopic } from '../../src/publish/delayed/delayed-topic.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { SeededRandom } from '../support/random.ts'
@@ -32,9 +32,13 @@ describe('topics', () => {
     expect(isDelayed(topics.named(topic))).toBe(false),
   )
 
-  test('numbers from 1,000,000,000 on are Unix timestamps', () => {
-    expect(dueTime(60, 5000)).toBe(65_000)
-    expect(dueTime(1_893_456_000, 5000)).toBe(1_893_456_000_000)
+  test.each([
+    ['$delayed/999999999/a@1/b', 0, 'a@1/b'],
+    ['$tenant/north/$delayed/1000000000/a', 1_000_000_000, '$tenant/north/a'],
+  ])('%s is stored with the Unix time %i', (sent, unixSeconds, name) => {
+    const topic = topics.named(sent)
+    const stored = topics.named(storedTopic(topic, parseDelayed(topic), 30))
+    expect(parseStoredTopic(stored)).toEqual({ expirySeconds: 30, unixSeconds, name })
   })
 })
 

@@ -229,12 +229,22 @@ const edges: readonly TestCase[] = [
   [
     'a clock that forgot the time is set right after the process that began with it',
     [...gone('kill'), ...pause, ['passes', 10], 'write', 'kill', ['is set by', years], ...pause],
-    hour - 60 - 10 - 60,
+    hour - 10,
   ],
   [
     'a clock set back a little, and a pause longer than that',
     [...set(-100), 'kill', ['passes', 300], 'start'],
     hour - 15 - 300,
+  ],
+  [
+    'a clock set years ahead while nothing runs: the pause counts as nothing',
+    ['close', ['is set by', years], ...pause],
+    hour,
+  ],
+  [
+    'a clock that was days behind is set right while nothing runs',
+    [...set(-3 * day), 'close', ['is set by', 3 * day], ...pause],
+    hour - 15,
   ],
   ['a clock set back while nothing runs: the pause counts as nothing', ['close', ['is set by', -day], ...pause], hour],
 ]

@@ -78,7 +78,7 @@ function earlier(stream: MessageStream, { group, messages = 0, seconds }: z.outp
   const offset = log.seek(findGroup(stream, group).offset)
   if (seconds === undefined) return { offset: Math.max(0, offset - messages) }
   const hasNext = offset < log.end && log.read(offset, true) !== undefined
-  return { atMs: (hasNext ? log.atMs : context.clock.wall()) - seconds * 1000 }
+  return { atMs: (hasNext ? stream.arrivals.correctedMs(offset, log.atMs) : context.clock.wall()) - seconds * 1000 }
 }
 
 /** Refuses a group with members: they would create it again at once, and skip its messages. */

@@ -1,5 +1,6 @@
 import type { KeyOf } from '../message-key.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
+import type { ArrivalTimes } from './arrival-times.ts'
 import { type MessageLog, sizeOf } from './message-log.ts'
 import type { LogSegment } from './segment.ts'
 
@@ -11,11 +12,12 @@ const maxKeyLength = 1024
 export class KeyCompaction {
   /** Before this offset, each key has one message. */
   compacted = 0
-  /** When the next message is old enough, in Unix milliseconds. */
+  /** When the next message is old enough, in the store's time. */
   dueMs = Infinity
   readonly #log: MessageLog
   readonly #keyOf: KeyOf
   readonly #delayMs: number
+  readonly #arrivals: ArrivalTimes | undefined
   readonly #latest = new Map<string, { readonly offset: number; readonly bytes: number }>()
   #unchecked = this.#latest.entries()
   /** Segments from which messages were removed. */
@@ -24,15 +26,16 @@ export class KeyCompaction {
   /** The end of the current pass. */
   #end = 0
 
-  /** @param delayMs a message replaces earlier ones when it is this old */
-  constructor(log: MessageLog, keyOf: KeyOf, delayMs: number) {
+  /** @param delayMs a message replaces earlier ones when it is this old by `arrivals` */
+  constructor(log: MessageLog, keyOf: KeyOf, delayMs: number, arrivals?: ArrivalTimes) {
     this.#log = log
     this.#keyOf = keyOf
     this.#delayMs = delayMs
+    this.#arrivals = delayMs > 0 ? arrivals : undefined
   }
 
-  /** Does a part of the work. True: there is more. */
-  step(wallMs: number): boolean {
+  /** Does a part of the work. True: there is more. @param nowMs the store's time */
+  step(nowMs: number): boolean {
     const log = this.#log
     this.dueMs = Infinity
     if (this.compacted === this.#end) this.#end = log.durable
@@ -40,8 +43,9 @@ export class KeyCompaction {
       if (steps === stepsPerRun) return true
       const message = log.read(this.#next)
       if (message === undefined) return false
-      if (this.#delayMs > 0 && log.atMs + this.#delayMs > wallMs) {
-        this.dueMs = log.atMs + this.#delayMs
+      const dueMs = (this.#arrivals?.storeMs(this.#next, log.atMs) ?? -Infinity) + this.#delayMs
+      if (dueMs > nowMs) {
+        this.dueMs = dueMs
         return this.#shrink()
       }
       this.#replace(this.#keyOf(message), this.#next++, sizeOf(message))

@@ -6,6 +6,7 @@ import type { AddedProperties } from '../added-properties.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import type { Tasks } from '../../services/tasks.ts'
+import { dropSeconds } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables } from '../tables.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, type SegmentCache } from './segment.ts'
@@ -32,6 +33,14 @@ export interface LogOwner {
   damaged(messages: number): void
 }
 
+/** A message with its place in a log, for another node. */
+export interface LogEntry {
+  readonly offset: number
+  /** Arrival time. */
+  readonly atMs: number
+  readonly message: Message
+}
+
 const maxFetches = 32
 
 /** The size of a message for `maxBytes`. */
@@ -48,7 +57,7 @@ export function sizeOf(message: Message): number {
 export class MessageLog {
   /** Messages before this offset are synced, so their offsets stay the same after a crash. */
   durable = 0
-  /** Arrival time (Unix milliseconds) of the message that was read last. */
+  /** Arrival time of the message that was read last, in Unix milliseconds as the clock showed them then. */
   atMs = 0
   readonly tail: Tail
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
@@ -106,11 +115,46 @@ export class MessageLog {
     return this.segments.reduce((sum, { bytes }) => sum + bytes, this.tail.contentBytes)
   }
 
-  /** @returns true when the message was added to the store's record, which the caller must then complete */
-  append(message: Message): boolean {
+  /**
+   * @param atMs its arrival time; a whole number, 0 or more
+   * @returns true when the message was added to the store's record, which the caller must then complete
+   */
+  append(message: Message, atMs = Math.max(0, Math.floor(this.#context.clock.wall()))): boolean {
     this.#lastLsn = this.#store.next
     this.#wake()
-    return this.tail.add(message, Math.floor(this.#context.clock.wall()))
+    return this.tail.add(message, atMs)
+  }
+
+  /**
+   * Adds messages of another node as one segment. The tail must be empty.
+   * @param entries at least one, from `end` on, and within `segmentOffsets`
+   */
+  appendSegment(entries: readonly LogEntry[]): void {
+    const first = entries[0]!.offset
+    const last = entries.at(-1)!
+    const end = last.offset + 1
+    const { offsetMs } = this.#store
+    const segment = new LogSegment(`${this.#name}/${first}`, this.#context)
+    const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs: last.atMs, nextExpiry: 0 })
+    segment.present = new Uint8Array(Math.ceil((end - first) / 8))
+    const encoder = new SegmentEncoder(offsetMs)
+    for (const { offset, atMs, message } of entries) {
+      this.atMs = atMs
+      this.#encode(encoder, first, offset, message)
+      segment.include(offset, sizeOf(message))
+      summary.nextExpiry = earlierExpiry(summary.nextExpiry, dropSeconds(message.expiresAtMs + offsetMs))
+    }
+    this.#write(segment, encoder)
+    this.#add(segment)
+    this.skipTo(end)
+  }
+
+  /** The next message gets at least this offset. The caller stores it. If it is above `end`, the tail must be empty. */
+  skipTo(offset: number): void {
+    if (offset <= this.end) return
+    this.tail.startAt(offset, 0)
+    this.#lastLsn = this.#store.sync()
+    this.#wake()
   }
 
   has(offset: number): boolean {
@@ -163,11 +207,20 @@ export class MessageLog {
     return { packets: content.packets(index, index + count - 1), count, end, topicOf }
   }
 
-  /** The offset of the first message that arrived at this time or later. May wait for the disk. */
-  offsetAt(atMs: number): number {
-    const summary = this.segments.find((segment) => segment.summary.lastMs >= atMs)?.summary
-    let low = summary?.first ?? this.tail.head
-    for (let high = summary?.end ?? this.end; low < high;) {
+  /**
+   * The offset of the first message with this arrival time or a later one, in a range in which these times do not
+   * decrease. At least `to` if there is none. May wait for the disk.
+   */
+  offsetAt(atMs: number, from: number, to: number): number {
+    let [low, high] = [from, to]
+    for (let at = this.#indexOf(from); at < this.segments.length; at++) {
+      const { first, end, lastMs } = this.segments[at]!.summary
+      if (end > high) break
+      if (first < from) continue
+      if (lastMs < atMs) low = end
+      else high = end
+    }
+    while (low < high) {
       const middle = Math.floor((low + high) / 2)
       const offset = this.seek(middle)
       if (offset < high && this.read(offset, true) === undefined) continue

@@ -24,7 +24,7 @@ export class Tail extends StoredMessages {
   /** @returns true when the message was added to the store's record, which the caller must then complete */
   add(message: Message, atMs: number): boolean {
     const { store } = this.context
-    if (atMs > this.#arrival.arrivalMs) this.#arrival = { ...this.#arrival, arrivalMs: atMs }
+    if (atMs !== this.#arrival.arrivalMs) this.#arrival = { ...this.#arrival, arrivalMs: atMs }
     const seq = this.next
     const slot = this.append(Entry.waiting)
     this.size++

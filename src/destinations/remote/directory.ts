@@ -1,4 +1,5 @@
 import type { Channel } from '../../services/channel.ts'
+import { isClockSet } from '../../store/store-time.ts'
 import type { FullQueues } from '../full-queues.ts'
 import type { DestinationState } from '../tables.ts'
 
@@ -8,7 +9,7 @@ import type { DestinationState } from '../tables.ts'
 //   ADDRESS FILTER    1: the destination is full and rejects messages
 //
 // If several nodes have a destination, the one with the lowest rank takes the new messages.
-const Rank = { named: 1, firstCreated: 2, retired: 0xffff_ffff } as const
+const Rank = { named: 1, firstCreated: 2, undated: 0xffff_fffe, retired: 0xffff_ffff } as const
 
 /** Which nodes have which queues and streams. */
 export class Directory {
@@ -71,6 +72,7 @@ export class Directory {
 
   #rankOf({ definition, createdSeconds, isRetired }: DestinationState): number {
     if (isRetired) return Rank.retired
-    return definition.node === this.#channel.self ? Rank.named : Rank.firstCreated + createdSeconds
+    if (definition.node === this.#channel.self) return Rank.named
+    return isClockSet(createdSeconds * 1000) ? Math.min(Rank.firstCreated + createdSeconds, Rank.undated) : Rank.undated
   }
 }

@@ -3,6 +3,7 @@ import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { propertyName } from '../added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../consumer.ts'
 import type { StreamDefinition } from '../definition.ts'
+import { ArrivalTimes } from '../log/arrival-times.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
@@ -34,6 +35,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
   readonly rejects = false
   readonly log: MessageLog
+  readonly arrivals: ArrivalTimes
   readonly readers = new Set<StreamReader>()
   keyOf!: KeyOf
   /** Readers whose offset is stored, by the key of the row. */
@@ -43,7 +45,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   readonly #offsets: Quota
   readonly #maintain: () => void
   #compaction: KeyCompaction | undefined = undefined
-  /** When the oldest message is too old, in Unix milliseconds. */
+  /** When the oldest message is too old, in the store's time. */
   #trimDueMs = 0
 
   constructor(
@@ -56,8 +58,9 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#context = context
     this.#offsets = context.quotas.unlisted(`the ${maxStoredOffsets} offsets of a stream`, () => maxStoredOffsets)
     this.log = this.addLog(sessions)
+    this.arrivals = new ArrivalTimes(address, this.log, context)
     this.#maintain = context.tasks.create(() => {
-      const isCompacting = this.#compaction?.step(context.clock.wall()) === true
+      const isCompacting = this.#compaction?.step(this.arrivals.nowMs) === true
       if (this.#applyRetention() || isCompacting) this.#maintain()
     })
     this.configure(definition)
@@ -73,13 +76,15 @@ export class MessageStream extends Destination<StreamDefinition> {
   configure(definition: StreamDefinition): void {
     const { key, compact, compactAfterSeconds } = (this.definition = definition)
     this.keyOf = keyFunction(key)
-    this.#compaction = compact ? new KeyCompaction(this.log, this.keyOf, compactAfterSeconds * 1000) : undefined
+    this.#compaction = compact
+      ? new KeyCompaction(this.log, this.keyOf, compactAfterSeconds * 1000, this.arrivals)
+      : undefined
     this.#trimDueMs = 0
     this.#maintain()
   }
 
   append(message: Message): boolean {
-    return this.log.append(message)
+    return this.log.append(message, this.arrivals.next())
   }
 
   attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
@@ -95,7 +100,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   offsetOf(start: StreamStart): number {
     const { log } = this
     if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
-    return 'offset' in start ? log.seek(start.offset) : log.offsetAt(start.atMs)
+    return 'offset' in start ? log.seek(start.offset) : this.arrivals.offsetAt(start.atMs)
   }
 
   group(name: string): StreamReader | undefined {
@@ -149,8 +154,9 @@ export class MessageStream extends Destination<StreamDefinition> {
       if (reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
       else if (nowMs >= reader.usedMs + this.#keepSeconds(reader) * 1000) this.removeReader(reader)
     }
+    this.arrivals.check()
     const dueMs = Math.min(this.#trimDueMs, this.#compaction?.dueMs ?? Infinity)
-    if (this.log.messages > 0 && this.context.clock.wall() >= dueMs) this.#maintain()
+    if (this.log.messages > 0 && this.arrivals.nowMs >= dueMs) this.#maintain()
   }
 
   override flush(): void {
@@ -161,6 +167,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   override delete(): void {
     for (const reader of this.readers) this.removeReader(reader, Detached.deleted)
     super.delete()
+    this.arrivals.delete()
   }
 
   /** How long a position without a consumer is kept. */
@@ -215,19 +222,20 @@ export class MessageStream extends Destination<StreamDefinition> {
 
   /** Removes the oldest messages while a limit is exceeded. True: there is more to do. */
   #applyRetention(): boolean {
-    const { log } = this
+    const { log, arrivals } = this
     const { maxMessages = Infinity, maxBytes = Infinity, maxAgeSeconds = Infinity } = this.definition
-    const wallMs = this.context.clock.wall()
-    const oldMs = wallMs - maxAgeSeconds * 1000
+    const { nowMs } = arrivals
+    const oldMs = nowMs - maxAgeSeconds * 1000
     const isTooLarge = (): boolean => log.messages > maxMessages || log.bytes > maxBytes
-    const isDue = (): boolean => log.messages > 0 && (isTooLarge() || wallMs >= this.#trimDueMs)
+    const isDue = (): boolean => log.messages > 0 && (isTooLarge() || nowMs >= this.#trimDueMs)
     let removedTo = 0
     let steps = 0
     for (let offset = 0; steps < stepsPerRun && isDue(); steps++) {
       const segment = log.segmentAt((offset = log.seek(offset)))
       if (segment !== undefined) {
-        const { lastMs, messages, bytes } = segment.summary
-        if (lastMs <= oldMs || log.messages - messages >= maxMessages || log.bytes - bytes >= maxBytes) {
+        const { messages, bytes } = segment.summary
+        const isOld = arrivals.lastStoreMs(segment.summary) <= oldMs
+        if (isOld || log.messages - messages >= maxMessages || log.bytes - bytes >= maxBytes) {
           log.removeSegment(segment)
           removedTo = segment.summary.end
           continue
@@ -235,10 +243,11 @@ export class MessageStream extends Destination<StreamDefinition> {
       }
       const message = log.read(offset)
       if (message === undefined) break
-      if (isTooLarge() || log.atMs <= oldMs) {
+      const arrivedMs = arrivals.storeMs(offset, log.atMs)
+      if (isTooLarge() || arrivedMs <= oldMs) {
         log.remove(offset, sizeOf(message))
         removedTo = offset + 1
-      } else this.#trimDueMs = log.atMs + maxAgeSeconds * 1000
+      } else this.#trimDueMs = arrivedMs + maxAgeSeconds * 1000
     }
     if (removedTo > 0) for (const reader of this.readers) reader.removedBefore(removedTo)
     return steps === stepsPerRun

@@ -7,6 +7,8 @@ import type { StoredPublisher, PublishVerdict } from '../../services/stored/stor
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100
 const maxRetrySeconds = 30
+/** How soon a step of the wall clock is noticed. */
+const wallCheckMs = 500
 
 /** A delayed message as subscribers get it. */
 export interface DueMessage {
@@ -27,10 +29,13 @@ export interface ScheduleContext {
   /** `offsetMs` turns the clock's time into that of the store. */
   readonly store: { readonly offsetMs: number }
   readonly target: () => DueTarget
+  /** By their numbers of arrival, which give the order within a second. */
   readonly messages: {
-    readonly size: number
+    count(): number
     has(seq: number): boolean
     remove(seq: number): boolean
+    /** Gives it to the target, and removes it. False: there is no room for it now. */
+    publish(seq: number, due: DueMessage): boolean
     /** Undefined: it is not in memory. `fetched` is called when it is, or when it was removed as damaged. */
     due(seq: number, fetched: () => void): DueMessage | undefined
   }
@@ -49,7 +54,10 @@ export class DelayedSchedule implements Timed {
   dueMs = Infinity
   tick = -1
   readonly #context: ScheduleContext
+  /** By the store's time. */
   readonly #heap = new DueHeap()
+  /** By Unix time. */
+  readonly #wallHeap = new DueHeap()
   readonly #lines = new Map<string, WaitingLine>()
   /** By the first message of each. */
   readonly #linesByFirst = new Map<number, WaitingLine>()
@@ -60,13 +68,13 @@ export class DelayedSchedule implements Timed {
     this.#context = context
   }
 
-  /** @param second of the store's time */
-  add(second: number, seq: number): void {
+  /** @param second Unix time with `isUnixTime`, else the store's time */
+  add(second: number, seq: number, isUnixTime: boolean): void {
     const { messages } = this.#context
+    const heap = isUnixTime ? this.#wallHeap : this.#heap
     // Cancelled messages stay in the heap until they are due, which may take years.
-    if (this.#heap.size > 2 * messages.size + 1024)
-      this.#heap.keep((kept) => messages.has(kept) || this.#linesByFirst.has(kept))
-    this.#heap.add(second, seq)
+    if (heap.size > 2 * messages.count() + 1024) heap.keep((kept) => messages.has(kept) || this.#linesByFirst.has(kept))
+    heap.add(second, seq)
     this.#setTimer()
   }
 
@@ -79,22 +87,35 @@ export class DelayedSchedule implements Timed {
   }
 
   #setTimer(): void {
-    this.#context.wheel.schedule(this, this.#heap.firstSecond * 1000 - this.#context.store.offsetMs)
+    const { wheel, clock, store } = this.#context
+    const wallLeftMs = this.#wallHeap.firstSecond * 1000 - clock.wall()
+    const wallDueMs = wallLeftMs === Infinity ? Infinity : clock.now() + Math.min(wallLeftMs, wallCheckMs)
+    wheel.schedule(this, Math.min(this.#heap.firstSecond * 1000 - store.offsetMs, wallDueMs))
+  }
+
+  /** The heap whose first message is next. Undefined: none is due. */
+  #dueHeap(): DueHeap | undefined {
+    const [heap, wallHeap] = [this.#heap, this.#wallHeap]
+    const [nowSeconds, wallSeconds] = [this.#nowSeconds, this.#context.clock.wall() / 1000]
+    if (wallHeap.firstSecond > wallSeconds) return heap.firstSecond <= nowSeconds ? heap : undefined
+    if (heap.firstSecond > nowSeconds) return wallHeap
+    const laterSeconds = wallHeap.firstSecond - Math.round(wallSeconds - nowSeconds) - heap.firstSecond
+    return (laterSeconds || wallHeap.firstNumber - heap.firstNumber) > 0 ? heap : wallHeap
   }
 
   readonly #run = (): void => {
     const { messages, clock } = this.#context
     this.#isRunning = true
-    for (let count = 0; this.#heap.firstSecond <= this.#nowSeconds; count++) {
+    for (let count = 0, heap = this.#dueHeap(); heap !== undefined; count++, heap = this.#dueHeap()) {
       if (count === messagesPerTurn) return clock.endOfTurn(this.#run)
-      const second = this.#heap.firstSecond
-      const seq = this.#heap.take()
+      const [from, second] = [heap, heap.firstSecond]
+      const seq = from.take()
       if (!messages.has(seq)) {
         this.#finish(seq)
         continue
       }
       const due = messages.due(seq, () => {
-        this.#heap.add(second, seq)
+        from.add(second, seq)
         this.#run()
       })
       if (due === undefined) return
@@ -119,9 +140,9 @@ export class DelayedSchedule implements Timed {
   }
 
   #decided(seq: number, due: DueMessage, verdict: PublishVerdict): void {
-    const { messages, target } = this.#context
+    const { messages } = this.#context
     // It may have been cancelled while a hook was asked.
-    if (!messages.has(seq) || verdict === 'refused' || (verdict === 'allowed' && target().publish(due)))
+    if (!messages.has(seq) || verdict === 'refused' || (verdict === 'allowed' && messages.publish(seq, due)))
       return this.#finish(seq)
     const line = this.#lineOf(seq, due)
     line.retrySeconds = Math.min(maxRetrySeconds, 2 * line.retrySeconds || 1)

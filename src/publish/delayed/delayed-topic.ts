@@ -7,7 +7,7 @@ const dollar = 0x24
 const d = 0x64
 
 /** Numbers from here on are Unix timestamps in seconds; smaller ones are delays. */
-const firstTimestamp = 1_000_000_000
+export const firstTimestamp = 1_000_000_000
 /** The store has expiries of 32 bits. */
 const lastTimestamp = 0xffff_fffe
 
@@ -17,7 +17,7 @@ export function isDelayed({ wire, shown }: Topic): boolean {
 }
 
 export interface DelayedTopic {
-  /** The number in the topic: a time for a client's topic, an expiry for a stored one. */
+  /** A delay, or a Unix time. */
   readonly seconds: number
   /** The topic to publish to, with the prefix of its tenant. */
   readonly name: string
@@ -36,12 +36,23 @@ export function parseDelayed({ tenantPrefix, shown }: Topic): DelayedTopic {
   return { seconds, name: tenantPrefix + inner }
 }
 
-/** When a message for the topic is due, in milliseconds of the store's time. @param nowMs the same clock */
-export function dueTime(seconds: number, nowMs: number): number {
-  return seconds < firstTimestamp ? nowMs + seconds * 1000 : seconds * 1000
+/** What the topic of a stored message says: `$delayed/EXPIRY/TOPIC`, or `$delayed/EXPIRY@UNIXTIME/TOPIC`. */
+export interface StoredDelayedTopic {
+  /** Its lifetime after it is published; 0: unlimited. */
+  readonly expirySeconds: number
+  /** When it is due by the wall clock; 0: it has a delay. */
+  readonly unixSeconds: number
+  /** The topic to publish to, with the prefix of its tenant. */
+  readonly name: string
 }
 
-/** The topic under which a delayed message is stored. @param expirySeconds its lifetime after it is published; 0: unlimited */
-export function storedTopic({ tenantPrefix }: Topic, { name }: DelayedTopic, expirySeconds: number): string {
-  return `${tenantPrefix}${delayedLevel}/${expirySeconds}/${name.slice(tenantPrefix.length)}`
+export function storedTopic({ tenantPrefix }: Topic, { seconds, name }: DelayedTopic, expirySeconds: number): string {
+  const time = seconds < firstTimestamp ? '' : `@${seconds}`
+  return `${tenantPrefix}${delayedLevel}/${expirySeconds}${time}/${name.slice(tenantPrefix.length)}`
+}
+
+export function parseStoredTopic({ tenantPrefix, shown }: Topic): StoredDelayedTopic {
+  const end = shown.indexOf('/', delayedLevel.length + 1)
+  const [expiry, time = 0] = shown.slice(delayedLevel.length + 1, end).split('@')
+  return { expirySeconds: Number(expiry), unixSeconds: Number(time), name: tenantPrefix + shown.slice(end + 1) }
 }

@@ -8,8 +8,9 @@ import type { TimingWheel } from '../../sessions/wheel.ts'
 import { Entry } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { dropSeconds } from '../../store/store-time.ts'
-import { DelayedSchedule, type DueMessage, type DueTarget } from './delayed-schedule.ts'
-import { dueTime, parseDelayed, storedTopic } from './delayed-topic.ts'
+import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
+import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './delayed-topic.ts'
+import { type ScheduleNote, ScheduleNotes } from './schedule-notes.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
 import { internalQueues } from '../../services/stored/stored-sessions.ts'
 import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../services/stored/stored-publisher.ts'
@@ -48,28 +49,39 @@ export interface DelayedMessage {
  *   due       PUBLISH a/b                                   message expiry 30 s
  *
  * The store has the expiry of each queue entry in memory after a start, so no message must be read to know when it is
- * due. A message is published twice if the broker crashes before its removal is recorded.
+ * due. A message for a Unix time is due by the wall clock instead, and has that time in its `ScheduleNote`.
  */
 export class DelayedMessages extends StoredMessages {
   /** Set before the first message. */
   target!: DueTarget
+  readonly countQuota: Quota
+  readonly bytesQuota: Quota
   readonly #context: DelayedContext
   readonly #schedule: DelayedSchedule
-  readonly #countQuota: Quota
-  readonly #bytesQuota: Quota
+  readonly #notes: ScheduleNotes
   /** Of the messages that do not belong to `anonymous`. */
   readonly #owners = new Map<number, string>()
 
   constructor(context: DelayedContext) {
     super(internalQueues.delayed.prefix, context)
     const { wheel, clock, quotas, limits } = (this.#context = context)
-    this.#countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
-    this.#bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
+    this.countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
+    this.bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
     const { store } = this.context
-    this.#schedule = new DelayedSchedule({ wheel, clock, store, messages: this, target: () => this.target })
+    const notes = (this.#notes = new ScheduleNotes(store))
+    const messages: ScheduleContext['messages'] = {
+      count: () => this.size,
+      has: (arrival) => this.has(notes.seqOf(arrival)),
+      remove: (arrival) => this.remove(notes.seqOf(arrival)),
+      due: (arrival, fetched) => this.#due(notes.seqOf(arrival), fetched),
+      publish: (arrival, due) => this.#publish(notes.seqOf(arrival), due),
+    }
+    this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: () => this.target })
     context.stored.onRestore(internalQueues.delayed.prefix, ([session]) => {
-      if (session === undefined) return
-      this.restore(session)
+      if (session !== undefined) this.restore(session)
+      notes.keep((seq) => this.has(seq))
+      // A crash in `#moveOldest` leaves both copies.
+      for (const seq of this.numbers()) if (notes.seqOf(notes.get(seq).arrival) !== seq) this.remove(seq)
       if (quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))
     })
   }
@@ -77,36 +89,38 @@ export class DelayedMessages extends StoredMessages {
   /** Why there is no room for a message. The refusal is counted. */
   refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
     const owner = ownerOfPublisher(publisher)
-    return this.#countQuota.refuse(owner) ?? this.#bytesQuota.refuse(owner, message.bytes)
+    return this.countQuota.refuse(owner) ?? this.bytesQuota.refuse(owner, message.bytes)
   }
 
   /** As `refusal`, but only to explain. */
   refusalFor(message: Message, owner: string): string | undefined {
-    return this.#countQuota.refusal(owner) ?? this.#bytesQuota.refusal(owner, message.bytes)
+    return this.countQuota.refusal(owner) ?? this.bytesQuota.refusal(owner, message.bytes)
   }
 
   /** The message in the form in which it is stored. @throws MqttError 0x90 when its topic is too long for that */
   stored(message: Message): Message {
     const { topics, clock } = this.#context
-    const { offsetMs } = this.context.store
     const target = parseDelayed(message.topic)
     const nowMs = clock.now()
     const expirySeconds = Math.max(0, message.expirySecondsLeft(nowMs))
     const topic = topics.named(storedTopic(message.topic, target, expirySeconds))
-    return withTopic(message, topic, dueTime(target.seconds, nowMs + offsetMs) - offsetMs)
+    const leftMs = target.seconds * 1000 - (target.seconds < firstTimestamp ? 0 : clock.wall())
+    return withTopic(message, topic, nowMs + leftMs)
   }
 
   /**
-   * Keeps a message whose expiry is the time when it is due.
+   * Keeps a result of `stored` or `portable`.
    * @returns true when it was added to the store's record, which the caller must then complete with `store.message`
    */
   add(message: Message, publisher: StoredPublisher | undefined): boolean {
     this.#moveOldest()
-    return this.#append(message, publisher)
+    const { unixSeconds } = parseStoredTopic(message.topic)
+    return this.#append(message, publisher, { arrival: this.next, unixSeconds })
   }
 
-  #append(message: Message, publisher: StoredPublisher | undefined): boolean {
+  #append(message: Message, publisher: StoredPublisher | undefined, note: ScheduleNote): boolean {
     const seq = this.next
+    this.#notes.set(seq, note, message.persistent)
     const dueSeconds = dropSeconds(message.expiresAtMs + this.context.store.offsetMs)
     const isRecorded = this.addMessage(message, dueSeconds, publisher && JSON.stringify(publisher))
     this.#assign(seq, ownerOfPublisher(publisher))
@@ -114,13 +128,16 @@ export class DelayedMessages extends StoredMessages {
   }
 
   override remove(seq: number): boolean {
-    if (this.has(seq)) this.#release(seq)
-    return super.remove(seq)
+    if (!this.has(seq)) return false
+    this.#release(seq)
+    super.remove(seq)
+    this.#notes.delete(seq)
+    return true
   }
 
   /** All delayed messages, with the seconds in which they are due (Unix time). */
   *scheduled(): Iterable<{ readonly id: number; readonly dueSeconds: number }> {
-    for (const id of this.numbers()) yield { id, dueSeconds: this.expiryOf(id) }
+    for (const id of this.numbers()) yield { id, dueSeconds: this.#unixSeconds(id) }
   }
 
   /** Reads a message, from the disk if necessary. Undefined: it is gone or damaged. */
@@ -128,12 +145,58 @@ export class DelayedMessages extends StoredMessages {
     const message = this.message(id)
     if (message === undefined) return undefined
     const { qos, retain, payloadLength: payloadBytes, topic } = message
-    return { id, topic: parseDelayed(topic).name, dueSeconds: this.expiryOf(id), qos, retain, payloadBytes }
+    return { id, topic: parseStoredTopic(topic).name, dueSeconds: this.#unixSeconds(id), qos, retain, payloadBytes }
+  }
+
+  /** When a message is due, by the monotonic clock and the wall clock as it is now. */
+  dueMsOf(seq: number): number {
+    const { clock } = this.#context
+    const { unixSeconds } = this.#noteOf(seq)
+    if (unixSeconds === 0) return this.expiryOf(seq) * 1000 - this.context.store.offsetMs
+    return unixSeconds * 1000 - clock.wall() + clock.now()
+  }
+
+  /** The numbers of all messages, in the order in which they will be published. */
+  inOrder(): number[] {
+    const leadSeconds = Math.round(this.#leadMs / 1000)
+    const places = Array.from(this.numbers(), (seq) => {
+      const { arrival, unixSeconds } = this.#noteOf(seq)
+      return { seq, arrival, second: unixSeconds || this.expiryOf(seq) + leadSeconds }
+    })
+    return places.sort((a, b) => a.second - b.second || a.arrival - b.arrival).map(({ seq }) => seq)
+  }
+
+  /** A message for `add` on another node. May wait for the disk. Undefined: it is gone or damaged. */
+  portable(seq: number): DueMessage | undefined {
+    const copy = this.copyOf(seq, true)
+    if (copy === undefined) return undefined
+    return {
+      message: withTopic(copy.message, copy.message.topic, this.dueMsOf(seq)),
+      publisher: parsePublisher(copy.note),
+    }
+  }
+
+  /** The wall clock minus the store's time. */
+  get #leadMs(): number {
+    const { clock } = this.#context
+    return clock.wall() - clock.now() - this.context.store.offsetMs
+  }
+
+  #unixSeconds(seq: number): number {
+    return this.#noteOf(seq).unixSeconds || this.expiryOf(seq) + Math.round(this.#leadMs / 1000)
+  }
+
+  /** Earlier releases stored a Unix time as the expiry. It is recognised if it is further away than the longest delay. */
+  #noteOf(seq: number): ScheduleNote {
+    const note = this.#notes.get(seq)
+    const nowSeconds = (this.#context.clock.now() + this.context.store.offsetMs) / 1000
+    const isUnixTime = note.unixSeconds === 0 && this.expiryOf(seq) > nowSeconds + firstTimestamp
+    return isUnixTime ? { ...note, unixSeconds: this.expiryOf(seq) } : note
   }
 
   /**
    * A message with a long delay at the head would keep the slots of all later ones. It is added again at the end once
-   * most slots behind it are empty.
+   * most slots behind it are empty, and keeps its place in the schedule.
    */
   #moveOldest(): void {
     if (this.length < minimumSlots || this.length < 4 * this.size) return
@@ -142,30 +205,34 @@ export class DelayedMessages extends StoredMessages {
     const lsn = this.lsnOf(seq)
     const copy = this.copyOf(seq, false)
     if (copy === undefined) return store.fetch(lsn, () => {})
-    const { message, note } = copy
+    // The middle of its second, so that rounding cannot change the second.
+    const message = withTopic(copy.message, copy.message.topic, this.expiryOf(seq) * 1000 - 500 - store.offsetMs)
     message.persistent = lsn !== 0
-    if (this.#append(message, parsePublisher(note))) store.endMessage(message)
+    if (this.#append(message, parsePublisher(copy.note), this.#noteOf(seq))) store.endMessage(message)
     this.remove(seq)
   }
 
   protected override added(seq: number): void {
     this.#take(seq, anonymous)
-    this.#schedule.add(this.expiryOf(seq), seq)
+    const { arrival, unixSeconds } = this.#noteOf(seq)
+    const isScheduled = arrival !== seq && this.has(this.#notes.seqOf(arrival))
+    if (arrival !== seq) this.#notes.moved(arrival, seq)
+    if (!isScheduled) this.#schedule.add(unixSeconds || this.expiryOf(seq), arrival, unixSeconds !== 0)
   }
 
   // ── shares ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #take(seq: number, owner: string): void {
-    this.#bytesQuota.take(owner, this.entryOf(seq) >>> Entry.bytesShift)
-    const share = this.#countQuota.take(owner, 1)
+    this.bytesQuota.take(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    const share = this.countQuota.take(owner, 1)
     if (owner !== anonymous) this.#owners.set(seq, share.owner)
   }
 
   #release(seq: number): void {
     const owner = this.#owners.get(seq) ?? anonymous
     this.#owners.delete(seq)
-    this.#bytesQuota.release(owner, this.entryOf(seq) >>> Entry.bytesShift)
-    this.#countQuota.release(owner, 1)
+    this.bytesQuota.release(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    this.countQuota.release(owner, 1)
   }
 
   #assign(seq: number, owner: string): void {
@@ -190,7 +257,7 @@ export class DelayedMessages extends StoredMessages {
   // ── messages that are due ──────────────────────────────────────────────────────────────────────────────────────
 
   /** See `ScheduleContext`. */
-  due(seq: number, fetched: () => void): DueMessage | undefined {
+  #due(seq: number, fetched: () => void): DueMessage | undefined {
     const copy = this.copyOf(seq, false)
     if (copy !== undefined) {
       const publisher = parsePublisher(copy.note)
@@ -209,10 +276,22 @@ export class DelayedMessages extends StoredMessages {
     return undefined
   }
 
+  /** The removal shares a frame with the message, so that a crash does not let it be published again. */
+  #publish(seq: number, due: DueMessage): boolean {
+    const { store } = this.context
+    const isStored = this.lsnOf(seq) !== 0
+    return store.atomically(() => {
+      if (!this.target.publish(due)) return false
+      this.remove(seq)
+      if (isStored) store.sync()
+      return true
+    })
+  }
+
   /** The message that subscribers get. */
   #published(stored: Message, publisher: StoredPublisher | undefined): Message {
     const { topics, clock } = this.#context
-    const { seconds, name } = parseDelayed(stored.topic)
+    const { expirySeconds: seconds, name } = parseStoredTopic(stored.topic)
     const expiresAtMs = seconds === 0 ? Infinity : clock.now() + seconds * 1000
     return withTopic(stored, topics.named(name), expiresAtMs, this.#sessionOf(stored, publisher))
   }

@@ -12,6 +12,11 @@ export class DueHeap {
     return this.#seconds[0] ?? Infinity
   }
 
+  /** The heap must not be empty. */
+  get firstNumber(): number {
+    return this.#numbers[0]!
+  }
+
   add(second: number, seq: number): void {
     let at = this.size
     for (let parent = (at - 1) >> 1; at > 0 && this.#isAfter(parent, second, seq); parent = (at - 1) >> 1) {

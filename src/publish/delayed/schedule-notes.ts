@@ -1,0 +1,62 @@
+import type { Store } from '../../store/port.ts'
+import type { Codec, Table } from '../../store/tables/table.ts'
+
+/** What the schedule needs to know of a delayed message without reading it. */
+export interface ScheduleNote {
+  /** The number that it got when it arrived. It gets a new one when it is moved to the end of the queue. */
+  readonly arrival: number
+  /** When it is due by the wall clock; 0: it is due at its expiry, in the store's time. */
+  readonly unixSeconds: number
+}
+
+const noteCodec: Codec<ScheduleNote> = {
+  write(writer, { arrival, unixSeconds }) {
+    writer.varint(arrival)
+    writer.varint(unixSeconds)
+  },
+  read: (reader) => ({ arrival: reader.varint(), unixSeconds: reader.varint() }),
+}
+
+/** Notes by the number of their message. A message with a delay needs none until it is moved. */
+export class ScheduleNotes {
+  readonly #stored: Table<ScheduleNote>
+  /** Of messages that are only in memory. */
+  readonly #volatile = new Map<number, ScheduleNote>()
+  /** The present numbers of moved messages, by their numbers of arrival. */
+  readonly #moved = new Map<number, number>()
+
+  constructor(store: Pick<Store, 'table'>) {
+    this.#stored = store.table('delayed-schedule', noteCodec)
+  }
+
+  get(seq: number): ScheduleNote {
+    return this.#volatile.get(seq) ?? this.#stored.get(String(seq)) ?? { arrival: seq, unixSeconds: 0 }
+  }
+
+  /** Call it before the message is recorded, so that a crash leaves no message without its note. */
+  set(seq: number, note: ScheduleNote, isStored: boolean): void {
+    if (note.arrival === seq && note.unixSeconds === 0) return
+    if (isStored) this.#stored.set(String(seq), note)
+    else this.#volatile.set(seq, note)
+  }
+
+  /** The present number of a message. */
+  seqOf(arrival: number): number {
+    return this.#moved.get(arrival) ?? arrival
+  }
+
+  moved(arrival: number, seq: number): void {
+    this.#moved.set(arrival, seq)
+  }
+
+  delete(seq: number): void {
+    const { arrival } = this.get(seq)
+    if (this.#moved.get(arrival) === seq) this.#moved.delete(arrival)
+    if (!this.#volatile.delete(seq)) this.#stored.delete(String(seq))
+  }
+
+  /** Deletes the notes whose messages a crash or damage has removed. */
+  keep(exists: (seq: number) => boolean): void {
+    for (const key of [...this.#stored.keys()]) if (!exists(Number(key))) this.#stored.delete(key)
+  }
+}
