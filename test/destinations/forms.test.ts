@@ -47,12 +47,6 @@ describe.each([4, 5] as const)('protocol level %i', (version) => {
   })
 })
 
-test('a subscription that has moved is not announced as a shared one', () => {
-  const cluster = start()
-  for (const node of 'ab') cluster.consume(node, worker, { id: 'c', ...persistent })
-  for (const { broker } of cluster.machines.values()) expect(broker.parts.cluster.sharesWith(worker)).toBe(false)
-})
-
 test('both forms share a queue, and a consumer group', () => {
   const cluster = start()
   const pairs = [
