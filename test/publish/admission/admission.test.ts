@@ -218,7 +218,10 @@ topic read $dlq/#`
     rule('allow', 'eve', ['#', '$queue/jobs', '$queue/new', '$stream/log', '$dlq/#']),
     rule('deny', 'eve', ['secret/#', '$tx/#', '$delayed/+/never']),
   ]
-  const destinations = { queues: { jobs: {}, other: {} }, streams: { log: {} } }
+  const destinations = {
+    queues: { jobs: {}, other: {}, 'jobs@north': {}, 'other@north': {} },
+    streams: { log: {}, 'log@north': {} },
+  }
   // The expected answers with rules, with an acl_file, and for a tenant.
   const table = [
     ['pub', 'a', 'yyy'],
@@ -230,19 +233,23 @@ topic read $dlq/#`
     ['pub', '$tx/1/a', 'nnn'],
     ['pub', '$tx/1/$abort', 'nnn'],
     ['pub', '$dlq/expired/a', 'nnn'],
-    ['pub', '$queue/jobs', 'ynn'],
+    ['pub', '$queue/jobs', 'yny'],
     ['pub', '$tenant/north/a', 'nnn'],
     ['pub', '$tenant/north/$delayed/5/a', 'nnn'],
-    ['sub', '$queue/jobs', 'yyn'],
+    ['sub', '$queue/jobs', 'yyy'],
     ['sub', '$queue/other', 'nnn'],
-    ['sub', '$queue/new/a/#', 'yyn'],
+    ['sub', '$queue/new/a/#', 'yyy'],
     ['sub', '$queue/new/secret/#', 'nnn'],
     ['sub', '$queue/new/$SYS/#', 'nnn'],
     ['sub', '$queue/new/$tenant/#', 'nnn'],
     ['sub', '$queue/unnamed/a', 'nnn'],
-    ['sub', '$stream/log', 'yyn'],
-    ['sub', '$share/mine/$stream/log', 'yyn'],
-    ['sub', '$share/billing/$stream/log', 'ynn'],
+    ['sub', '$stream/log', 'yyy'],
+    ['sub', '$share/mine/$stream/log', 'yyy'],
+    ['sub', '$share/billing/$stream/log', 'yny'],
+    ['sub', '$share/$queue:jobs/a/#', 'yyy'],
+    ['sub', '$share/$queue:other/a/#', 'nnn'],
+    ['sub', '$share/$stream:log:mine/a/#', 'yyy'],
+    ['sub', '$share/$stream:log:billing/a/#', 'yny'],
     ['sub', '$dlq/#', 'yyy'],
     ['sub', '$SYS/#', 'nyn'],
   ] as const
