@@ -138,6 +138,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     parts.deadLetters.policy = options.deadLetters
     const wills = (this.#wills = new Wills(parts, publishing))
     const destinations = (this.destinations = new Destinations(parts, options.destinations))
+    parts.absentDestinations.destinations = destinations
     admission.hasDestination = (address) =>
       destinations.configured.has(address) || destinations.directory.nodesOf(address).length > 0
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
@@ -411,6 +412,10 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     return this.#router.deliverForwarded(forwardedMessage, unserved)
   }
 
+  get backlog(): BrokerSide['backlog'] {
+    return this.parts.absentDestinations
+  }
+
   deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined {
     return this.#router.deliverToGroup(message, group, durability)
   }
@@ -453,6 +458,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     wheel.advance(nowMs)
     this.retained.tick(nowMs)
     this.destinations.tick(nowMs)
+    this.parts.absentDestinations.tick()
     this.consuming.tick()
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -558,6 +564,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#draining = true
     this.#stopTicking()
     this.destinations.stop()
+    this.parts.absentDestinations.stop()
   }
 }
 

@@ -4,6 +4,7 @@ import { Slab } from '../mqtt/message.ts'
 import { TopicTable } from '../mqtt/topic.ts'
 import { DeadLetters } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from '../publish/delayed/delayed.ts'
+import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { FullQueues } from '../destinations/full-queues.ts'
 import { StoredSessions } from '../services/stored/stored-sessions.ts'
 import { RetainedStore } from '../retain/retained.ts'
@@ -42,6 +43,7 @@ export interface BrokerParts extends BrokerServices {
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
+  readonly absentDestinations: AbsentDestinations
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
   readonly durabilityPolicy: Mutable<DurabilityPolicy>
@@ -129,6 +131,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     delayed,
     deadLetters,
     fullQueues: new FullQueues(),
+    absentDestinations: new AbsentDestinations({ queues: sessions, stored, topics, tree, cluster, clock, log }),
     tree,
     retained,
     topics,

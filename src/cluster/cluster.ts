@@ -4,6 +4,7 @@ import {
   type Drainable,
   type SessionDecision,
   type Forwarded,
+  type RepeatedBy,
   type SessionRequest,
   RemoteAckCounter,
 } from '../services/cluster-port.ts'
@@ -33,6 +34,7 @@ import { MissedMoves } from './handover/missed-moves.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
+import { PeerAddresses } from './peer-addresses.ts'
 import { Readiness } from './readiness.ts'
 import { RetainedReplication } from './retained/replication.ts'
 import { type NodeStatus, statusOf } from './status.ts'
@@ -88,6 +90,7 @@ export class ClusterNode implements Cluster {
   readonly #subscriptions: LocalSubscriptions
   readonly #missedMoves: MissedMoves
   readonly #readiness: Readiness
+  readonly #addresses: PeerAddresses
   readonly #channels: Channels
   readonly #drainables: Drainable[] = []
   #drain: Drain | undefined = undefined
@@ -107,6 +110,7 @@ export class ClusterNode implements Cluster {
     const { clock, random, log } = host
     this.#shared = { clock, random, log, self: node, incarnation, peers: this.links, store, topics: options.topics }
     this.membership = new Membership({ ...this.#shared, address: options.address })
+    this.#addresses = new PeerAddresses(tables.addresses, this.links, this.membership)
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
@@ -310,8 +314,8 @@ export class ClusterNode implements Cluster {
     return this.forwarding.refusal(message, durability, local)
   }
 
-  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, isAwaited: boolean): Forwarded {
-    const forwarded = this.forwarding.forward(message, durability, local, isAwaited)
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded {
+    const forwarded = this.forwarding.forward(message, durability, local, repeatedBy)
     if (message.stamp !== undefined)
       this.retained.replicate(message, (node) => this.forwarding.wasSentTo(node, message))
     return forwarded
@@ -421,6 +425,7 @@ export class ClusterNode implements Cluster {
     if (messages > 0) this.#options.host.log.warn({ node, messages }, 'discarded the queue for a removed node')
     this.#missedMoves.forget(node)
     this.links.forget(node)
+    this.#addresses.forget(node)
     this.gossip.forget(node, incarnation)
     this.persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
     this.retained.forget(node)
@@ -429,6 +434,7 @@ export class ClusterNode implements Cluster {
 
   #tick(): void {
     this.nodes.tick()
+    this.#addresses.tick()
     this.#missedMoves.tick()
     this.handover.tick()
     this.#drain?.tick()

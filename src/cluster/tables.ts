@@ -25,8 +25,12 @@ export interface ClusterTables {
   readonly node: Table<number>
   /** By node: all its messages for this node, up to this serial, were received. */
   readonly serials: Table<number>
-  /** By node and stream id: the seq of the last message that was received and that its sender has stored. */
+  /** By node and stream id: the seq of the last received message that its sender has stored, or that has entered a queue or stream. */
   readonly incomingStreams: Table<number>
+  /** By the key in `incomingStreams` and seq: the groups of a message that had no recipient here. */
+  readonly unserved: Table<readonly string[]>
+  /** By node. */
+  readonly addresses: Table<string>
   /** By node and key of its gossip table. */
   readonly peerValues: Table<number>
   /** By node. */
@@ -41,6 +45,8 @@ export function clusterTables(store: Store): ClusterTables {
     node: store.table('cluster-node', numberCodec),
     serials: store.table('received-serials', numberCodec),
     incomingStreams: store.table('incoming-streams', numberCodec),
+    unserved: store.table('unserved-recipients', jsonCodec()),
+    addresses: store.table('peer-addresses', jsonCodec()),
     peerValues: store.table('peer-tables', numberCodec),
     peerVersions: store.table('peer-versions', jsonCodec()),
     received: store.table('session-notes', jsonCodec()),

@@ -1,10 +1,12 @@
+import type { AbsentDestinations } from '../destinations/absent-destinations.ts'
+import { isDestinationKey } from '../destinations/address.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
-import type { Forwarded, ForwardedMessage } from '../services/cluster-port.ts'
+import type { Forwarded, ForwardedMessage, RepeatedBy } from '../services/cluster-port.ts'
 import type { DeliveryOptions } from '../sessions/outbox-context.ts'
-import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import type { BrokerServices } from '../services/services.ts'
@@ -24,6 +26,7 @@ export interface RouterParts extends Pick<
   | 'warnings'
 > {
   readonly fullQueues: FullQueues
+  readonly absentDestinations: AbsentDestinations
 }
 
 export const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
@@ -55,8 +58,8 @@ export class MessageRouter {
   }
 
   /** Routes a message that no connection waits for. It must have passed `Admission`, unless it is the broker's own. */
-  inject(message: Message, durability: Durability): void {
-    this.route(message, undefined, 0, durability, false)
+  inject(message: Message, durability: Durability, repeatedBy: RepeatedBy = 'nobody'): void {
+    this.route(message, undefined, 0, durability, repeatedBy)
   }
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
@@ -68,14 +71,25 @@ export class MessageRouter {
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, undefined)
     const match = tree.match(message.topic)
-    let recorded = false
-    for (let i = 0; plain && i < match.deliveries.length; i++)
-      if (deliver(message, match.deliveries[i]!)) recorded = true
-    for (const name of groups) {
-      const member = match.groups.find((group) => group.name === name)?.pick(message.topic)
-      if (member === undefined) unserved(name)
-      else if (deliver(message, member)) recorded = true
+    let recorded = plain && this.#parts.absentDestinations.keepForwarded(message)
+    let enters = recorded
+    for (let i = 0; plain && i < match.deliveries.length; i++) {
+      const delivery = match.deliveries[i]!
+      if (!deliver(message, delivery)) continue
+      recorded = true
+      enters ||= delivery.subscriber instanceof InternalSubscriber
     }
+    for (const name of groups) {
+      const member = isDestinationKey(name)
+        ? this.#parts.absentDestinations.hosted(name)
+        : match.groups.find((group) => group.name === name)?.pick(message.topic)
+      if (member === undefined) unserved(name)
+      else if (deliver(message, member)) {
+        recorded = true
+        enters ||= member.subscriber instanceof InternalSubscriber
+      }
+    }
+    if (enters) forwardedMessage.enters()
     ledger.topics.of(message.topic).copies += ledger.copies - copiesBefore
     if (!recorded && !(isPersistent && retains)) return 0
     const lsn = store.message(message, isPersistent && retains, 0, 0, durability)
@@ -128,7 +142,6 @@ export class MessageRouter {
   /**
    * Delivers a message to all matching subscriptions. Rare cases are separate methods, so that V8 can inline this one into
    * `PublishHandler`.
-   * @param isAwaited see `Cluster.forward`. False for a message with an id, because a second attempt would be dropped
    * @returns the lsn that must be durable before the acknowledgement
    */
   route(
@@ -136,11 +149,12 @@ export class MessageRouter {
     publisher: Session | undefined,
     packetId: number,
     durability: Durability,
-    isAwaited: boolean,
+    repeatedBy: RepeatedBy,
   ): Lsn {
     const { tree, ledger, cluster, packetTrace, activity } = this.#parts
     if (packetTrace.active && !this.#isTracing)
-      return this.#traceRoute(message, publisher, packetId, durability, isAwaited)
+      return this.#traceRoute(message, publisher, packetId, durability, repeatedBy)
+    if (this.#clustered && repeatedBy !== 'publisher') this.#parts.absentDestinations.keepUnrefused(message)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
@@ -167,7 +181,7 @@ export class MessageRouter {
     }
     if (groups.length > 0 && this.#share(message, groups)) recorded = true
     if (this.#clustered) {
-      if (this.#forward(message, durability, match, isAwaited)) recorded = true
+      if (this.#forward(message, durability, match, repeatedBy)) recorded = true
       copies += this.forwarded.nodes
     }
     if (copies > 0) ledger.matched++
@@ -189,9 +203,9 @@ export class MessageRouter {
     publisher: Session | undefined,
     packetId: number,
     durability: Durability,
-    isAwaited: boolean,
+    repeatedBy: RepeatedBy,
   ): Lsn {
-    const deliver = (): Lsn => this.route(message, publisher, packetId, durability, isAwaited)
+    const deliver = (): Lsn => this.route(message, publisher, packetId, durability, repeatedBy)
     return this.#trace(message, message.publisher as Session | undefined, deliver)
   }
 
@@ -211,8 +225,8 @@ export class MessageRouter {
   }
 
   /** Forwards a message to other nodes. True: the store's record of the message has begun. */
-  #forward(message: Message, durability: Durability, match: Match<LocalSubscriber>, isAwaited: boolean): boolean {
-    this.forwarded = this.#parts.cluster.forward(message, durability, match, isAwaited)
+  #forward(message: Message, durability: Durability, match: Match<LocalSubscriber>, repeatedBy: RepeatedBy): boolean {
+    this.forwarded = this.#parts.cluster.forward(message, durability, match, repeatedBy)
     return this.forwarded.recorded
   }
 
@@ -279,8 +293,8 @@ export class MessageRouter {
   }
 
   /**
-   * Why a message cannot be stored for all its recipients: the disk is full, a queue is full and rejects messages, or too many wait
-   * for another node.
+   * Why a message cannot be stored for all its recipients: the disk is full, a queue is full and rejects messages or does not
+   * exist yet, or too many wait for another node.
    * @param isPublished false: only to explain, without a log line and without asking the cluster, which counts refusals
    */
   refusal(
@@ -292,6 +306,8 @@ export class MessageRouter {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     const queue = fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name) : undefined
     if (queue !== undefined) return `${queue} is full`
+    const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
+    if (absence !== undefined) return absence
     const share =
       message.retain && message.qos > 0 ? retained.shareRefusal(message, publisher?.owner, isPublished) : undefined
     if (share !== undefined) return share

@@ -78,7 +78,7 @@ export class PublishHandler {
       highestDurability: store.highestDurability,
       refusal: (message, publisher) => this.router.refusal(message, publisher, store.highestDurability),
       route: (message, from, packetId) =>
-        this.router.route(message, from?.session, packetId, store.highestDurability, false),
+        this.router.route(message, from?.session, packetId, store.highestDurability, 'record'),
       record: (from, message, packetId, durability, hasRecipients) =>
         this.router.record(message, hasRecipients, false, from.session, packetId, durability),
       acknowledge: (from, message, packetId, durability, lsn, wait) => {
@@ -181,7 +181,7 @@ export class PublishHandler {
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
     const copies = ledger.copies
-    const lsn = this.router.route(message, session, packetId, durability, true)
+    const lsn = this.router.route(message, session, packetId, durability, 'publisher')
     if (lsn > 0 && store.behind) this.#slow(from)
     if (memory.slowsPublishers) memory.slow(from)
     if (message.qos === 0) return

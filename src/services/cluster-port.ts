@@ -49,14 +49,38 @@ export interface Forwarded {
   wait: RemoteAckCounter | undefined
 }
 
+/**
+ * Who publishes a message again if this node crashes.
+ *
+ *   publisher   a client that has no acknowledgement. That waits until the other nodes have the message
+ *   nobody      so this node stores the message until the other nodes have it
+ *   record      its origin, unless this node has recorded it: a message with an id, of a transaction, or one that was delayed. It is
+ *               stored here, too, and sent when the record is durable. Otherwise the other nodes could get it twice
+ */
+export type RepeatedBy = 'publisher' | 'nobody' | 'record'
+
 /** A message that another node has forwarded. */
 export interface ForwardedMessage {
   readonly message: Message
   readonly durability: Durability
   /** It is for subscriptions that are not shared. */
   readonly plain: boolean
-  /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node. */
+  /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node, or the key of one queue or stream. */
   readonly groups: readonly string[]
+  /** Called if a queue or stream gets the message, before its record is completed. */
+  readonly enters: () => void
+}
+
+/** Keeps messages for queues and streams that no node has. Each is named by its `destinationKey`. */
+export interface DestinationBacklog {
+  /** The node that takes the new messages of a destination. */
+  nodeOf(key: string): string | undefined
+  /** The configured destinations of a node, with a test for the topics that each gets. */
+  configuredOn(node: string): readonly { readonly key: string; takes(topic: Topic): boolean }[]
+  /** Keeps a message that waited for a node that was removed. @returns the lsn of its record */
+  keep(key: string, message: Message): Lsn
+  /** The same for a message that the node of the destination has not accepted. */
+  keepReturned(key: string, message: Message): Lsn
 }
 
 /** What the cluster needs from the broker. */
@@ -65,6 +89,7 @@ export interface BrokerSide {
   readonly stored: StoredSessions
   readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
+  readonly backlog: DestinationBacklog
   /** Users are verified, so a session belongs to its user. */
   readonly requiresLogIn: boolean
   /** The durability of messages that come through no listener. */
@@ -151,12 +176,13 @@ export interface Cluster {
   /**
    * Forwards a message that was published here to the nodes with matching subscriptions.
    * @param local the matching subscriptions of this node
-   * @param isAwaited the publisher waits for an acknowledgement and repeats the message otherwise. If not, this node stores the message
-   *   until the other nodes have it
    */
-  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, isAwaited: boolean): Forwarded
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded
   /** Whether another node has members of this shared subscription (`$share/group/filter`). */
   sharesWith(group: string): boolean
-  /** Moves a message of a shared subscription to another node. False: no other node has a member. */
+  /**
+   * Moves a message of a shared subscription to another node. False: no other node has a member.
+   * @param group may be a `destinationKey`: only that queue or stream gets the message. False: its node is not reachable
+   */
   redeliver(message: Message, durability: Durability, group: string): boolean
 }

@@ -156,6 +156,11 @@ export abstract class DeliveryQueue extends Ring {
     return this.cursor < this.length
   }
 
+  /** The lsn of the next message to send; 0: there is none, or it is only in memory. */
+  get unsentLsn(): Lsn {
+    return this.hasUnsent ? this.lsnOf(this.head + this.cursor) : 0
+  }
+
   /** Messages sent and not acknowledged on this connection. */
   get unacked(): number {
     return this.unackedCount

@@ -1,4 +1,5 @@
-import { type BrokerSide, type Forwarded, RemoteAckCounter } from '../../services/cluster-port.ts'
+import { type BrokerSide, type Forwarded, RemoteAckCounter, type RepeatedBy } from '../../services/cluster-port.ts'
+import { isDestinationKey } from '../../destinations/address.ts'
 import type { Clock } from '../../host.ts'
 import { type Message, Slab } from '../../mqtt/message.ts'
 import type { Topic, TopicTable } from '../../mqtt/topic.ts'
@@ -17,7 +18,8 @@ import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type RemoteGroup, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
-import { StreamDeliveryOptions } from './stream.ts'
+import { keepForDestinations } from './eviction.ts'
+import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { type Unserved, UnservedMessages } from './unserved.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
@@ -141,8 +143,10 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   /** Restores the queues to other nodes, and what was received from them. */
   restore(sessions: readonly RecoveredSession[]): void {
     for (const node of this.storedTables.serials.keys()) this.#receiverOf(node)
-    for (const [node, id] of Array.from(this.storedTables.incomingStreams.keys(), parseRowKey))
-      this.#receiverOf(node).stream(Number(id))
+    const { incomingStreams, unserved } = this.storedTables
+    for (const [node, rest] of [...incomingStreams.keys(), ...unserved.keys()].map(parseRowKey))
+      this.#receiverOf(node).stream(parseInt(rest))
+    for (const receiver of this.#receivers.values()) receiver.restore()
     const streams = new Map<NodeId, RecoveredSession[]>()
     for (const session of sessions) {
       const outgoing = parseStreamName(session.clientId)
@@ -177,11 +181,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     for (const { node, lastSerial } of this.#receivers.values()) if (lastSerial > 0) yield [node, lastSerial]
   }
 
-  /** Drops everything for a node that will not return. Returns what was dropped. */
-  evict(node: NodeId): { messages: number; bytes: number } {
+  /** Drops everything for a node that will not return, except the messages of configured queues and streams. Returns what was dropped. */
+  evict(node: NodeId): QueueLoss {
     this.#delayedUnsubscribes.forget(node)
     const queue = this.#queues.get(node)
-    const dropped = { messages: queue?.pending ?? 0, bytes: queue?.bytes ?? 0 }
+    const dropped = queue ? keepForDestinations(queue, this.broker.backlog, this.store) : { messages: 0, bytes: 0 }
     queue?.evict()
     this.#receivers.get(node)?.end()
     this.#receivers.delete(node)
@@ -259,7 +263,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Sends a message that was published here to the nodes with subscribers. See `Cluster.forward`. */
-  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, isAwaited: boolean): Forwarded {
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded {
     const forwarded = this.#forwarded
     forwarded.nodes = 0
     forwarded.recorded = false
@@ -274,21 +278,21 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       const choice = selected.size > 0 ? selected.get(subscriber) : undefined
       const persistent = qos === persistentQos
       if (choice === undefined)
-        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, persistent), isAwaited)
+        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, persistent), repeatedBy)
       else {
         selected.delete(subscriber)
         const options = new StreamDeliveryOptions(code, true, choice.groups, persistent || choice.persistent)
-        this.#enqueue(subscriber, message, options, isAwaited)
+        this.#enqueue(subscriber, message, options, repeatedBy)
       }
     }
-    if (selected.size > 0) this.#forwardToGroups(message, code, isAwaited)
+    if (selected.size > 0) this.#forwardToGroups(message, code, repeatedBy)
     return forwarded
   }
 
   /** Sends the message to selected nodes that have no other subscribers. */
-  #forwardToGroups(message: Message, durabilityCode: number, isAwaited: boolean): void {
+  #forwardToGroups(message: Message, durabilityCode: number, repeatedBy: RepeatedBy): void {
     for (const [queue, { groups, persistent }] of this.#groupsByNode)
-      this.#enqueue(queue, message, new StreamDeliveryOptions(durabilityCode, false, groups, persistent), isAwaited)
+      this.#enqueue(queue, message, new StreamDeliveryOptions(durabilityCode, false, groups, persistent), repeatedBy)
     this.#groupsByNode.clear()
   }
 
@@ -299,10 +303,20 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
   move(message: Message, durability: Durability, name: string): boolean {
+    if (isDestinationKey(name)) return this.#moveToDestination(message, durability, name)
     return this.#reroute(message, encodeDurability(durability, this.store), name, noNodes, undefined)
   }
 
-  #enqueue(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, isAwaited: boolean): void {
+  #moveToDestination(message: Message, durability: Durability, key: string): boolean {
+    const queue = this.#queues.get(this.broker.backlog.nodeOf(key) ?? '')
+    if (queue?.reachable !== true) return false
+    message.persistent = this.store.hasDisk && durability !== 'memory'
+    const options = new StreamDeliveryOptions(encodeDurability(durability, this.store), false, [key], true)
+    if (queue.push(message, options, undefined, 'record')) this.store.endMessage(message, durability)
+    return true
+  }
+
+  #enqueue(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, repeatedBy: RepeatedBy): void {
     const forwarded = this.#forwarded
     if (queue.isEvicted) return
     if (message.qos === 0) {
@@ -316,14 +330,13 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     }
     forwarded.nodes++
     const awaitsNode =
-      isAwaited &&
+      repeatedBy === 'publisher' &&
       options.persistent &&
       options.durabilityCode !== DurabilityCode.memory &&
       queue.reachable &&
       !(queue.storing && message.persistent)
     if (awaitsNode) forwarded.wait ??= new RemoteAckCounter()
-    const isOnlyHere = options.persistent && !isAwaited
-    if (queue.push(message, options, awaitsNode ? forwarded.wait : undefined, isOnlyHere)) forwarded.recorded = true
+    if (queue.push(message, options, awaitsNode ? forwarded.wait : undefined, repeatedBy)) forwarded.recorded = true
     queue.slowDown((message.publisher as Session | undefined)?.connection)
   }
 
@@ -396,6 +409,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   keepsForNode(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, wasSent: boolean): boolean {
     // The node may have delivered it, so no other member may get it [MQTT-4.3.3].
     if (wasSent && message.qos === 2) return true
+    if (options.groups.some(isDestinationKey)) return true
     const groups = options.groups.filter((name) => this.#subscriptions.group(name)?.persists(queue) !== true)
     for (const name of groups)
       if (!this.#reroute(message, options.durabilityCode, name, [...options.tried, queue.node], undefined))
@@ -482,6 +496,10 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // Expired or dropped.
     if (found === undefined) return true
     const { message, options, wait } = found
+    if (isDestinationKey(name)) {
+      this.broker.backlog.keepReturned(name, message)
+      return true
+    }
     return this.#reroute(message, options.durabilityCode, name, [...options.tried, to.node], wait)
   }
 

@@ -1,4 +1,4 @@
-import type { RemoteAckCounter } from '../../services/cluster-port.ts'
+import type { RemoteAckCounter, RepeatedBy } from '../../services/cluster-port.ts'
 import type { Connection } from '../../mqtt/connection.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'
@@ -7,7 +7,7 @@ import type { Session } from '../../sessions/session.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
 import { internalQueues, type StoredSessions } from '../../services/stored/stored-sessions.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
+import { DurabilityCode, type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
 import { OutgoingStream, type StreamLink, type StreamDeliveryOptions } from './stream.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -136,18 +136,21 @@ export class NodeQueue implements StreamLink {
   /**
    * Queues a message of QoS 1 or 2.
    * @param wait delays the acknowledgement to the publisher
-   * @param isOnlyHere no publisher would send it again, so it must be stored
    * @returns true if the store was given a recipient: then the record must be completed
    */
   push(
     message: Message,
     options: StreamDeliveryOptions,
     wait: RemoteAckCounter | undefined,
-    isOnlyHere = false,
+    repeatedBy: RepeatedBy = 'publisher',
   ): boolean {
     this.lastSerial = message.serial
+    const stream = this.#current()
+    const isOnlyHere = options.persistent && repeatedBy !== 'publisher'
     const stored = message.persistent && (this.storing || message.qos === 2 || isOnlyHere)
-    return this.#current().push(message, options, stored, this.linked && !this.storing, wait)
+    const awaitsRecord = stored && repeatedBy === 'record' && options.durabilityCode === DurabilityCode.highest
+    if (awaitsRecord) stream.awaitRecord()
+    return stream.push(message, options, stored, this.linked && !this.storing && !awaitsRecord, wait)
   }
 
   /** For `Subscriber`: the other node checks the rights of its sessions. */

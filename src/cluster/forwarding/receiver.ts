@@ -19,8 +19,8 @@ export interface StreamReceiverContext {
 }
 
 /**
- * One stream of another node. Messages that the sender has stored may be sent again after a crash of either node, so the seq of the
- * last one is stored here with that message.
+ * One stream of another node. After a crash of this node, the sender repeats all messages that were not acknowledged, and after its own
+ * crash those that it has stored. So the seq of a message is stored with it if a second copy is not allowed.
  */
 class IncomingStream {
   /** All messages up to this one were received. */
@@ -29,19 +29,41 @@ class IncomingStream {
   acknowledged = -1
   /** All messages up to this one may be acknowledged. Invariant: acknowledged <= durable <= received. */
   durable = -1
-  /** By seq: shared subscriptions without a member here. Repeated when the message is sent again, as the first answer may be lost. */
-  readonly #unserved = new Map<number, string[]>()
+  /** The seq in the store. The log has no gaps, so it also contains all that earlier messages have caused. */
+  recorded: number
+  /** The seqs with a row in `ClusterTables.unserved`, which is the answer if the message is sent again: the first one may be lost. */
+  readonly #unserved = new Set<number>()
   /** Received and not durable, in order from #firstPending on. */
   readonly #pending: { seq: number; readonly lsn: Lsn; readonly durability: Durability }[] = []
   #firstPending = 0
   readonly #store: Store
+  readonly #tables: ClusterTables
 
   constructor(
     /** Of its row in the store. */
     readonly key: string,
-    store: Store,
+    { store, storedTables }: StreamReceiverContext,
   ) {
     this.#store = store
+    this.#tables = storedTables
+    this.recorded = storedTables.incomingStreams.get(key) ?? -1
+  }
+
+  restore(): void {
+    const prefix = rowKey(this.key, '')
+    for (const row of this.#tables.unserved.keys())
+      if (row.startsWith(prefix)) this.#unserved.add(Number(row.slice(prefix.length)))
+  }
+
+  /** Stores that a message and all before it were received. */
+  record(seq: number): void {
+    if (seq > this.recorded) this.#tables.incomingStreams.set(this.key, (this.recorded = seq))
+  }
+
+  /** Removes its rows from the store. */
+  end(): void {
+    this.forgetBefore(Infinity)
+    this.#tables.incomingStreams.delete(this.key)
   }
 
   /** A new link is up. */
@@ -52,18 +74,22 @@ class IncomingStream {
 
   /** The sender never sends messages before `resendFrom` again. */
   forgetBefore(resendFrom: number): void {
-    if (this.#unserved.size > 0)
-      for (const seq of this.#unserved.keys()) if (seq < resendFrom) this.#unserved.delete(seq)
+    if (this.#unserved.size === 0) return
+    for (const seq of this.#unserved) {
+      if (seq >= resendFrom) continue
+      this.#unserved.delete(seq)
+      this.#tables.unserved.delete(rowKey(this.key, seq))
+    }
   }
 
   addUnserved(seq: number, group: string): void {
-    const known = this.#unserved.get(seq)
-    if (known) known.push(group)
-    else this.#unserved.set(seq, [group])
+    const known = this.unservedGroups(seq)
+    this.#unserved.add(seq)
+    if (!known.includes(group)) this.#tables.unserved.set(rowKey(this.key, seq), [...known, group])
   }
 
   unservedGroups(seq: number): readonly string[] {
-    return this.#unserved.get(seq) ?? noGroups
+    return this.#unserved.has(seq) ? this.#tables.unserved.get(rowKey(this.key, seq))! : noGroups
   }
 
   /** @param lsn of the message in the store here; 0: nothing was stored */
@@ -124,9 +150,13 @@ export class ForwardReceiver {
 
   /** The stream with this id; creates it. */
   stream(id: number): IncomingStream {
-    const stream = this.#streams.get(id) ?? new IncomingStream(rowKey(this.node, id), this.#context.store)
+    const stream = this.#streams.get(id) ?? new IncomingStream(rowKey(this.node, id), this.#context)
     this.#streams.set(id, stream)
     return stream
+  }
+
+  restore(): void {
+    for (const stream of this.#streams.values()) stream.restore()
   }
 
   /** Call it with each commit: a session that moves away after a restart must know which messages it has received here. */
@@ -160,27 +190,34 @@ export class ForwardReceiver {
     reader.read(frame, this.#context.now())
     const { message, durabilityCode, plain, groups } = reader
     const durability = decodeDurability(durabilityCode, this.#context.store)
-    const forwarded: ForwardedMessage = { message, durability, plain, groups }
+    const forwarded: ForwardedMessage = { message, durability, plain, groups, enters: this.#enters }
     if (message.qos === 0) return void broker.deliverForwarded(forwarded, ignore)
     const { seq } = reader
     const stream = this.#listed[reader.stream]
     if (stream === undefined) throw new WireError('a message of an unknown stream')
     stream.forgetBefore(reader.resendFrom)
-    if (this.#isDuplicate(stream, reader)) {
-      for (const group of stream.unservedGroups(seq)) this.#sendUnserved(reader.stream, seq, group)
-      if (seq > stream.received) stream.add(seq, 0, durability)
-    } else if (reader.stored || message.qos === 2)
+    if (seq <= stream.received || seq <= stream.recorded) this.#repeated(stream, reader, durability)
+    else if (reader.stored || message.qos === 2)
       // Rows that say that the message was received, also those of duplicate filters, must not be stored without it.
       this.#context.store.atomically(() => this.#deliver(stream, reader, forwarded))
     else this.#deliver(stream, reader, forwarded)
     this.#acknowledgeSoon()
   }
 
-  #isDuplicate({ received, key }: IncomingStream, { seq, stored, message, groups }: PublishReader): boolean {
-    if (seq <= received) return true
-    // After a restart it is not known whether a shared subscription had a member. With QoS 1, a second copy is better than none.
-    if (!stored || (message.qos === 1 && groups.length > 0)) return false
-    return seq <= (this.#context.storedTables.incomingStreams.get(key) ?? -1)
+  #repeated(stream: IncomingStream, reader: PublishReader, durability: Durability): void {
+    const { store } = this.#context
+    const { seq } = reader
+    for (const group of stream.unservedGroups(seq)) this.#sendUnserved(reader.stream, seq, group)
+    if (seq <= stream.received) return
+    // What a start has read may not be durable yet.
+    stream.add(seq, stream.received < 0 ? store.sync() : 0, durability)
+    if (reader.plain) this.receivedUpTo(reader.message.serial)
+  }
+
+  /** The current message enters a queue or stream. */
+  readonly #enters = (): void => {
+    const { stream, seq, message } = this.#reader!
+    if (message.qos > 0) this.#listed[stream]!.record(seq)
   }
 
   #deliver(stream: IncomingStream, reader: PublishReader, forwarded: ForwardedMessage): void {
@@ -190,10 +227,8 @@ export class ForwardReceiver {
       stream.addUnserved(seq, group)
       this.#sendUnserved(index, seq, group)
     }
-    const { broker, storedTables } = this.#context
-    stream.add(seq, broker.deliverForwarded(forwarded, unserved), forwarded.durability)
-    const { incomingStreams } = storedTables
-    if (stored && seq > (incomingStreams.get(stream.key) ?? -1)) incomingStreams.set(stream.key, seq)
+    stream.add(seq, this.#context.broker.deliverForwarded(forwarded, unserved), forwarded.durability)
+    if (stored) stream.record(seq)
     // A message for shared subscriptions only may have been published on a third node, which gave it the serial.
     if (reader.plain) this.receivedUpTo(message.serial)
   }
@@ -219,7 +254,7 @@ export class ForwardReceiver {
     for (const [id, stream] of this.#streams) {
       if (listed.has(stream)) continue
       this.#streams.delete(id)
-      this.#context.storedTables.incomingStreams.delete(stream.key)
+      stream.end()
     }
   }
 

@@ -3,7 +3,7 @@ import type { Message } from '../../mqtt/message.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'
 import type { OutboxSender, OutboxContext, DeliveryOptions } from '../../sessions/outbox-context.ts'
-import { Entry, type Lsn, type QueueView, type RecoveredSession } from '../../store/port.ts'
+import { Entry, type Lsn, type QueueView, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
 import { InternalSession } from '../../services/stored/stored-sessions.ts'
 import { InFlightBytes } from './in-flight-bytes.ts'
 import {
@@ -75,6 +75,12 @@ export interface StreamLink {
   pump(): void
 }
 
+/** Messages that were dropped from a queue. */
+export interface QueueLoss {
+  messages: number
+  bytes: number
+}
+
 /** A message of a stream. */
 interface StreamMessage {
   readonly message: Message
@@ -120,6 +126,8 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   #pushedOptions: StreamDeliveryOptions | undefined = undefined
   #fetching: Lsn = 0
   #lastSent = -1
+  /** Messages with records up to this one are sent when those are durable. */
+  #awaitedLsn: Lsn = 0
   /** The last message that was stored. Later ones are lost in a crash, so their removal need not become durable. */
   #lastStored = -1
   /** The next value of `resendFrom`, and the lsn that must be durable before. */
@@ -152,6 +160,8 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     if (queue.next > 0) this.outbox.restore(queue, packetIds)
     this.resendFrom = queue.head
     this.#lastStored = queue.next - 1
+    // What a start has read may not be durable yet.
+    this.#awaitedLsn = this.#context.store.sync()
     queue.release()
     this.#context.ledger.copies += this.outbox.pending
   }
@@ -196,6 +206,11 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     if (pushed === PushResult.kept) return false
     this.#record(message, seq, options)
     return true
+  }
+
+  /** The message that is pushed next is sent when its record is durable. The record must be one that is synced. */
+  awaitRecord(): void {
+    this.#awaitedLsn = this.#context.store.next
   }
 
   /** A new link is up: sends everything again that is not acknowledged. */
@@ -342,6 +357,31 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     return copy && { message: copy.message, options: StreamDeliveryOptions.of(copy.subscriptionIds, copy.shared), wait }
   }
 
+  /**
+   * Removes the oldest messages, so many that their records fit into one frame of the log.
+   * @param keep stores a message elsewhere, and returns the lsn of that record; undefined: the message is lost
+   * @returns the number and the size of the lost ones
+   */
+  removeOldest(keep: (message: Message, options: StreamDeliveryOptions) => Lsn | undefined): QueueLoss {
+    const { outbox } = this
+    const lost = { messages: 0, bytes: 0 }
+    const endBytes = outbox.bytes - removedBytes
+    while (!this.empty && outbox.bytes > endBytes) {
+      const { head, bytes } = outbox
+      const found = this.find(head)
+      const lsn = found && keep(found.message, found.options)
+      if (lsn === undefined) {
+        outbox.drop(head, 'session-ended')
+        lost.messages++
+        lost.bytes += bytes - outbox.bytes
+      } else {
+        if (found?.wait) found.wait.lsn = Math.max(found.wait.lsn, lsn)
+        outbox.acknowledgeUpTo(head)
+      }
+    }
+    return lost
+  }
+
   dropAll(): void {
     const { outbox } = this
     for (let seq = outbox.head; seq < outbox.next; seq++) outbox.drop(seq, 'session-ended')
@@ -351,7 +391,14 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   // ── outlet of the outbox ───────────────────────────────────────────────────────────────────────────────────────
 
   get congested(): boolean {
-    return this.#inFlight.bytes >= windowBytes || this.#isFarAhead() || this.#link.congested
+    return this.#inFlight.bytes >= windowBytes || this.#isFarAhead() || this.#link.congested || this.#awaitsStore()
+  }
+
+  #awaitsStore(): boolean {
+    const { store } = this.#context
+    if (this.#awaitedLsn === 0 || this.#awaitedLsn < store.durable || skipsWaiting(store)) return false
+    const lsn = this.outbox.unsentLsn
+    return lsn >= store.durable && lsn <= this.#awaitedLsn
   }
 
   send(
@@ -403,3 +450,4 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
 /** Limit of the bytes in flight, and so of what the receiver has in memory until it is durable. */
 const windowBytes = 8 * 1024 * 1024
 const persistedPerTurn = 500
+const removedBytes = 256 * 1024

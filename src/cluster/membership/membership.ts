@@ -271,12 +271,20 @@ export class Membership implements ClusterModule {
     if (update.node === this.#self.node) return this.#refute(update)
     const member = this.#table.get(update.node)
     if (!member) return this.#add(update, isFullList || from === update.node)
+    if (update.node === from && update.incarnation === member.incarnation) this.#setAddress(member, update.address)
     // Each node declares others dead on its own: a reported death only adds an accuser.
     const accepted: MemberUpdate =
       update.status === 'dead' && member.isAlive ? { ...update, status: 'suspect', accusers: [from] } : update
     const order = member.compare(accepted)
     if (order > 0) this.#update(member, accepted)
     else if (order === 0) this.#addAccusers(member, accepted.accusers)
+  }
+
+  /** A new start becomes known by the header of a frame, which has no address. The record that follows it is not newer. */
+  #setAddress(member: MemberRecord, address: string): void {
+    if (address === '' || address === member.address || member.isRemoved) return
+    member.address = address
+    for (const listener of this.#listeners) listener.discovered?.(member.node, address)
   }
 
   /** Another node reports something about this one. */

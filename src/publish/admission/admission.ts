@@ -1,4 +1,5 @@
 import { HookTimeoutError } from '../../access/hooks.ts'
+import { addressOfTopic } from '../../destinations/address.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import { Message } from '../../mqtt/message.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
@@ -6,6 +7,7 @@ import type { Topic } from '../../mqtt/topic.ts'
 import { withoutUserProperties } from '../../mqtt/user-properties.ts'
 import { deadLetterProperties } from '../../destinations/dead-letters.ts'
 import { withTopic, type DelayedMessages } from '../delayed/delayed.ts'
+import type { RepeatedBy } from '../../services/cluster-port.ts'
 import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
 import { type Durability, whyFull } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
@@ -26,7 +28,7 @@ export interface Router {
   durabilityOf(topic: Topic): Durability
   /** Why a message cannot be stored for all its recipients. */
   refusal(message: Message, publisher: undefined, durability: Durability): string | undefined
-  inject(message: Message, durability: Durability): void
+  inject(message: Message, durability: Durability, repeatedBy?: RepeatedBy): void
 }
 
 /** The origins that are published for a client that was allowed to send them earlier. */
@@ -69,7 +71,12 @@ export class Admission {
     if (!isForDestination(topic)) return undefined
     const { tree, cluster } = this.#parts
     const { deliveries, groups } = tree.match(topic)
-    if (deliveries.length > 0 || groups.length > 0 || !cluster.ready || this.hasDestination(topic.name))
+    if (
+      deliveries.length > 0 ||
+      groups.length > 0 ||
+      !cluster.ready ||
+      this.hasDestination(addressOfTopic(topic.name) ?? '')
+    )
       return undefined
     return invalidTopic('there is no queue or stream with this address')
   }
@@ -133,7 +140,7 @@ export class Admission {
     if (origins[origin].whenFull === 'skip') return void this.#routePastFull(message, durability)
     const why = this.#router.refusal(message, undefined, durability)
     if (why !== undefined) return noRoom(why)
-    this.#router.inject(message, durability)
+    this.#router.inject(message, durability, origin === 'delayed' ? 'record' : 'nobody')
     return undefined
   }
 

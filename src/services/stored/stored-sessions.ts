@@ -9,6 +9,8 @@ export const internalQueues = {
   delayed: { prefix: '\0delayed', text: 'delayed messages' },
   deadLetters: { prefix: '\0dead-letters', text: 'dead letters' },
   destination: { prefix: '\0source/', text: 'queue or stream ' },
+  /** Followed by the address of a destination that no node has. */
+  backlog: { prefix: '\0backlog/', text: 'messages that wait for ' },
   transaction: { prefix: '\0tx/', text: 'transaction ' },
   /** Followed by `node/incarnation`: the stream to a node that began with this incarnation of ours. */
   toNode: { prefix: '\0out/', text: 'cluster: queue to node ' },

@@ -32,6 +32,10 @@ export const tableNumbers = {
   'stream-arrivals': 25,
   /** Delayed messages that are due at a Unix time, or were moved to the end of their queue. */
   'delayed-schedule': 26,
+  /** Recipients that this node did not have for messages that other nodes may send again. */
+  'unserved-recipients': 30,
+  /** Where the other nodes were last reached. */
+  'peer-addresses': 31,
 } as const
 
 export type TableName = keyof typeof tableNumbers

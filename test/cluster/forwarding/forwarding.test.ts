@@ -381,24 +381,27 @@ describe('shared subscriptions', () => {
     },
   )
 
-  test('a stored message is returned again if its receiver had no member and crashed before its answer arrived', () => {
-    const network = new ForwardingNetwork(['a', 'b', 'c'])
-    network.persistentSubscriber('b', 'ended', '$share/g/t').disconnect()
-    network.cut('a', 'b')
-    network.run(3000)
-    network.publish(network.client('a', 'p'), 't', ['kept'])
-    network.client('b', 'ended', { clean: true }).disconnect()
-    const member = network.persistentSubscriber('c', 'member', '$share/g/t')
-    network.link('a', 'b')
-    const link = network.node('a').links.get('b')!
-    const send = link.send.bind(link)
-    link.send = (from, type, bytes) => void (from.name === 'a' && send(from, type, bytes))
-    network.run(100)
-    network.crash('b')
-    network.restart('b')
-    network.run(5000)
-    expect(member.texts).toEqual(['kept'])
-  })
+  test.each([1, 2] as const)(
+    'a stored QoS %i message is returned again if its receiver had no member and crashed before its answer arrived',
+    (qos) => {
+      const network = new ForwardingNetwork(['a', 'b', 'c'])
+      network.persistentSubscriber('b', 'ended', '$share/g/t').disconnect()
+      network.cut('a', 'b')
+      network.run(3000)
+      network.publish(network.client('a', 'p'), 't', ['kept'], qos)
+      network.client('b', 'ended', { clean: true }).disconnect()
+      const member = network.persistentSubscriber('c', 'member', '$share/g/t')
+      network.link('a', 'b')
+      const link = network.node('a').links.get('b')!
+      const send = link.send.bind(link)
+      link.send = (from, type, bytes) => void (from.name === 'a' && send(from, type, bytes))
+      network.run(100)
+      network.crash('b')
+      network.restart('b')
+      network.run(5000)
+      expect(member.texts).toEqual(['kept'])
+    },
+  )
 
   test('move a message whose member ends to a member on another node', () => {
     const network = new ForwardingNetwork(['a', 'b'])

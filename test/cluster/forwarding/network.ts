@@ -244,7 +244,7 @@ export class Node implements Peers {
       acceptsRetained: () => true,
       assignSerial: (message) => forwarding.assignSerial(message),
       refusal: (message, durability, local) => forwarding.refusal(message, durability, local),
-      forward: (message, durability, local, isAwaited) => forwarding.forward(message, durability, local, isAwaited),
+      forward: (message, durability, local, repeatedBy) => forwarding.forward(message, durability, local, repeatedBy),
       sharesWith: (group) => forwarding.sharesWith(group),
       redeliver: (message, durability, group) => forwarding.move(message, durability, group),
     }

@@ -1,0 +1,282 @@
+import type { Clock, Log } from '../host.ts'
+import { LogThrottle } from '../mqtt/log-throttle.ts'
+import type { Message } from '../mqtt/message.ts'
+import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
+import type { Delivery } from '../routing/delivery.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
+import type { Cluster, DestinationBacklog } from '../services/cluster-port.ts'
+import type { StoredContext } from '../services/stored/stored-messages.ts'
+import { internalQueues } from '../services/stored/stored-sessions.ts'
+import { Tasks } from '../services/tasks.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import type { Lsn, RecoveredSession } from '../store/port.ts'
+import { destinationKey, topicOfAddress } from './address.ts'
+import { Backlog } from './backlog.ts'
+import type { Definition, Definitions } from './definition.ts'
+
+interface AbsenceContext extends StoredContext {
+  readonly topics: TopicTable
+  readonly tree: SubscriptionTree<LocalSubscriber>
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly log: Log
+}
+
+/** What `Destinations` knows. */
+interface DestinationLocations {
+  readonly self: string
+  readonly configured: Definitions
+  readonly directory: { readonly version: number; nodesOf(address: string): string[] }
+}
+
+/** A configured destination that takes no new messages. */
+interface Absence {
+  readonly address: string
+  readonly definition: Definition
+  readonly why: string
+  /** A node has it, and is getting the backlog. */
+  readonly exists: boolean
+}
+
+/** Limits a backlog for messages that cannot be refused. */
+const maxUnrefused = 100_000
+/** Of the messages that are sent in one turn. */
+const runBytes = 256 * 1024
+/** Pause after a node has returned a message. */
+const retryMs = 5000
+
+/**
+ * Configured queues and streams that no known node has: their node has not started, is not known here, or was removed. Nothing
+ * subscribes for them, so their messages would be acknowledged and dropped.
+ *
+ *   PUBLISH ─▶ refused
+ *   will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
+ */
+export class AbsentDestinations implements DestinationBacklog {
+  /** Set before the first message. */
+  destinations!: DestinationLocations
+  readonly #context: AbsenceContext
+  /** By address. */
+  readonly #backlogs = new Map<string, Backlog>()
+  readonly #log: LogThrottle
+  readonly #tasks: Tasks
+  readonly #sendSoon: () => void
+  #absences: readonly Absence[] = []
+  /** What `#absences` was computed from. The version is -1 after a change of a backlog. */
+  #version = -1
+  #configured: Definitions | undefined = undefined
+
+  constructor(context: AbsenceContext) {
+    this.#context = context
+    this.#log = new LogThrottle(context.clock)
+    this.#tasks = new Tasks(context.clock)
+    this.#sendSoon = this.#tasks.create(() => this.#send())
+    context.stored.onRestore(internalQueues.backlog.prefix, (sessions) => this.#restore(sessions))
+  }
+
+  /** The number of messages in all backlogs. */
+  get pending(): number {
+    return [...this.#backlogs.values()].reduce((sum, { size }) => sum + size, 0)
+  }
+
+  /** Why a message cannot be stored for a destination. @param isPublished false: only to explain, without a log line */
+  refusal({ topic, qos }: Message, isPublished: boolean): string | undefined {
+    if (qos === 0) return undefined
+    const absences = this.#current()
+    for (let i = 0; i < absences.length; i++) {
+      const absence = absences[i]!
+      if (!takes(absence.address, absence.definition, topic)) continue
+      if (isPublished) this.#logRefusal(absence)
+      return absence.why
+    }
+    return undefined
+  }
+
+  /** Keeps a message that is published although `refusal` may have a reason. Call it before the message's own record begins. */
+  keepUnrefused(message: Message): void {
+    if (message.qos === 0) return
+    for (const { address, definition, exists } of this.#current()) {
+      if (exists || !takes(address, definition, message.topic)) continue
+      if (this.#backlogOf(address).size < maxUnrefused) this.keep(destinationKey(address), message)
+      else this.#lose('queue-full', address, message)
+    }
+  }
+
+  /**
+   * Keeps a forwarded message for the destinations that this node is to create. It gets some when it has replaced a node of its name.
+   * @returns true when the message was added to the store's record, which must not have begun before
+   */
+  keepForwarded(message: Message): boolean {
+    const absences = this.#current()
+    return absences.length > 0 && message.qos > 0 && this.#keepForOwn(absences, message)
+  }
+
+  #keepForOwn(absences: readonly Absence[], message: Message): boolean {
+    const { self } = this.destinations
+    return absences
+      .filter(
+        ({ address, definition, exists }) =>
+          !exists && definition.node === self && takes(address, definition, message.topic),
+      )
+      .map(({ address }) => this.#backlogOf(address))
+      .map((backlog) => backlog.add(message))
+      .includes(true)
+  }
+
+  keep(key: string, message: Message): Lsn {
+    const backlog = this.#backlogOf(clientIdOf(key))
+    const lsn = this.#record(backlog, message)
+    backlog.orderedEnd = backlog.next
+    return lsn
+  }
+
+  keepReturned(key: string, message: Message): Lsn {
+    const backlog = this.#backlogOf(clientIdOf(key))
+    backlog.retryMs = this.#context.clock.now() + retryMs
+    return this.#record(backlog, message)
+  }
+
+  nodeOf(key: string): string | undefined {
+    return this.destinations.directory.nodesOf(clientIdOf(key))[0]
+  }
+
+  configuredOn(node: string): ReturnType<DestinationBacklog['configuredOn']> {
+    const { configured, directory } = this.destinations
+    return [...configured]
+      .filter(([address]) => directory.nodesOf(address).includes(node))
+      .map(([address, definition]) => ({
+        key: destinationKey(address),
+        takes: (topic) => takes(address, definition, topic),
+      }))
+  }
+
+  /** The subscription of a destination on this node, if it takes messages. */
+  hosted(key: string): Delivery<LocalSubscriber> | undefined {
+    const { tree, topics } = this.#context
+    const { deliveries } = tree.match(topics.named(topicOfAddress(clientIdOf(key))))
+    return deliveries.find(({ subscriber }) => subscriber.clientId === key)
+  }
+
+  tick(): void {
+    this.#version = -1
+    if (this.#backlogs.size > 0) this.#sendSoon()
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  #current(): readonly Absence[] {
+    const { configured, directory } = this.destinations
+    if (directory.version !== this.#version || configured !== this.#configured) this.#findAbsences()
+    return this.#absences
+  }
+
+  #findAbsences(): void {
+    const { configured, directory } = this.destinations
+    this.#version = directory.version
+    this.#configured = configured
+    this.#absences = [...configured].flatMap(([address, definition]) => {
+      const exists = directory.nodesOf(address).length > 0
+      const backlog = this.#backlogs.get(address)
+      if (exists && (backlog === undefined || backlog.head >= backlog.orderedEnd)) return []
+      const why = exists
+        ? `${address} must first get the messages that were kept for it`
+        : whyAbsent(address, definition)
+      return [{ address, definition, why, exists }]
+    })
+  }
+
+  #logRefusal({ address, why }: Absence): void {
+    this.#log.log(address, (more) =>
+      this.#context.log.warn({ address, why, ...more }, 'messages for a queue or stream are refused'),
+    )
+  }
+
+  #record(backlog: Backlog, message: Message): Lsn {
+    const { store } = this.#context.queues
+    message.persistent = store.hasDisk
+    return backlog.add(message) ? store.endMessage(message) : 0
+  }
+
+  #backlogOf(address: string, recovered?: RecoveredSession): Backlog {
+    let backlog = this.#backlogs.get(address)
+    if (backlog === undefined) {
+      this.#backlogs.set(address, (backlog = new Backlog(address, this.#context)))
+      if (recovered) backlog.restore(recovered)
+      else if (this.#context.queues.store.hasDisk) backlog.save()
+      this.#context.log.warn({ address }, 'messages are kept until their queue or stream exists')
+    }
+    return backlog
+  }
+
+  #restore(sessions: readonly RecoveredSession[]): void {
+    for (const session of sessions) {
+      const backlog = this.#backlogOf(session.clientId.slice(internalQueues.backlog.prefix.length), session)
+      backlog.orderedEnd = backlog.next
+    }
+  }
+
+  #send(): void {
+    const { queues, clock, log } = this.#context
+    const { store } = queues
+    for (const [address, backlog] of this.#backlogs) {
+      if (store.full || store.behind || clock.now() < backlog.retryMs) continue
+      if (this.destinations.directory.nodesOf(address).length === 0) continue
+      // After a crash, each message is in one of the two places.
+      if (!store.atomically(() => this.#sendOldest(address, backlog))) continue
+      this.#version = -1
+      if (backlog.size > 0) this.#sendSoon()
+      else {
+        backlog.delete()
+        this.#backlogs.delete(address)
+        log.info({ address }, 'the kept messages were sent to their queue or stream')
+      }
+    }
+  }
+
+  /** False: the destination takes no messages now. */
+  #sendOldest(address: string, backlog: Backlog): boolean {
+    const { head } = backlog
+    const endBytes = backlog.bytes - runBytes
+    while (backlog.size > 0 && backlog.bytes > endBytes) {
+      const message = backlog.oldest()
+      if (message === undefined) this.#lose('damaged', address, undefined)
+      else if (!this.#deliver(destinationKey(address), message)) break
+      backlog.remove(backlog.head)
+    }
+    if (backlog.head === head) return backlog.size === 0
+    this.#context.queues.store.sync()
+    return true
+  }
+
+  #deliver(key: string, message: Message): boolean {
+    const { store, ledger } = this.#context.queues
+    if (this.nodeOf(key) !== this.destinations.self)
+      return this.#context.cluster.redeliver(message, store.highestDurability, key)
+    const delivery = this.hosted(key)
+    if (delivery === undefined) return false
+    message.persistent = store.hasDisk
+    ledger.topics.of(message.topic).copies++
+    if (delivery.subscriber.deliver(message, delivery, false)) store.endMessage(message)
+    return true
+  }
+
+  #lose(loss: 'queue-full' | 'damaged', address: string, message: Message | undefined): void {
+    const { ledger } = this.#context.queues
+    ledger.copies++
+    if (message !== undefined) ledger.topics.of(message.topic).copies++
+    ledger.lose(loss, { clientId: destinationKey(address) }, message)
+  }
+}
+
+function takes(address: string, { filter }: Definition, { name }: Topic): boolean {
+  return name === topicOfAddress(address) || (filter !== undefined && topicMatches(filter, name))
+}
+
+function whyAbsent(address: string, { node }: Definition): string {
+  return node === undefined
+    ? `${address} does not exist yet: no node has created it`
+    : `${address} does not exist yet: its node ${node} has not joined the cluster, was removed, or has another configuration`
+}

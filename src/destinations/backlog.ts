@@ -1,0 +1,29 @@
+import { Message } from '../mqtt/message.ts'
+import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
+import { internalQueues } from '../services/stored/stored-sessions.ts'
+
+/** Accepted messages that wait on this node until a node has their queue or stream. */
+export class Backlog extends StoredMessages {
+  /** New messages are refused while one before this number waits, so that they do not overtake it. */
+  orderedEnd = 0
+  /** Nothing is sent before this time. */
+  retryMs = 0
+
+  constructor(address: string, context: StoredContext) {
+    super(internalQueues.backlog.prefix + address, context)
+  }
+
+  /** @returns true when the message was added to the store's record, which the caller must then complete */
+  add(message: Message): boolean {
+    return this.addMessage(message, 0)
+  }
+
+  /** May wait for the disk. Undefined: it is damaged. */
+  oldest(): Message | undefined {
+    const message = this.message(this.head)
+    if (message === undefined) return undefined
+    const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
+    // The retained message was set when it was published.
+    return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+  }
+}

@@ -1,0 +1,106 @@
+import { describe, expect, test } from 'vitest'
+import { explainPublish } from '../../src/admin/why.ts'
+import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
+import { numbers } from './kit.ts'
+
+/** Node b had the destination, and is lost with its disk. */
+function withLostNode(address: string, node: string | undefined): DestinationCluster {
+  const cluster = new DestinationCluster('abc').configure(address, { node: 'b' }).configure(address, { node })
+  cluster.persistentSubscriber('b', 'lost', 'u').disconnect()
+  cluster.crash('b')
+  cluster.machine('b').replaceDisk()
+  cluster.run(3000)
+  return cluster
+}
+
+describe('a configured queue whose node has not started', () => {
+  test('refuses messages, and gives the reason in the answer, the log and `why`', () => {
+    const cluster = new DestinationCluster('ac').configure(queue, { node: 'b' })
+    const client = cluster.client('a', 'p')
+    const reasons: unknown[] = []
+    client.onPacket = (packet) => void (packet.cmd === 'puback' && reasons.push(packet.properties?.reasonString))
+    for (const topic of ['t/a', queue, 'other']) cluster.publish(client, topic, ['early'])
+    const why = expect.stringContaining('$queue/q does not exist yet: its node b has not joined') as unknown
+    expect(client.acked.map(({ reason }) => reason)).toEqual([0x97, 0x97, 0x10])
+    expect(reasons).toEqual([why, why, undefined])
+    const { broker, log } = cluster.machine('a')
+    expect(log.filter(({ message }) => message.includes('are refused'))).toMatchObject([{ fields: { why } }])
+    const { checks } = explainPublish(broker, undefined, { topic: 't/a', qos: 1, retain: false, size: 1, from: 'p' })
+    expect(checks).toContainEqual({ check: 'room', result: 'no', found: why })
+    cluster.add('b')
+    cluster.run(3000)
+    expect(cluster.send('a', ['in time'])).toEqual([0])
+    expect(cluster.consume('c', queue).texts).toEqual(['in time'])
+    cluster.audit()
+  })
+
+  test('gets the wills that were published meanwhile', () => {
+    const cluster = new DestinationCluster('a').configure(queue, { node: 'b' })
+    const subscriber = cluster.consume('a', 't/#')
+    cluster.client('a', 'device', { will: { topic: 't/a', payload: 'gone' } }).drop()
+    cluster.run(500)
+    cluster.add('b')
+    cluster.run(3000)
+    expect([cluster.consume('b', queue).texts, subscriber.texts]).toEqual([['gone'], ['gone']])
+    cluster.audit()
+  })
+})
+
+test('a node that replaces one of its name gets the messages that waited for its queue', () => {
+  const cluster = withLostNode(queue, 'b')
+  cluster.send('a', numbers(0, 3))
+  cluster.restart('b')
+  cluster.run(5000)
+  expect(cluster.consume('c', queue).texts).toEqual(numbers(0, 3))
+  cluster.audit()
+})
+
+describe.each([queue, stream])('an eviction keeps the messages that wait for %s', (address) => {
+  test('until its node is back, also over a restart, and gives them to no subscriber again', () => {
+    const cluster = withLostNode(address, 'b')
+    const subscriber = cluster.consume('c', 't/#')
+    cluster.send('a', ['0'])
+    cluster.send('a', ['for the session'], undefined, 'u')
+    cluster.send('a', ['1'], undefined, address)
+    expect(cluster.node('a').evict('b').messages).toBe(1)
+    expect(cluster.send('a', ['refused'])).toEqual([0x97])
+    cluster.powerCycle('a')
+    cluster.restart('b')
+    cluster.run(8000)
+    cluster.send('a', ['2'])
+    const { received } = cluster.consume('c', address, earliest)
+    expect(received.map(({ topic, text }) => `${topic} ${text}`)).toEqual(['t/a 0', `${address} 1`, 't/a 2'])
+    expect(subscriber.texts).toEqual(['0', '2'])
+    expect(cluster.machine('a').broker.parts.absentDestinations.pending).toBe(0)
+    cluster.audit()
+  })
+
+  test('on all nodes, until one of them has created it', () => {
+    const cluster = withLostNode(address, undefined)
+    const large = numbers(0, 8).map((text) => text.padEnd(100_000, '.'))
+    cluster.send('a', large)
+    cluster.send('c', ['c'])
+    cluster.node('a').evict('b')
+    cluster.run(8000)
+    const { texts } = cluster.consume('c', address, earliest)
+    expect(texts.map((text) => text[0]).sort()).toEqual([...numbers(0, 8), 'c'])
+    cluster.audit()
+  })
+})
+
+test.each(['a', 'b'].flatMap((node) => [0, 1, 2, 3, 4].map((ms) => [node, ms] as const)))(
+  'kept messages arrive once if node %s crashes %i ms after they were sent',
+  (node, ms) => {
+    const cluster = withLostNode(queue, 'b')
+    cluster.send('a', numbers(0, 3))
+    cluster.node('a').evict('b')
+    cluster.run(1000)
+    cluster.restart('b')
+    cluster.until(() => cluster.machine('a').broker.parts.absentDestinations.pending === 0)
+    cluster.run(ms)
+    cluster.crash(node, ms % 2 === 0 ? 'power' : 'kill')
+    cluster.restart(node)
+    cluster.run(8000)
+    expect(cluster.consume('c', queue).texts).toEqual(numbers(0, 3))
+  },
+)
