@@ -231,6 +231,9 @@ export class Node implements Peers {
     const cluster: Cluster = {
       alone: false,
       ready: true,
+      draining: false,
+      isMember: () => false,
+      onDrain: () => undefined,
       channel: () => noChannel,
       setBroker: (broker) => void (forwarding.broker = broker),
       restore: (sessions) => forwarding.restore(sessions),

@@ -23,6 +23,7 @@ export class DestinationSimulation {
   readonly #publishers = new Map<string, { client: TestClient; sent: Map<number, [number, string]> }>()
   readonly #connections: [node: string, client: TestClient][] = []
   readonly #tailOffsets: number
+  readonly #qos: 1 | 2
   #published = 0
 
   constructor(
@@ -31,6 +32,7 @@ export class DestinationSimulation {
     readonly print?: (line: string) => void,
   ) {
     const random = (this.random = new SimulationRandom(seed).fork(9))
+    this.#qos = seed % 3 === 0 ? 1 : 2
     const strategy = random.pick([...strategies, 'key'] as const)
     const destinations = new Map<string, Definition>([
       ['$queue/q', { ...queueDefaults, ...common, strategy, retrySeconds: random.below(2) }],
@@ -75,6 +77,7 @@ export class DestinationSimulation {
     this.#settle()
     for (const { role } of this.#consumers) role.seen.check(this.#accepted)
     assert(this.#isComplete(), 'the queue is not empty')
+    this.#checkStoredOnce()
     this.cluster.audit()
     return this.#accepted.size
   }
@@ -136,7 +139,7 @@ export class DestinationSimulation {
       const message = this.#published++
       const topic = `t/${node}/${random.below(3)}`
       const payload = `${message}`.padEnd(random.pick([10, 200, 2000]), '.')
-      publisher.sent.set(publisher.client.publish(topic, payload, 2), [message, topic])
+      publisher.sent.set(publisher.client.publish(topic, payload, this.#qos), [message, topic])
     }
   }
 
@@ -150,7 +153,7 @@ export class DestinationSimulation {
       const client = this.dial(node, `publisher-${node}`)
       const sent = new Map<number, [number, string]>()
       client.onPacket = (packet) => {
-        if (packet.cmd === 'pubrec' && (packet.reasonCode ?? 0) < 0x80)
+        if ((packet.cmd === 'puback' || packet.cmd === 'pubrec') && (packet.reasonCode ?? 0) < 0x80)
           this.#accepted.set(...sent.get(packet.messageId!)!)
       }
       this.#publishers.set(node, { client, sent })
@@ -176,6 +179,20 @@ export class DestinationSimulation {
         else this.#restart(machine)
       this.#connect(1)
       this.cluster.run(1000)
+    }
+  }
+
+  /** No publisher repeats a message. */
+  #checkStoredOnce(): void {
+    for (const { definition, logs } of this.#destinations()) {
+      if (definition.kind !== 'stream') continue
+      const log = logs[0]!
+      const stored = new Set<number>()
+      for (let offset = log.seek(0); offset < log.end; offset = log.seek(offset + 1)) {
+        const message = parseInt(Buffer.from(log.read(offset, true)!.payload()).toString())
+        assert(!stored.has(message), `message ${message} is in the stream twice`)
+        stored.add(message)
+      }
     }
   }
 
