@@ -100,7 +100,7 @@ test('after a change of the filter, a job that a consumer would discard is not s
   broker.publish('other', 'u/a')
   expect(consumer.drain()).toEqual([])
   expect(warnings(broker)).toMatchObject([{ client: 'c', topic: 't/#' }])
-  const wider = broker.consumer('d', { filter: '$share/$queue:q/#' })
+  const wider = broker.consumer('d', { filter: '$share/$queue:q/+/#' })
   broker.advance(3000)
   expect(wider.drain()).toEqual(['other'])
 })
@@ -108,7 +108,7 @@ test('after a change of the filter, a job that a consumer would discard is not s
 test.each([
   [`${queue}/t/#`, 0],
   [queue, 0],
-  ['$share/$queue:q/#', 0],
+  ['$share/$queue:q/+/#', 0],
   ['$queue/new/u', 0],
   [`${queue}/t/a`, 1],
 ])('%s gives %i warnings', (filter, count) => {
@@ -117,6 +117,12 @@ test.each([
   const reason = '$queue/q has the filter t/#, and the one in the subscription has no effect'
   expect(warnings(broker).map((event) => event.reason)).toEqual(Array(count).fill(reason))
   expect(broker.log.filter(({ fields }) => fields['reason'] === reason)).toHaveLength(count)
+})
+
+test('"#" alone gives a warning for users of Node-RED', () => {
+  const broker = DestinationBroker.queue()
+  broker.consumer('c', { filter: '$share/$queue:q/#' })
+  expect(warnings(broker)).toMatchObject([{ client: 'c', reason: expect.stringContaining('+/#') }])
 })
 
 test.each([

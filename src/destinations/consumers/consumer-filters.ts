@@ -12,6 +12,9 @@ import type { Definition } from '../definition.ts'
 
 export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'events' | 'topics'>
 
+/** It tests for "#" before it removes the group. Other libraries can use the filter, so it is not refused. */
+const nodeRedDiscards = 'Node-RED discards all messages of a shared subscription to "#" alone: write "+/#" there'
+
 /**
  * Compares the filter in a subscription with what its queue or stream delivers. Some libraries acknowledge and discard a
  * message whose topic does not match the filter of their subscription.
@@ -50,6 +53,7 @@ export class ConsumerFilters {
   adapterFor(client: string, destination: DestinationFilter): (message: Message) => Message | undefined {
     const { address } = destination
     const filter = destination.filter!
+    if (shown(filter) === '#') this.#warn(client, address, '#', nodeRedDiscards)
     const direct = topicOfAddress(address)
     const substitute = this.#parts.topics.named(substituteTopic(destination))
     const reason = `${shownAddress(address)} has messages that the filter does not match, and the client does not get them`
@@ -67,7 +71,7 @@ export class ConsumerFilters {
     this.#log.log(`${address} ${client}`, (more) =>
       host.log.warn(
         { client: clientIdOf(client), address, filter, reason, ...more },
-        'the filter in a subscription differs from that of its queue or stream',
+        'check the filter in a subscription to a queue or stream',
       ),
     )
   }
