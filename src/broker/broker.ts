@@ -28,6 +28,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, Recovered, RecoveredSession, StateSource } from '../store/port.ts'
+import { isReserved } from '../publish/admission/address.ts'
 import type { Admission } from '../publish/admission/admission.ts'
 import { ClientAuthentication, type LogInCounts } from './connect/authentication.ts'
 import type { PolicySet } from '../services/access/authorization.ts'
@@ -386,7 +387,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const address = this.admission.address('library', message.topic)
     if (address instanceof MqttError) throw address
     const { name, hiddenBytes, shown } = address.topic
-    if (isTenantTopic(name) && (hiddenBytes === 0 || shown === '' || shown.startsWith('$')))
+    if (isTenantTopic(name) && (hiddenBytes === 0 || shown === '' || isReserved(address.topic, false, true)))
       throw new MqttError(
         Reason.topicNameInvalid,
         'MQTT-4.7.2-1',
