@@ -7,7 +7,7 @@ export class Process implements Clock {
   #over = false
   readonly #time: SimulatedClock
   readonly #sinceMs: number
-  readonly #skewMs: number
+  #skewMs: number
   readonly #intervals: (() => void)[] = []
   #ticks: (() => void)[] = []
   #events: (() => void)[] = []
@@ -28,6 +28,10 @@ export class Process implements Clock {
 
   wall(): number {
     return this.#time.wall() + this.#skewMs
+  }
+
+  stepWall(byMs: number): void {
+    this.#skewMs += byMs
   }
 
   every(periodMs: number, tick: () => void): () => void {

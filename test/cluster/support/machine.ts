@@ -46,7 +46,7 @@ export class Machine {
   readonly log: LogLine[] = []
   readonly address: string
   #disk: SimDisk
-  readonly #skewMs: number
+  #skewMs: number
 
   constructor(
     readonly name: NodeId,
@@ -128,6 +128,12 @@ export class Machine {
     this.process = new Process(time, time.now() - 5, this.#skewMs)
     const later = this.later()
     this.#disk = how === 'power' ? this.#disk.crash(random, later) : this.#disk.kill(random, later)
+  }
+
+  /** Sets the wall clock of this machine, also for later processes. */
+  stepClock(byMs: number): void {
+    this.#skewMs += byMs
+    this.process.stepWall(byMs)
   }
 
   /** Reads the disk of a stopped node. */

@@ -5,6 +5,7 @@ import type { SessionOptions, TestClient } from '../../cluster/support/client.ts
 import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { SimulationRandom } from '../random.ts'
+import { stepClock, unreachedAgeSeconds } from './clock-steps.ts'
 import { type Role, SimulatedConsumer } from './consumer.ts'
 import { Consumption, Offsets } from './model.ts'
 
@@ -36,7 +37,7 @@ export class DestinationSimulation {
     const strategy = random.pick([...strategies, 'key'] as const)
     const destinations = new Map<string, Definition>([
       ['$queue/q', { ...queueDefaults, ...common, strategy, retrySeconds: random.below(2) }],
-      ['$stream/s', { ...streamDefaults, ...common, compress: random.chance(0.5) }],
+      ['$stream/s', { ...streamDefaults, ...common, compress: random.chance(0.5), maxAgeSeconds: unreachedAgeSeconds }],
     ])
     const keeps = { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192, reserveBytes }
     const networkConditions = { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 } as const
@@ -64,11 +65,14 @@ export class DestinationSimulation {
   /** @returns the number of acknowledged publishes @throws when a guarantee is broken */
   run(): number {
     this.cluster.run(4000)
+    const clockRandom = this.cluster.random.fork(77)
     for (let step = 0; step < 80; step++) {
       for (const destination of this.#destinations())
         Object.assign(destination.tailLimit, { offsets: this.#tailOffsets })
       this.#connect(0.4)
       this.#act()
+      const stepped = stepClock(this.cluster, clockRandom)
+      if (stepped !== undefined) this.#log(stepped)
       this.cluster.run(this.random.below(this.random.pick([5, 30, 100, 600])))
     }
     this.hasFaults = false
