@@ -73,6 +73,13 @@ export class AbsentDestinations implements DestinationBacklog {
     this.#tasks = new Tasks(context.clock)
     this.#sendSoon = this.#tasks.create(() => this.#send())
     context.stored.onRestore(internalQueues.backlog.prefix, (sessions) => this.#restore(sessions))
+    context.cluster.onDrain({
+      left: () => this.pending,
+      // A backlog goes only to its destination.
+      handOver() {},
+      describe: () =>
+        [...this.#backlogs].map(([address, { size }]) => `messages that wait until ${address} exists: ${size}`),
+    })
   }
 
   /** The number of messages in all backlogs. */
