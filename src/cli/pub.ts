@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Option, type Command } from 'commander'
+import type { QoS } from '../mqtt/topic.ts'
 import { ClientCommand } from './client/command.ts'
 import { withConnection } from './client/connection.ts'
 import { causeOf } from './client/fault.ts'
@@ -13,6 +14,7 @@ import { CliError, Exit, note, type Io } from './io.ts'
 
 interface PubFlags extends ClientFlags, PayloadFlags {
   readonly topic?: string
+  readonly qos: QoS
   readonly retain?: true
   readonly maxInflight: number
   readonly repeat?: number

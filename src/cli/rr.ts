@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { Option, type Command } from 'commander'
+import type { QoS } from '../mqtt/topic.ts'
 import { ClientCommand } from './client/command.ts'
 import { subscribeTo, withConnection } from './client/connection.ts'
 import { clientFlags, type ClientFlags } from './client/flags.ts'
@@ -13,6 +14,7 @@ import { note, usageError, type Io } from './io.ts'
 
 interface RrFlags extends ClientFlags, OutputFlags, PayloadFlags {
   readonly topic?: string
+  readonly qos: QoS
   readonly responseTopic?: string
   readonly wait?: number
   readonly latency?: true
@@ -84,7 +86,12 @@ async function request(flags: RrFlags, io: Io): Promise<void> {
 
   await withConnection(settings, io, { receive, reconnect: false, waitSeconds: flags.wait }, async (link, ended) => {
     const { subscribe } = settings.properties
-    await subscribeTo(link.client, [responseTopic], { qos: flags.qos, ...(subscribe && { properties: subscribe }) }, io)
+    await subscribeTo(
+      link.client,
+      [{ filter: responseTopic, qos: flags.qos }],
+      subscribe ? { properties: subscribe } : {},
+      io,
+    )
     if (payload) return sendRequest(link, payload)
     for await (const lines of stdinLines(io, ended)) for (const line of lines) await sendRequest(link, line)
   })

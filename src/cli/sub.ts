@@ -6,6 +6,7 @@ import { Inbox, type InboxFlags } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
 import { formatHelp, outputFlags, printerFor, watchPrinter, type OutputFlags, type Printer } from './client/output.ts'
 import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
+import { subscriptionsOf } from './client/subscriptions.ts'
 import { decimal, integer, qos, repeatedly, topicFilter } from './flags.ts'
 import { usageError, type Io } from './io.ts'
 
@@ -38,7 +39,11 @@ export function subCommand(io: Io): Command {
       'topic filter to unsubscribe from, in a session kept with -c; may be repeated',
       filters,
     )
-    .option('-q, --qos <qos>', 'QoS of the subscription: 0, 1 or 2', qos, 0)
+    .option(
+      '-q, --qos <qos>',
+      'QoS of the subscription: 0, 1 or 2 (default: 0, and 1 for queues and consumer groups)',
+      qos,
+    )
     .option('-R, --no-stale', 'do not show retained messages')
     .option('--retained-only', 'show only retained messages, and end at the first other one')
     .option('--remove-retained', 'delete each retained message that arrives from the broker')
@@ -129,12 +134,11 @@ async function changeSubscriptions(
   const { subscribe, unsubscribe } = properties
   if (filters.length > 0) {
     const options = {
-      qos: flags.qos,
       ...(flags.retainAsPublished && { rap: true }),
       ...(flags.retainHandling && { rh: retainHandling[flags.retainHandling] }),
       ...(subscribe && { properties: subscribe }),
     }
-    await subscribeTo(client, filters, options, io)
+    await subscribeTo(client, subscriptionsOf(filters, flags, io), options, io)
   }
   if (flags.unsubscribe) {
     await client.unsubscribeAsync([...flags.unsubscribe], unsubscribe ? { properties: unsubscribe } : {})

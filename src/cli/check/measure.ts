@@ -21,7 +21,7 @@ export async function connection(url: string, flags: ConnectFlags, io: Io): Prom
     import('../client/connection.ts'),
     import('../client/settings.ts'),
   ])
-  const given = { ...flags, url: parseEndpoint(url), tls: true, keepalive: 60, qos: 0 } as const
+  const given = { ...flags, url: parseEndpoint(url), tls: true, keepalive: 60 } as const
   const settings = clientSettings(given, io.env, { name: 'check', properties: [] })
   const startMs = performance.now()
   let tookMs = 0

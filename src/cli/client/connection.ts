@@ -1,5 +1,6 @@
 import type { IClientSubscribeOptions, MqttClient } from 'mqtt'
 import type { ISubackPacket } from 'mqtt-packet'
+import type { QoS } from '../../mqtt/topic.ts'
 import { CliError, Exit, interruption, note, type Io } from '../io.ts'
 import { causeOf, reasonWords } from './fault.ts'
 import type { ClientLink, Receive } from './link.ts'
@@ -55,34 +56,43 @@ export async function withConnection(
   return error
 }
 
+export interface WantedSubscription {
+  readonly filter: string
+  readonly qos: QoS
+}
+
 /**
- * Subscribes to `filters`, and reports those that the broker refused or granted with a lower QoS.
+ * Subscribes with one packet for each QoS, and reports the filters that the broker refused or granted with a lower QoS.
  * @throws CliError when it granted none.
  */
 export async function subscribeTo(
   client: MqttClient,
-  filters: readonly string[],
-  options: IClientSubscribeOptions,
+  wanted: readonly WantedSubscription[],
+  options: Omit<IClientSubscribeOptions, 'qos'>,
   io: Io,
 ): Promise<void> {
-  const answer = await new Promise<ISubackPacket>((resolve, reject) => {
-    client.subscribe([...filters], options, (error, _granted, packet) => {
-      if (packet) resolve(packet)
-      else reject(new CliError(Exit.failure, `cannot subscribe: ${causeOf(error ?? undefined)}`))
+  const subscribeWith = async (qos: QoS) => {
+    const filters = wanted.filter((one) => one.qos === qos).map(({ filter }) => filter)
+    const { granted, properties } = await new Promise<ISubackPacket>((resolve, reject) => {
+      client.subscribe([...filters], { ...options, qos }, (error, _granted, packet) => {
+        if (packet) resolve(packet)
+        else reject(new CliError(Exit.failure, `cannot subscribe: ${causeOf(error ?? undefined)}`))
+      })
     })
-  })
+    const codes = granted as readonly number[]
+    return filters.map((filter, at) => ({ filter, qos, code: codes[at] ?? 0x80, why: properties?.reasonString }))
+  }
+  const answers = await Promise.all([...new Set(wanted.map(({ qos }) => qos))].map(subscribeWith))
   const version = client.options.protocolVersion ?? 4
-  const codes = answer.granted as readonly number[]
   let refusals = 0
-  for (const [at, filter] of filters.entries()) {
-    const code = codes[at] ?? 0x80
+  for (const { filter, qos, code, why } of answers.flat()) {
     if (code < 0x80) {
-      if (code < options.qos) note(io, `"${filter}" was granted with QoS ${code} at most`)
+      if (code < qos) note(io, `"${filter}" was granted with QoS ${code} at most`)
       continue
     }
     refusals++
-    const message = `the broker refused "${filter}": ${reasonWords(code, version, answer.properties?.reasonString)}`
-    if (refusals === filters.length) throw new CliError(Exit.refused, message)
+    const message = `the broker refused "${filter}": ${reasonWords(code, version, why)}`
+    if (refusals === wanted.length) throw new CliError(Exit.refused, message)
     note(io, message)
   }
 }

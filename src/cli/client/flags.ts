@@ -23,7 +23,7 @@ export interface ClientFlags extends TlsFlags {
   readonly pwFile?: string
   readonly protocolVersion?: 3 | 4 | 5
   readonly keepalive: number
-  readonly qos: QoS
+  readonly qos?: QoS
   readonly disableCleanSession?: true
   readonly sessionExpiryInterval?: number
   readonly property?: readonly string[]
