@@ -92,7 +92,7 @@ export class AcrossNodes {
       throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
     }
     const { problem, value } = answer
-    if (problem?.code === 'not-found')
+    if (problem?.code === 'not-found' || problem?.code === 'method')
       throw new AdminProblem(504, 'no-answer', `node ${node} has an older release, which does not know this request`)
     if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail)
     return value

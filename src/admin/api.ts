@@ -1,6 +1,7 @@
 import findMyWay from 'find-my-way'
 import { z } from 'zod'
 import type { AdminEvent } from '../access/audit.ts'
+import { type ApiCall, httpRequestOf } from '../api/index.ts'
 import { includes, type Scope } from '../api/scopes.ts'
 import type { Bytes, Log } from '../host.ts'
 import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../platform/http/server.ts'
@@ -196,7 +197,7 @@ export class AdminApi {
       if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
         throw new AdminProblem(415, 'content-type', 'the body must be application/json')
       if (!route.direct) return this.#run(head, found, body, audit)
-      return route.handle({ ...inputOf(found, body, head.remote), exchange })
+      return route.handle({ ...inputOf(found, body, head.remote), call: this.#callsFor(head), exchange })
     })
     const answer = routeAnswer(route, value)
     return route.direct
@@ -211,8 +212,17 @@ export class AdminApi {
   async call(method: Route['method'], target: string, body?: object): Promise<unknown> {
     const head = { method, target, remote: 'host program' }
     const audit = new RequestAudit(this.#options.audited, head)
-    const bytes = Buffer.from(body === undefined ? '' : JSON.stringify(body))
-    return audit.run(() => this.#run(head, this.#find(head, audit), bytes, audit))
+    return audit.run(() => this.#run(head, this.#find(head, audit), bytesOf(body), audit))
+  }
+
+  /** The requests of a handler. Its own request is in the audit log, and it may make thousands, so they are left out. */
+  #callsFor({ remote }: ForwardedRequest): ApiCall {
+    return (route, input) => {
+      const { target, body } = httpRequestOf(route, input)
+      const head = { method: route.method, target, remote }
+      const audit = new RequestAudit(() => {}, head)
+      return this.#run(head, this.#find(head, audit), bytesOf(body), audit) as never
+    }
   }
 
   async #run(head: ForwardedRequest, found: FoundRoute, body: Bytes, audit: RequestAudit): Promise<unknown> {
@@ -221,7 +231,7 @@ export class AdminApi {
     if (route.direct) throw noSuchPath
     const node = query.get('node') ?? undefined
     query.delete('node')
-    const request = inputOf(found, body, remote, audit)
+    const request = { ...inputOf(found, body, remote, audit), call: this.#callsFor(head) }
     return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote }, body)
   }
 
@@ -232,7 +242,8 @@ export class AdminApi {
     const found = this.#find(head, audit)
     if (found.route.direct) throw noSuchPath
     try {
-      return await audit.run(() => found.route.handle(inputOf(found, body, remote, audit)))
+      const call = this.#callsFor(head)
+      return await audit.run(() => found.route.handle({ ...inputOf(found, body, remote, audit), call }))
     } catch (error) {
       if (!knownProblem(error)) this.#options.log.error({ err: error, method, target }, 'an admin request failed')
       throw error
@@ -250,6 +261,10 @@ function scopeOf({ route: { scope, payloadScope }, query }: FoundRoute): Scope {
 const noSuchPath = new AdminProblem(404, 'not-found', 'this path does not exist')
 const methods = ['GET', 'POST', 'PUT', 'DELETE'] as const
 
+function bytesOf(body: object | undefined): Bytes {
+  return Buffer.from(body === undefined ? '' : JSON.stringify(body))
+}
+
 function pathOf(target: string, query: URLSearchParams): string {
   const path = target.split('?', 1)[0]!
   return query.size === 0 ? path : `${path}?${query.toString()}`
@@ -265,7 +280,7 @@ function inputOf(
   body: Bytes,
   remote: string,
   audit?: RequestAudit,
-): Parameters<Route['handle']>[0] {
+): Omit<Parameters<Route['handle']>[0], 'call'> {
   // Unknown parameters are errors, because ignoring them would hide misspelt ones.
   for (const name of query.keys()) {
     if (!Object.hasOwn(route.query?.shape ?? {}, name))

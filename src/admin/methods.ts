@@ -11,6 +11,7 @@ import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../mqtt/reason.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
+import { type DeadLetterMethods, deadLetterMethods, type DelayedMethods, delayedMethods } from './stored/methods.ts'
 import type { PossibleMessage } from './why.ts'
 
 export interface PageOptions {
@@ -111,6 +112,9 @@ export interface AdminMethods {
   /** Named queues: `$queue/NAME`. */
   readonly queues: WorkQueueMethods
   readonly streams: StreamMethods
+  readonly deadLetters: DeadLetterMethods
+  /** Messages that were published to `$delayed/SECONDS/TOPIC`. */
+  readonly delayed: DelayedMethods
   /** Explains whether a client gets a message on a topic. Nothing is published. */
   why(client: string, topic: string, options?: WhyOptions): Promise<Explanation>
   status(): Promise<BrokerStatus>
@@ -156,6 +160,8 @@ export function adminMethods(server: Api): AdminMethods {
     }),
     queues: workQueueMethods(call),
     streams: streamMethods(call),
+    deadLetters: deadLetterMethods(call),
+    delayed: delayedMethods(call),
     async why(client, topic, options = {}) {
       const about = { ...options, topic }
       const { from } = options

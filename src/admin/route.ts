@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import type { ApiCall } from '../api/index.ts'
 import type { Page } from '../api/pages.ts'
 import type { RouteAddress } from '../api/paths.ts'
 import type { DeepReadonly, RouteSpec } from '../api/route.ts'
@@ -36,6 +37,8 @@ interface RouteRequest<Spec> {
   readonly body: Checked<Spec, 'body'>
   /** Address and port of the operator's program. */
   readonly remote: string
+  /** For a handler that needs other routes, which other nodes may have to answer. */
+  readonly call: ApiCall
   /** Only for `direct` routes. */
   readonly exchange?: Exchange
 }

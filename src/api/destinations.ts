@@ -174,7 +174,12 @@ export const streamContract = contractOf(paths.streams, () => ({
   peek: {
     ...peek,
     summary: 'The messages of a stream, the oldest first',
-    query: peekQuery.extend({ from: position.optional() }),
+    query: peekQuery
+      .extend({
+        from: position.optional(),
+        last: z.coerce.number().int().min(1).optional().describe('Begin with the last so many messages.'),
+      })
+      .refine(({ from, last }) => from === undefined || last === undefined, 'give from or last, not both'),
   },
   trim: {
     ...change,

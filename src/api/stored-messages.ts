@@ -1,9 +1,42 @@
 import { z } from 'zod'
-import { int } from './fields.ts'
-import { shownContent } from './messages.ts'
+import { int, plainFilter } from './fields.ts'
+import { shownContent, tenantName } from './messages.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
-import { contractOf } from './route.ts'
+import { contractOf, type Infer } from './route.ts'
+
+// Requests for many messages. All nodes answer, unless `node` names one.
+
+const bulk = { scope: 'operate', nodes: 'all', combined: true, slow: true } as const
+const seconds = int.min(0).optional()
+const bulkFields = {
+  all: z.boolean().default(false).describe('Selects all messages. Otherwise a message must match all given filters.'),
+  dryRun: z.boolean().default(false).describe('Only count the messages.'),
+  filter: plainFilter.optional().describe('Topic filter.'),
+  tenant: tenantName.optional().describe('Messages of this tenant, with topics as its clients see them.'),
+}
+
+/** A request that has lost its filters by mistake must not select everything. */
+function selectsInOneWay(fields: { readonly all: boolean }): boolean {
+  const isFilter = (name: string): boolean => !['all', 'dryRun', 'toClient'].includes(name)
+  return fields.all !== Object.keys(fields).some(isFilter)
+}
+const selectionRule = 'give either filters or "all": true'
+
+const affected = z.object({
+  messages: int.describe('Messages that were changed; with `dryRun`, that are selected.'),
+  unreachable: z.array(z.string()).exactOptional().describe('Nodes that did not answer.'),
+})
+export type Affected = Infer<typeof affected>
+
+const delayedFields = {
+  ...bulkFields,
+  client: z.string().optional().describe('Client id of the publisher.'),
+  user: z.string().optional().describe('User name of the publisher.'),
+  dueWithinSeconds: seconds.describe('Due in at most this time.'),
+  dueAfterSeconds: seconds.describe('Due in more than this time.'),
+}
+export type DelayedSelection = Infer<typeof delayedFields>
 
 const delayedItem = z.object({
   id: int.describe('Number of the message on its node.'),
@@ -30,6 +63,12 @@ export const delayedContract = contractOf(paths.delayed, () => ({
     parameters: z.object({ id: z.coerce.number().int().min(0) }),
     answer: z.object({ id: int }),
   },
+  deleteAll: {
+    ...bulk,
+    summary: 'Cancels the delayed messages that match filters, or all',
+    body: z.strictObject(delayedFields).refine(selectsInOneWay, selectionRule),
+    answer: affected,
+  },
 }))
 
 const deadLetterItem = z.object({
@@ -46,6 +85,21 @@ const deadLetterItem = z.object({
   count: int.optional().describe('How often this delivery has failed.'),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
+
+const letterFields = {
+  ...bulkFields,
+  reason: z.string().optional(),
+  client: z.string().optional().describe('Client id, queue or consumer group, as `client` of a letter.'),
+  olderSeconds: seconds.describe('Lost at least so long ago.'),
+  newerSeconds: seconds.describe('Lost at most so long ago.'),
+}
+export type LetterSelection = Infer<typeof letterFields>
+
+const replayed = affected.extend({
+  remaining: int.describe('Letters that could not be sent, and stay.'),
+  problem: z.string().exactOptional().describe('Why the first of them was not sent.'),
+})
+export type ReplayedLetters = Infer<typeof replayed>
 
 const named = z.object({ id: z.coerce.number().int().min(0) })
 
@@ -67,5 +121,19 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
     scope: 'operate',
     parameters: named,
     answer: z.object({ id: int }),
+  },
+  replayAll: {
+    ...bulk,
+    summary: 'Sends the dead letters that match filters again, or all, and removes them',
+    body: z
+      .strictObject({ ...letterFields, toClient: z.string().optional().describe('Send them to this client.') })
+      .refine(selectsInOneWay, selectionRule),
+    answer: replayed,
+  },
+  deleteAll: {
+    ...bulk,
+    summary: 'Removes the dead letters that match filters, or all',
+    body: z.strictObject(letterFields).refine(selectsInOneWay, selectionRule),
+    answer: affected,
   },
 }))

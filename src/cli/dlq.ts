@@ -1,18 +1,27 @@
 import type { Command } from 'commander'
+import { type FullLetter, recipientOf, resend } from '../admin/stored/resend.ts'
 import type { DeadLetterItem } from '../api/stored-messages.ts'
-import { type AnswerOf, api } from '../api/index.ts'
-import type { DestinationKind } from '../api/destination-settings.ts'
-import { parseFilter, type QoS } from '../mqtt/topic.ts'
+import { api } from '../api/index.ts'
+import { type BulkFlags, bulkFlags, changeSelected, checkSelection } from './admin/bulk.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { clientForItems, listFlags, showList, type ListFlags } from './admin/list.ts'
 import { formatOf, type Column } from './output.ts'
 import { confirm } from './confirm.ts'
-import { commandGroup, integer, repeatedly } from './flags.ts'
+import { commandGroup, duration, integer, repeatedly, topicFilter } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
-type FullLetter = AnswerOf<typeof api.deadLetters.show>
+interface LetterFlags extends BulkFlags {
+  readonly topic?: string
+  readonly reason?: string
+  readonly client?: string
+  readonly olderThan?: number
+  readonly newerThan?: number
+  readonly toClient?: string
+}
+
+const letterIds = repeatedly(integer(0, Number.MAX_SAFE_INTEGER))
 
 const columns: readonly Column<DeadLetterItem>[] = [
   { head: 'TIME', plain: ({ at = '(damaged)' }) => at },
@@ -39,7 +48,15 @@ into that queue. That of a consumer group is appended to the stream, so all its 
 
 Examples:
   godwit dlq replay 17
-  godwit dlq replay 17 18 19 --to-client lamp-8`
+  godwit dlq replay 17 18 19 --to-client lamp-8
+  godwit dlq replay --client '$queue/jobs' --newer-than 2h --dry-run
+  godwit dlq replay --all --yes`
+
+const removeHelp = `
+Examples:
+  godwit dlq rm 17 18 --yes
+  godwit dlq rm --reason expired --older-than 7d
+  godwit dlq rm --all --yes`
 
 /** `godwit dlq`: messages that did not reach a client. */
 export function dlqCommand(io: Io): Command {
@@ -50,7 +67,9 @@ export function dlqCommand(io: Io): Command {
         .action((flags: ListFlags) => showList(api.deadLetters.list, {}, columns, flags, io)),
     )
     .addCommand(
-      letterCommand('show', 'print a dead letter with its payload')
+      adminCommand('show', 'print a dead letter with its payload')
+        .argument('<id...>', 'ids, as `dlq ls` shows them', letterIds)
+        .option('--node <name>', 'node of the messages; required in a cluster')
         .addHelpText('after', '\nExample:\n  godwit dlq show 17')
         .action(async (ids: readonly number[], flags: AdminFlags) => {
           const client = await clientForItems(flags, 'godwit dlq ls', io)
@@ -61,16 +80,22 @@ export function dlqCommand(io: Io): Command {
       letterCommand('replay', 'send messages again, to the clients that did not get them')
         .option('--to-client <client>', 'send them to this client')
         .addHelpText('after', replayHelp)
-        .action(async (ids: readonly number[], flags: AdminFlags & { readonly toClient?: string }) => {
+        .action(async (ids: readonly number[], flags: LetterFlags) => {
+          const filters = filtersOf(ids, flags)
+          const request = { ...filters, toClient: flags.toClient }
+          if (ids.length === 0)
+            return changeSelected(api.deadLetters.replayAll, request, ['Replay', 'replayed'], flags, io)
           const client = await clientForItems(flags, 'godwit dlq ls', io)
           for (const id of ids) await replay(client, id, flags, io)
         }),
     )
     .addCommand(
       letterCommand('rm', 'remove dead letters')
-        .option('--yes', 'do not ask for confirmation')
-        .addHelpText('after', '\nExample:\n  godwit dlq rm 17 18 --yes')
-        .action(async (ids: readonly number[], flags: AdminFlags) => {
+        .addHelpText('after', removeHelp)
+        .action(async (ids: readonly number[], flags: LetterFlags) => {
+          const filters = filtersOf(ids, flags)
+          if (ids.length === 0)
+            return changeSelected(api.deadLetters.deleteAll, filters, ['Remove', 'removed'], flags, io)
           const client = await clientForItems(flags, 'godwit dlq ls', io)
           await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
           for (const id of ids) await client.call(api.deadLetters.delete, { id, node: flags.node })
@@ -80,10 +105,23 @@ export function dlqCommand(io: Io): Command {
 }
 
 function letterCommand(name: string, description: string): Command {
-  const ids = repeatedly(integer(0, Number.MAX_SAFE_INTEGER))
-  return adminCommand(name, description)
-    .argument('<id...>', 'ids, as `dlq ls` shows them', ids)
-    .option('--node <name>', 'node of the messages; required in a cluster')
+  const command = adminCommand(name, description)
+    .argument('[id...]', 'ids, as `dlq ls` shows them', letterIds)
+    .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
+    .option('--reason <reason>', 'only messages with this reason, such as too-many-attempts')
+    .option('--client <client>', 'only messages for this client, queue or consumer group, as `dlq ls` shows it')
+    .option('--tenant <name>', 'only messages of this tenant')
+    .option('--older-than <time>', 'only messages that were lost at least so long ago, such as 7d', duration())
+    .option('--newer-than <time>', 'only messages that were lost at most so long ago', duration())
+  return bulkFlags(command)
+}
+
+/** @throws CliError unless the letters are selected in exactly one way */
+function filtersOf(ids: readonly number[], flags: LetterFlags) {
+  const { topic: filter, reason, client, tenant, olderThan: olderSeconds, newerThan: newerSeconds } = flags
+  const filters = { filter, reason, client, tenant, olderSeconds, newerSeconds }
+  checkSelection(ids.length > 0, filters, flags)
+  return filters
 }
 
 function show({ payload = '', encoding, properties, ...letter }: FullLetter, io: Io): void {
@@ -94,43 +132,12 @@ function show({ payload = '', encoding, properties, ...letter }: FullLetter, io:
   io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${escapeControlsInLines(payload)}\n`)
 }
 
-async function replay(
-  client: AdminClient,
-  id: number,
-  flags: AdminFlags & { readonly toClient?: string },
-  io: Io,
-): Promise<void> {
-  const letter = await client.call(api.deadLetters.show, { id, node: flags.node })
-  const to =
-    letter.isOfSource && flags.toClient === undefined
-      ? await addToDestination(client, letter)
-      : await addToSession(client, letter, flags.toClient)
-  await client.call(api.deadLetters.delete, { id, node: flags.node })
-  note(io, `message ${id} was sent to ${escapeControls(to)}`)
-}
-
-function messageOf({ topic, qos, payload, encoding, properties }: FullLetter) {
-  return { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
-}
-
-/** @returns the address of the queue or stream */
-async function addToDestination(client: AdminClient, letter: FullLetter): Promise<string> {
-  const { filter: address } = parseFilter(letter.client!)
-  const [kind, name] = address.slice(1).split('/') as [DestinationKind, string]
-  await client.call(api[`${kind}s`].add, { ...messageOf(letter), name })
-  return address
-}
-
-/** @returns the client id */
-async function addToSession(client: AdminClient, letter: FullLetter, to = letter.client ?? ''): Promise<string> {
-  const { id, tenant } = letter
-  const body = { id: to, tenant, messages: [messageOf(letter)] }
-  const { refused, stopped } = await client.call(api.sessionQueue.add, body)
-  const problem = refused[0] ?? stopped
-  if (problem)
-    throw new CliError(
-      Exit.refused,
-      `message ${id} was not sent to ${escapeControls(to)}: ${escapeControls(problem.reason)}`,
-    )
-  return to
+async function replay(client: AdminClient, id: number, { node, toClient }: LetterFlags, io: Io): Promise<void> {
+  const letter = await client.call(api.deadLetters.show, { id, node })
+  const to = recipientOf(letter, toClient)
+  const problem = await resend((route, input) => client.call(route, input), letter, to)
+  if (problem !== undefined)
+    throw new CliError(Exit.refused, escapeControls(`message ${id} was not sent to ${to.name}: ${problem}`))
+  await client.call(api.deadLetters.delete, { id, node })
+  note(io, `message ${id} was sent to ${escapeControls(to.name)}`)
 }

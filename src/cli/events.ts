@@ -34,6 +34,7 @@ export function eventsCommand(io: Io): Command {
   return adminCommand('events', 'show connections, refusals, takeovers, dropped messages and reached limits')
     .addOption(
       new Option('--type <type>', 'only this type').choices([
+        'warning',
         'connected',
         'refused',
         'disconnected',

@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
-import { InvalidArgumentError } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { api, type ApiRoute } from '../api/index.ts'
 import type { GroupSummary } from '../api/destinations.ts'
 import { parseDuration } from '../api/units.ts'
 import { AdminClient, callAdmin, type AdminFlags } from './admin/client.ts'
 import { listFlags, type ListFlags, showList } from './admin/list.ts'
-import { commandGroup } from './flags.ts'
+import { commandGroup, integer } from './flags.ts'
 import { type Column, numbers } from './output.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { addCommand } from './destinations/add.ts'
@@ -34,7 +34,13 @@ export function streamsCommand(io: Io): Command {
     .addCommand(showCommand('stream', io))
     .addCommand(addCommand('stream', io))
     .addCommand(removeCommand(io))
-    .addCommand(peekCommand('stream', io).option('--from <position>', positionRule, position))
+    .addCommand(
+      peekCommand('stream', io)
+        .option('--from <position>', positionRule, position)
+        .addOption(
+          new Option('--last <count>', 'only the last so many messages').argParser(integer(1, 1e9)).conflicts('from'),
+        ),
+    )
     .addCommand(trimCommand(io))
     .addCommand(offsetsCommand(io))
     .addCommand(resetCommand(io))

@@ -68,7 +68,12 @@ async function moveMessages({ run, folder, a, b, c }: Nodes): Promise<void> {
   const moved = await subscriber(c.broker, 'lamp', 'other')
   await a.run('dlq replay 0 --node b')
   expect(await received(moved)).toBe('on')
-  await c.run('dlq rm 1 --node b --yes')
+  await c.run('dlq rm 0 --node b --yes', 4)
+  expect(await c.run('dlq rm --all --node a --yes')).toBe('0 messages were removed\n')
+  expect(await a.run('dlq replay --client lamp --yes')).toBe('1 message was replayed\n')
+  expect(await received(moved)).toBe('on')
+  for (const { broker } of [a, b]) await publish(broker, '$delayed/3600/later', 'x')
+  expect(await c.run('delayed rm -t later --yes')).toBe('2 messages were cancelled\n')
   expect(await a.run('dlq ls --no-headers')).toBe('')
 
   await a.run('retained set rate 1')

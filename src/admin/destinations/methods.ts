@@ -32,7 +32,11 @@ export interface WorkQueueMethods extends DestinationMethods<'queue'> {
 }
 
 export interface StreamMethods extends DestinationMethods<'stream'> {
-  peek(name: string, options?: PageOptions & { readonly from?: Position }): Promise<ListPage<SourceMessage>>
+  /** Begins at `from`, or with the `last` so many messages. */
+  peek(
+    name: string,
+    options?: PageOptions & { readonly from?: Position; readonly last?: number },
+  ): Promise<ListPage<SourceMessage>>
   trim(name: string, before: Position): RemovalResult
   offsets(name: string, options?: PageOptions): Promise<ListPage<GroupSummary>>
   /** Creates the group if it does not exist. */

@@ -17,7 +17,7 @@ const pageBytes = 512 * 1024
 export async function peek(
   broker: Broker,
   destination: Destination,
-  { limit, cursor, payload }: z.output<typeof peekQuery>,
+  { limit, cursor, payload, last }: z.output<typeof peekQuery> & { readonly last?: number | undefined },
   first = 0,
 ): Promise<z.output<typeof peekPage>> {
   const slices = new Slices(broker.parts.clock, 1)
@@ -27,7 +27,7 @@ export async function peek(
   let bytes = 0
   for (const { log, priority, offset } of positions(
     destination.logs,
-    cursor ?? `${destination.logs.length - 1}-${first}`,
+    cursor ?? `${destination.logs.length - 1}-${last === undefined ? first : offsetOfLast(destination.logs[0]!, last)}`,
   )) {
     if (items.length === limit || bytes >= pageBytes)
       return { items, total: destination.messages, next: `${priority}-${offset}` }
@@ -44,6 +44,19 @@ export async function peek(
     if (slices.isOver()) await slices.next()
   }
   return { items, total: destination.messages }
+}
+
+/** Offsets have gaps after a compaction or an expiry, so the messages are counted. */
+function offsetOfLast(log: MessageLog, count: number): number {
+  let skipped = log.messages - count
+  let offset = 0
+  for (const { summary } of log.segments) {
+    if (summary.messages > skipped) break
+    skipped -= summary.messages
+    offset = summary.end
+  }
+  for (; skipped > 0; skipped--) offset = log.seek(offset) + 1
+  return offset
 }
 
 /** @param cursor `PRIORITY-OFFSET` */

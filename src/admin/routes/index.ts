@@ -63,8 +63,8 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...queueRoutes(new QueueAdmin(broker, sessions)),
     ...retainedRoutes(new RetainedAdmin(broker, publishing)),
     ...bind(messageContract, { publish: ({ body }) => publishing.publishAll(body.messages, body) }),
-    ...deadLetterRoutes(broker.parts.deadLetters, node.name),
-    ...delayedRoutes(broker.parts.delayed, node.name),
+    ...deadLetterRoutes(broker, node.name),
+    ...delayedRoutes(broker, node.name),
     ...bind(subscriptionContract, {
       list: ({ query }) => subscriptions.list(query),
       match: ({ query }) => subscriptions.match(query),

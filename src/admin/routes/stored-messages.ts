@@ -1,13 +1,14 @@
-import { deadLetterContract, delayedContract, type DeadLetterItem } from '../../api/stored-messages.ts'
+import { deadLetterContract, delayedContract, type Affected, type ReplayedLetters } from '../../api/stored-messages.ts'
 import { retainedContract } from '../../api/retained.ts'
-import type { DeadLetters } from '../../destinations/dead-letters.ts'
+import type { Broker } from '../../broker/broker.ts'
 import { timeText } from '../../platform/host.ts'
-import type { DelayedMessages } from '../../publish/delayed/delayed.ts'
-import { contentOf } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { missing } from '../problem.ts'
 import type { RetainedAdmin } from '../retained.ts'
 import { bind, type Route } from '../route.ts'
+import { DeadLetterAdmin } from '../stored/dead-letter-admin.ts'
+import { delayedSelector } from '../stored/delayed-selector.ts'
+import { removeSelected } from '../stored/selection.ts'
 
 /** Retained messages. */
 export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
@@ -21,32 +22,32 @@ export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
 }
 
 /** Deliveries that were lost. An id belongs to one node, so name it with `node`. @param node the name of this one */
-export function deadLetterRoutes(letters: DeadLetters, node: string): readonly Route[] {
-  const show = (id: number): DeadLetterItem => {
-    const { message, ...letter } = letters.letter(id) ?? {}
-    return { id, node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
-  }
+export function deadLetterRoutes(broker: Broker, node: string): readonly Route[] {
+  const letters = new DeadLetterAdmin(broker, node)
   return bind(deadLetterContract, {
-    list: ({ query }) => {
-      // All letters are kept for the same time, so their expiry tells their order.
-      const value = (id: number): number => letters.expiryOf(id)
-      const tie = (id: number): string => `${String(id).padStart(16, '0')} ${node}`
-      return selectPage(letters.numbers(), query, { value, id: tie, descending: true }, show)
-    },
-    show: ({ path: { id } }) => {
-      const letter = letters.letter(id)
-      if (!letter) throw missing('message', String(id))
-      return { ...show(id), ...contentOf(letter.message) }
-    },
+    list: ({ query }) => letters.list(query),
+    show: ({ path }) => letters.show(path.id),
     delete: ({ path: { id } }) => {
-      if (!letters.remove(id)) throw missing('message', String(id))
+      letters.remove(id)
       return { id }
     },
+    replayAll: { handle: ({ body, call }) => letters.replayAll(body, body.toClient, call), combine: sumOfReplays },
+    deleteAll: { handle: ({ body }) => letters.removeAll(body), combine: sumOfAffected },
   })
 }
 
+function sumOfAffected(answers: readonly Affected[]): Affected {
+  return { messages: answers.reduce((sum, { messages }) => sum + messages, 0) }
+}
+
+function sumOfReplays(answers: readonly ReplayedLetters[]): ReplayedLetters {
+  const remaining = answers.reduce((sum, answer) => sum + answer.remaining, 0)
+  return { ...answers.find(({ problem }) => problem !== undefined), ...sumOfAffected(answers), remaining }
+}
+
 /** Messages that were published to `$delayed/SECONDS/TOPIC` and wait for their time. @param node the name of this one */
-export function delayedRoutes(delayed: DelayedMessages, node: string): readonly Route[] {
+export function delayedRoutes(broker: Broker, node: string): readonly Route[] {
+  const { delayed } = broker.parts
   return bind(delayedContract, {
     list: ({ query }) =>
       selectPage(
@@ -61,6 +62,10 @@ export function delayedRoutes(delayed: DelayedMessages, node: string): readonly 
     delete: ({ path: { id } }) => {
       if (!delayed.remove(id)) throw missing('message', String(id))
       return { id }
+    },
+    deleteAll: {
+      handle: ({ body }) => removeSelected(broker, delayed, delayedSelector(broker, body), body.dryRun),
+      combine: sumOfAffected,
     },
   })
 }

@@ -46,7 +46,10 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   const { node } = await client.call(routes.set, { ...settings, name })
-  note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name}`)
+  note(
+    io,
+    `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name.split('@')[0]!}`,
+  )
   if (before && before.node !== node)
     note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
 }

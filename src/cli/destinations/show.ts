@@ -59,15 +59,22 @@ export function showCommand(kind: DestinationKind, io: Io): Command {
     })
 }
 
+interface PeekMessageFlags extends ListFlags {
+  readonly payload?: true
+  readonly from?: string
+  readonly last?: number
+}
+
 export function peekCommand(kind: DestinationKind, io: Io): Command {
   const example = `${exampleNames[kind]} --payload --limit 10`
   return listFlags(destinationCommand(kind, 'peek', 'list messages without consuming them', example))
     .option('--payload', 'also show the payloads')
-    .action((name: string, flags: ListFlags & { readonly payload?: true; readonly from?: string }) => {
-      const { payload, from } = flags
+    .action((name: string, flags: PeekMessageFlags) => {
+      const { payload, from, last, limit = last } = flags
       const shown = [...messageColumns, ...(kind === 'queue' ? deliveryColumns : [])]
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
-      return showList(api[`${kind}s`].peek, { name, payload, ...(from !== undefined && { from }) }, shown, flags, io)
+      const query = { name, payload, ...(kind === 'stream' && { from, last }) }
+      return showList(api[`${kind}s`].peek, query, shown, { ...flags, ...(limit !== undefined && { limit }) }, io)
     })
 }
 

@@ -1,0 +1,141 @@
+import type { ApiCall } from '../../api/index.ts'
+import type { Page, PageRequest } from '../../api/pages.ts'
+import type { Affected, DeadLetterItem, LetterSelection, ReplayedLetters } from '../../api/stored-messages.ts'
+import type { Broker } from '../../broker/broker.ts'
+import type { DeadLetters } from '../../destinations/dead-letters.ts'
+import { topicMatches } from '../../mqtt/topic.ts'
+import { contentOf } from '../messages.ts'
+import { selectPage } from '../pages.ts'
+import { AdminProblem, missing } from '../problem.ts'
+import { untilDurable } from '../publishing.ts'
+import { type FullLetter, recipientOf, resend } from './resend.ts'
+import { removeSelected, selected, type StoredSelector } from './selection.ts'
+
+/** Letters that are sent together, so that they share a sync of the disk. */
+const batchLetters = 64
+const batchBytes = 1024 * 1024
+
+/** Shows, replays and removes the dead letters of this node. */
+export class DeadLetterAdmin {
+  readonly #broker: Broker
+  readonly #letters: DeadLetters
+  readonly #node: string
+  /** Letters that are being sent. A second request must not send them too. */
+  readonly #sending = new Set<number>()
+
+  constructor(broker: Broker, node: string) {
+    this.#broker = broker
+    this.#letters = broker.parts.deadLetters
+    this.#node = node
+  }
+
+  list(request: PageRequest): Page<DeadLetterItem> {
+    // All letters are kept for the same time, so their expiry tells their order.
+    const value = (id: number): number => this.#letters.expiryOf(id)
+    const tie = (id: number): string => `${String(id).padStart(16, '0')} ${this.#node}`
+    return selectPage(this.#letters.numbers(), request, { value, id: tie, descending: true }, (id) => this.#item(id))
+  }
+
+  /** @throws AdminProblem */
+  show(id: number): FullLetter {
+    const letter = this.#letters.letter(id)
+    if (!letter) throw missing('message', String(id))
+    return { ...this.#item(id, letter), ...contentOf(letter.message) } as FullLetter
+  }
+
+  /** @throws AdminProblem */
+  remove(id: number): void {
+    if (!this.#letters.remove(id)) throw missing('message', String(id))
+  }
+
+  removeAll(selection: LetterSelection): Promise<Affected> {
+    return removeSelected(this.#broker, this.#letters, this.#selector(selection), selection.dryRun)
+  }
+
+  /** Sends the oldest first. A letter is removed when its recipient has stored the message, and stays if that fails. */
+  async replayAll(selection: LetterSelection, toClient: string | undefined, call: ApiCall): Promise<ReplayedLetters> {
+    const { clock, store } = this.#broker.parts
+    if (selection.dryRun) return { ...(await this.removeAll(selection)), remaining: 0 }
+    const replay = new LetterReplay(call, toClient)
+    const batch: Promise<void>[] = []
+    let bytes = 0
+    for await (const id of selected(this.#letters, this.#selector(selection), clock)) {
+      if (this.#sending.has(id) || !this.#letters.has(id)) continue
+      const letter = this.#letters.letter(id) && this.show(id)
+      if (letter === undefined) replay.fail(`message ${id} is damaged`)
+      else batch.push(this.#send(letter, replay))
+      bytes += letter?.bytes ?? 0
+      if (batch.length < batchLetters && bytes < batchBytes) continue
+      await Promise.all(batch.splice(0))
+      bytes = 0
+    }
+    await Promise.all(batch)
+    if (replay.result.messages > 0) await untilDurable(store, store.sync())
+    return replay.result
+  }
+
+  async #send(letter: FullLetter, replay: LetterReplay): Promise<void> {
+    this.#sending.add(letter.id)
+    if (await replay.send(letter)) this.#letters.remove(letter.id)
+    this.#sending.delete(letter.id)
+  }
+
+  #item(id: number, found = this.#letters.letter(id)): DeadLetterItem {
+    const { message, ...letter } = found ?? {}
+    return { id, node: this.#node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
+  }
+
+  /** A damaged letter matches no filter. */
+  #selector({ all, filter, reason, client, tenant, olderSeconds, newerSeconds }: LetterSelection): StoredSelector {
+    if (all) return () => true
+    const nowMs = this.#broker.parts.clock.wall()
+    return (id) => {
+      const letter = this.#letters.letter(id)
+      if (letter === undefined) return false
+      const ageSeconds = (nowMs - Date.parse(letter.at)) / 1000
+      return (
+        (filter === undefined || topicMatches(filter, letter.topic)) &&
+        (reason === undefined || reason === letter.reason) &&
+        (client === undefined || client === letter.client) &&
+        (tenant === undefined || tenant === letter.tenant) &&
+        ageSeconds >= (olderSeconds ?? -Infinity) &&
+        ageSeconds <= (newerSeconds ?? Infinity)
+      )
+    }
+  }
+}
+
+/** Sends the letters of one request, and counts the results. */
+class LetterReplay {
+  readonly result: { messages: number; remaining: number; problem?: string } = { messages: 0, remaining: 0 }
+  readonly #call: ApiCall
+  readonly #toClient: string | undefined
+  /** Recipients that are missing, full or unreachable. Each further attempt could wait for a time limit. */
+  readonly #unavailable = new Set<string>()
+
+  constructor(call: ApiCall, toClient: string | undefined) {
+    this.#call = call
+    this.#toClient = toClient
+  }
+
+  /** Never rejects. @returns whether the recipient has the message */
+  async send(letter: FullLetter): Promise<boolean> {
+    const to = recipientOf(letter, this.#toClient)
+    const key = JSON.stringify([letter.tenant, to])
+    let problem: string | undefined = 'an earlier one was refused'
+    try {
+      if (!this.#unavailable.has(key)) problem = await resend(this.#call, letter, to)
+    } catch (error) {
+      if (error instanceof AdminProblem && error.status !== 400) this.#unavailable.add(key)
+      problem = (error as Error).message
+    }
+    if (problem === undefined) this.result.messages++
+    else this.fail(`message ${letter.id} was not sent to ${to.name}: ${problem}`)
+    return problem === undefined
+  }
+
+  fail(problem: string): void {
+    this.result.remaining++
+    this.result.problem ??= problem
+  }
+}

@@ -1,0 +1,35 @@
+import type { DelayedSelection } from '../../api/stored-messages.ts'
+import type { Broker } from '../../broker/broker.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import { topicMatches } from '../../mqtt/topic.ts'
+import { parsePublisher } from '../../services/stored/stored-publisher.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
+import type { StoredSelector } from './selection.ts'
+
+/** A damaged message matches no filter. */
+export function delayedSelector({ parts: { delayed, clock } }: Broker, selection: DelayedSelection): StoredSelector {
+  const { all, filter, tenant, client, user, dueWithinSeconds = Infinity, dueAfterSeconds = -Infinity } = selection
+  if (all) return () => true
+  const prefix = tenant === undefined ? '' : new TenantTopicPrefix(tenant).text
+  const nowSeconds = clock.wall() / 1000
+  const isOfPublisher = (id: number): boolean => {
+    if (client === undefined && user === undefined) return true
+    const publisher = parsePublisher(delayed.copyOf(id, true)?.note)
+    return (
+      publisher !== undefined &&
+      (client === undefined || client === clientIdOf(publisher.client)) &&
+      (user === undefined || user === publisher.username)
+    )
+  }
+  return (id) => {
+    const message = delayed.describe(id)
+    if (message === undefined || !message.topic.startsWith(prefix)) return false
+    const leftSeconds = message.dueSeconds - nowSeconds
+    return (
+      (filter === undefined || topicMatches(filter, message.topic.slice(prefix.length))) &&
+      leftSeconds <= dueWithinSeconds &&
+      leftSeconds > dueAfterSeconds &&
+      isOfPublisher(id)
+    )
+  }
+}

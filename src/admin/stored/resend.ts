@@ -1,0 +1,34 @@
+import type { DestinationKind } from '../../api/destination-settings.ts'
+import { type AnswerOf, api, type ApiCall } from '../../api/index.ts'
+import { parseFilter, type QoS } from '../../mqtt/topic.ts'
+
+export type FullLetter = AnswerOf<typeof api.deadLetters.show>
+
+/** Who gets a dead letter again. */
+export interface LetterRecipient {
+  /** A client id, or the address of a queue or stream. */
+  readonly name: string
+  readonly isDestination: boolean
+}
+
+/** @param toClient replaces the client, queue or consumer group that did not get it */
+export function recipientOf({ client = '', isOfSource }: FullLetter, toClient: string | undefined): LetterRecipient {
+  if (isOfSource && toClient === undefined) return { name: parseFilter(client).filter, isDestination: true }
+  return { name: toClient ?? client, isDestination: false }
+}
+
+/**
+ * Adds the message of a dead letter to a queue, a stream or a session, on whichever node has it.
+ * @returns why a session has refused it
+ */
+export async function resend(call: ApiCall, letter: FullLetter, to: LetterRecipient): Promise<string | undefined> {
+  const { topic, qos, payload, encoding, properties, tenant } = letter
+  const message = { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
+  if (to.isDestination) {
+    const [kind, name] = to.name.slice(1).split('/') as [DestinationKind, string]
+    await call(api[`${kind}s`].add, { ...message, name })
+    return undefined
+  }
+  const { refused, stopped } = await call(api.sessionQueue.add, { id: to.name, tenant, messages: [message] })
+  return (refused[0] ?? stopped)?.reason
+}
