@@ -1,5 +1,7 @@
 import { z } from 'zod'
 import { isTenantTopic } from '../mqtt/tenant-name.ts'
+import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
+import type { TopicFilter } from '../mqtt/topic.ts'
 import { type Definition, overflows, queueDefaults, strategies, streamDefaults } from '../destinations/definition.ts'
 import { nodeName, plainFilter, wholeNumber } from './fields.ts'
 import { formatDuration, parseDuration, parseSize } from './units.ts'
@@ -41,6 +43,9 @@ function commonShape(defaults: Definition) {
     maxMessages: wholeNumber(1, 1e12).optional().describe('Most messages. Default: no limit.'),
     maxBytes: size.optional().describe('Largest size of all messages, like `500M` or `2G`. Default: no limit.'),
     compress: flag.default(defaults.compress).describe('Compresses closed segments on disk.'),
+    prefetch: wholeNumber(1, 65_535)
+      .optional()
+      .describe('Most unacknowledged messages of a consumer. Default: as many as it completes in a second.'),
     ackSeconds: wholeNumber(1, 7 * daySeconds)
       .default(defaults.ackSeconds)
       .describe('Time in which a consumer must acknowledge a message.'),
@@ -103,5 +108,9 @@ export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(
 /** The inverse of `definitionSchemas`. */
 export function settingsOf(definition: Definition): Settings {
   const { kind: _, maxAgeSeconds, ...settings }: Definition & { maxAgeSeconds?: number | undefined } = definition
-  return { ...settings, ...(maxAgeSeconds !== undefined && { maxAge: formatDuration(maxAgeSeconds) }) }
+  return {
+    ...settings,
+    ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),
+    ...(maxAgeSeconds !== undefined && { maxAge: formatDuration(maxAgeSeconds) }),
+  }
 }

@@ -143,6 +143,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     admission.hasDestination = (address) =>
       destinations.configured.has(address) || destinations.directory.nodesOf(address).length > 0
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
+    publishing.extendDeadlines = (client, seconds) => consuming.feedsOf(client)?.extend(seconds) === true
     this.#subscribing = new SubscribeHandler(parts, consuming)
     this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
@@ -331,6 +332,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   disconnect(from: Client, packet: DisconnectPacket): void {
     const session = from.session!
     const { sessionExpirySeconds } = packet
+    this.consuming.feedsOf(from)?.disconnected(packet.reason)
     if (sessionExpirySeconds === undefined) return
     if (sessionExpirySeconds > 0 && !session.persistent)
       throw new MqttError(
@@ -355,7 +357,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     void from.session?.rights
     this.#authentication.forget(from)
     throttle.end(from)
-    this.consuming.closed(from)
+    this.consuming.closed(from, error)
     if (error instanceof MqttError) this.ledger.refusal(error.reason)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')

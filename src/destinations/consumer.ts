@@ -34,8 +34,11 @@ export interface Consumer {
 export const Detached = { interrupted: 0, complete: 1, deleted: 2 } as const
 export type Detached = (typeof Detached)[keyof typeof Detached]
 
-/** `returned`: the client did not get the message, so the delivery does not count. The numbers are on the wire. */
-export const Outcome = { acknowledged: 0, failed: 1, returned: 2 } as const
+/**
+ * With `returned`, `notAllowed` and `tooLarge`, the client did not get the message. The numbers are on the wire, and nodes of
+ * earlier releases take the last two for `failed`.
+ */
+export const Outcome = { acknowledged: 0, failed: 1, returned: 2, notAllowed: 3, tooLarge: 4 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
 /** The connection of a consumer to its destination. */
@@ -46,10 +49,14 @@ export interface Attachment {
    */
   settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void): void
   wake(): void
+  /** The client needs more time for the messages that it has. @param seconds from now; 0: `ackSeconds` */
+  extend(seconds: number): void
+  /** Whether the client has an earlier message of another subscription, behind which those of this one may wait. */
+  setBehind(isBehind: boolean): void
   /** The client has unsubscribed. It may still settle what it has. */
   cancel(): void
-  /** Messages that are not settled have failed. */
-  close(): void
+  /** Returns the messages that are not settled. @param hasCrashed one of them may have caused the end */
+  close(hasCrashed?: boolean): void
 }
 
 /** A place in a stream. */

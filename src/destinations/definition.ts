@@ -5,8 +5,10 @@ export type Strategy = (typeof strategies)[number]
 
 export const overflows = ['reject', 'drop-oldest', 'dead-letter'] as const
 
-/** What happens when a consumer does not acknowledge a message. */
+/** How many messages a consumer holds, and what happens when it does not acknowledge one. */
 export interface Redelivery {
+  /** Most messages that a consumer has not acknowledged. Default: as many as it completes in a second. */
+  readonly prefetch?: number | undefined
   readonly ackSeconds: number
   /** Then the message becomes a dead letter. */
   readonly maxDeliveries: number

@@ -292,6 +292,7 @@ export class Destinations {
       else this.#deleteStored(session)
     }
     for (const key of unusedRows) tables.segments.delete(key)
+    for (const key of [...tables.failures.keys()]) if (!byAddress.has(addressOfKey(key))) tables.failures.delete(key)
     for (const [address, state] of [...tables.states]) this.#host(address, state, byAddress.get(address)!)
     for (const [key, offset] of [...tables.offsets]) {
       const stream = this.hosted.get(addressOfKey(key))?.destination

@@ -11,6 +11,8 @@ import type { Definition } from './definition.ts'
 //   ADDRESS/log/N/tail                        many messages             the newest messages of priority N
 //   ADDRESS/log/N/OFFSET     segments         one message: the content  a segment
 //   ADDRESS/group/NAME       stream-offsets                             the offset of a consumer group
+//   ADDRESS/log/N            delivery-counts                            the failures of the messages of a queue
+//   ADDRESS/group/NAME       delivery-counts                            the failures of the messages of a consumer group
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
 
 export const destinationPrefix = internalQueues.destination.prefix
@@ -77,9 +79,23 @@ export const segmentCodec: Codec<SegmentRow> = {
   },
 }
 
+type FailureRow = readonly (readonly [offset: number, failures: number])[]
+
+const failureCodec: Codec<FailureRow> = {
+  write(writer, row) {
+    for (const value of row.flat()) writer.varint(value)
+  },
+  read(reader) {
+    const row: [number, number][] = []
+    while (reader.left > 0) row.push([reader.varint(), reader.varint()])
+    return row
+  },
+}
+
 export interface DestinationTables {
   readonly states: Table<DestinationState>
   readonly offsets: Table<StoredOffset>
+  readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
 }
 
@@ -87,6 +103,7 @@ export function openDestinationTables(store: Store): DestinationTables {
   return {
     states: store.table('destinations', jsonCodec<DestinationState>()),
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
+    failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),
   }
 }

@@ -12,6 +12,7 @@ import { Admission, type AdmissionParts, withoutBrokerProperties } from './admis
 import { publishActions, publishDenial } from './admission/permission-checks.ts'
 import { PublishOnce, type PublishOnceParts } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
+import { isExtension, parseExtension } from './extend-topic.ts'
 import { MessageRouter, notForwarded, type RouterParts } from './message-router.ts'
 import { diskFull, PublishRefusals, type RefusalParts } from './publish-refusals.ts'
 import type { PublishSteps } from './publish-steps.ts'
@@ -41,6 +42,8 @@ export class PublishHandler {
   readonly router: MessageRouter
   readonly admission: Admission
   readonly refusals: PublishRefusals
+  /** Gives a consumer more time. False: it has no messages. Set before the first PUBLISH. */
+  extendDeadlines!: (client: Client, seconds: number) => boolean
   readonly #parts: PublishParts
   /** Publishers that are held while too much waits for the disk. */
   #slowed: Client[] = []
@@ -122,12 +125,22 @@ export class PublishHandler {
   }
 
   #admit(from: Client, message: Message, packetId: number): void {
+    if (isExtension(message.topic)) return this.#extend(from, message, packetId)
     const address = this.admission.address('publish', message.topic)
     if (isTransactional(message.topic)) this.#transactional.publish(from, message, packetId, address)
     else if (address instanceof MqttError) this.refusals.deny(from, message, packetId, address)
     else if (address.kind === 'delayed') this.#delayed.publish(from, message, packetId, address)
     else if (this.#parts.tree.mayBeSlow(message.topic)) this.#matchFirst(from, message, packetId, address)
     else this.#authorize(from, message, packetId, address)
+  }
+
+  /** It needs no permission, because it concerns only messages that the client has. */
+  #extend(from: Client, message: Message, packetId: number): void {
+    const seconds = parseExtension(message.topic)
+    if (seconds instanceof MqttError) return this.refusals.deny(from, message, packetId, seconds)
+    const hasMessages = this.extendDeadlines(from, seconds)
+    this.router.forwarded = notForwarded
+    if (message.qos > 0) this.#acknowledge(from, message, packetId, 'memory', 0, hasMessages)
   }
 
   #matchFirst(from: Client, message: Message, packetId: number, address: Address): void {

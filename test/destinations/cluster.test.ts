@@ -116,7 +116,7 @@ describe('deletion', () => {
     publisher.unsubscribe(`${address}/t/#`)
     publisher.publish('t/a', '5')
     cluster.run(2000)
-    expect(consumer.texts).toEqual(numbers(0, 6))
+    expect(consumer.texts).toEqual(address === queue ? ['0', '5'] : numbers(0, 6))
   })
 })
 

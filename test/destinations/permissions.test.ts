@@ -25,14 +25,14 @@ test('"#" covers no queue or stream, and creating one needs the permission for i
   expect(codes(queue, '$queue/new/secret/a', '$queue/new')).toEqual([1, 0x87, 0x8f])
 })
 
-test.each(['a', 'b'])('on node %s, a reader skips a denied message and a consumer is disconnected', (node) => {
+test.each(['a', 'b'])('on node %s, readers and consumers get the message after a denied one', (node) => {
   const cluster = start()
   permit(cluster, 'receive', 't/secret')
   cluster.send('a', ['secret'], undefined, 't/secret')
   cluster.send('a', ['public'])
   expect(cluster.consume(node, stream, earliest).texts).toEqual(['public'])
   for (const filter of [queue, group])
-    expect(cluster.consume(node, filter, earliest)).toMatchObject({ received: [], reason: 0x87 })
+    expect(cluster.consume(node, filter, earliest)).toMatchObject({ texts: ['public'], state: 'connected' })
 })
 
 test.each(['a', 'b'])('on node %s, a denied consumer that keeps reconnecting causes no dead letters', (node) => {

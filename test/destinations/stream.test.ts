@@ -69,7 +69,7 @@ test('compaction frees the space in a segment that keeps a message', () => {
 })
 
 test.each([{ ...earliest, keeps: true }, group])('the broker keeps the offset: %o', (options) => {
-  const hand = DestinationBroker.stream()
+  const hand = DestinationBroker.stream({ prefetch: 100 })
   hand.fill(6)
   const a = hand.consumer('a', { ...options, prefetch: 2 })
   a.ack()
@@ -79,7 +79,7 @@ test.each([{ ...earliest, keeps: true }, group])('the broker keeps the offset: %
 })
 
 test('a key moves to a new member when its messages are acknowledged', () => {
-  const hand = DestinationBroker.stream()
+  const hand = DestinationBroker.stream({ prefetch: 100 })
   const a = hand.consumer('a', group)
   hand.fill(20, (n) => `t/${n}`)
   const b = hand.consumer('b', group)
@@ -91,7 +91,7 @@ test('a key moves to a new member when its messages are acknowledged', () => {
 })
 
 test('a group can be moved while it reads', () => {
-  const hand = DestinationBroker.stream()
+  const hand = DestinationBroker.stream({ prefetch: 100 })
   const a = hand.consumer('a', group)
   hand.fill(5)
   ;(hand.destination as MessageStream).seekGroup('g', { offset: 3 })

@@ -18,7 +18,9 @@ test.each([0, 1] as const)(
     const hand = DestinationBroker.queue()
     hand.fill(66_000)
     expect(hand.destination.logs[0]!.segments).toHaveLength(2)
-    expect(hand.consumer('a', { qos, prefetch: 1000 }).drain().join()).toBe(numbers(0, 66_000).join())
+    const consumer = hand.consumer('a', { qos, prefetch: 1000 })
+    hand.advance(2000)
+    expect(consumer.drain().join()).toBe(numbers(0, 66_000).join())
     expect(hand.destination.logs[0]).toMatchObject({ segments: [], messages: 0, bytes: 0 })
     expect(hand.broker.sessions.queued.bytes).toBe(0)
   },
@@ -66,8 +68,8 @@ describe('a delivery that fails', () => {
 })
 
 test('a consumer can acknowledge after it has unsubscribed', () => {
-  const hand = DestinationBroker.queue()
-  const a = hand.consumer('a', { prefetch: 2 })
+  const hand = DestinationBroker.queue({ prefetch: 2 })
+  const a = hand.consumer('a')
   hand.fill(3)
   a.client.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['$queue/q'] })
   expect(a.drain()).toEqual(['0', '1'])
@@ -90,7 +92,7 @@ describe('strategies', () => {
     ['round-robin', 2],
     ['single-active', 4],
   ] as const)('%s gives a busy consumer %i of 4 messages', (strategy, count) => {
-    const hand = DestinationBroker.queue({ strategy })
+    const hand = DestinationBroker.queue({ strategy, prefetch: 100 })
     const a = hand.consumer('a')
     hand.fill(10)
     a.take()
@@ -100,7 +102,7 @@ describe('strategies', () => {
   })
 
   test.each(['key', 'single-active'] as const)('%s continues in order when a consumer hangs', (strategy) => {
-    const hand = DestinationBroker.queue({ strategy })
+    const hand = DestinationBroker.queue({ strategy, prefetch: 100 })
     const consumers = [hand.consumer('a', { prefetch: 3 }), hand.consumer('b', { prefetch: 3 })]
     hand.fill(9)
     const idle = consumers.filter((one) => one.take().length === 0)

@@ -117,6 +117,7 @@ async function expectMessages(client: RawClient, numbers: readonly number[], top
     const expected = { ...numbered(n), topic: topic.replace('N', `${n}`) }
     expect({ ...packet, payload: String(packet.payload) }).toMatchObject(expected)
     expect(packet.properties!.messageExpiryInterval ?? 0).toBeCloseTo(n === 3 ? daySeconds - 3 * 3600 : 0, -3)
+    if (packet.qos === 1) client.send({ cmd: 'puback', messageId: packet.messageId! })
     packets.push(packet)
   }
   await client.expectQuiet()

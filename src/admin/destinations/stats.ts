@@ -36,12 +36,12 @@ export function detailsOf(hosted: HostedDestination, node: string): SourceDetail
     storedBytes: destination.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
     ...(destination instanceof MessageStream && { firstOffset: destination.offsetOf('earliest') }),
     settings: settingsOf(state.definition),
-    clients: members.slice(0, maxConsumers).map(({ request, inFlight }) => ({
+    clients: members.slice(0, maxConsumers).map(({ request, inFlight, window }) => ({
       client: clientIdOf(request.client),
       node: request.node || node,
       group: request.group,
       inFlight,
-      prefetch: request.prefetch,
+      prefetch: Math.min(request.prefetch, window.size),
     })),
   }
 }

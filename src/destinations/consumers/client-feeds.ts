@@ -1,3 +1,4 @@
+import { ClosedByBroker } from '../../mqtt/connection.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { QoS } from '../../mqtt/topic.ts'
@@ -10,6 +11,7 @@ import type { Client } from '../../services/client.ts'
 import { RemoteAckCounter } from '../../services/cluster-port.ts'
 import { Deliveries } from './deliveries.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+import { Qos0Pace } from './qos0-pace.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
 export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'ledger' | 'gate' | 'warnings'>
@@ -33,7 +35,7 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
   ) {}
 
   get ready(): boolean {
-    return this.isStarted && this.feeds.canSend(this.qos)
+    return this.isStarted && this.feeds.canSend(this)
   }
 
   get takesRuns(): boolean {
@@ -49,6 +51,10 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined {
     if (this.selects?.(message) === false) return Outcome.acknowledged
     return this.feeds.send(message, this, ticket, link)
+  }
+
+  isBehind(link: FeedLink): boolean {
+    return (this.feeds.oldestLink ?? link) !== link
   }
 }
 
@@ -66,9 +72,12 @@ export class ClientFeeds {
   readonly #outbox: Outbox
   readonly #parts: ClientFeedParts
   readonly #unsettled = new Deliveries()
+  readonly #pace: Qos0Pace
   /** A feed has found that nothing can be sent, and waits for `wake`. */
   #isAwaited = false
   #isClosing = false
+  /** The client has sent DISCONNECT without an error. */
+  #isLeaving = false
 
   constructor(client: Client, parts: ClientFeedParts) {
     this.#client = client
@@ -76,12 +85,19 @@ export class ClientFeeds {
     this.#outbox = this.#session.openOutbox()
     this.rulesVersion = parts.sessions.rulesVersion
     this.#parts = parts
+    this.#pace = new Qos0Pace(parts.clock)
   }
 
-  canSend(qos: QoS): boolean {
+  /** Where the oldest unacknowledged message of the client is from. Undefined: not from a destination. */
+  get oldestLink(): FeedLink | undefined {
+    return this.#unsettled.linkOf(packetIdOf(this.#outbox.head))
+  }
+
+  canSend({ qos, competes }: ClientTarget): boolean {
     const { state, sender } = this.#client
     const { hasUnsent, unacked, window, head, next } = this.#outbox
-    const hasRoom = qos === 0 || (unacked < window && !hasUnsent && next - head < packetIdCount - 1)
+    const hasRoom =
+      qos === 0 ? !competes || this.#pace.allowsMore : unacked < window && !hasUnsent && next - head < packetIdCount - 1
     const isPermitted = this.rulesVersion === this.#parts.sessions.rulesVersion
     if (hasRoom && isPermitted && state === 'connected' && !sender.congested && !this.#isClosing) return true
     this.#isAwaited = true
@@ -104,6 +120,7 @@ export class ClientFeeds {
     if (qos === 0) {
       sender.send(message, 0, false, false, 0, subscriptionIds)
       ledger.delivered++
+      if (target.competes) this.#countUnacknowledged(link)
       return Outcome.acknowledged
     }
     const outbox = this.#outbox
@@ -170,13 +187,32 @@ export class ClientFeeds {
     return true
   }
 
-  /** The connection has ended. */
-  close(): void {
-    for (const feed of this.feeds.values()) feed.close()
-    for (const [packetId, , link] of this.#unsettled.all()) {
-      link.close()
+  /** Extends the deadlines of all messages that the client has. False: it has none. */
+  extend(seconds: number): boolean {
+    const links = new Set(this.#unsettled.all().map(([, , link]) => link))
+    for (const { attachment } of links) attachment?.extend(seconds)
+    return links.size > 0
+  }
+
+  /** The client has sent DISCONNECT. */
+  disconnected(reason: number): void {
+    this.#isLeaving = reason < 0x80
+  }
+
+  /** The connection has ended. No message is the cause if the client or the broker has ended it on purpose. */
+  close(error: Error | undefined): void {
+    const hasCrashed = !this.#isLeaving && !(error instanceof ClosedByBroker)
+    const unsettled = this.#unsettled.all()
+    for (const feed of this.feeds.values()) feed.close(hasCrashed)
+    for (const [, , link] of unsettled) link.close(hasCrashed)
+    for (const [packetId] of unsettled) {
       if (!this.#outbox.puback(packetId, 0) && this.#outbox.pubrec(packetId, 0) >= 0) this.#outbox.pubcomp(packetId)
     }
+  }
+
+  #countUnacknowledged({ request }: FeedLink): void {
+    if (this.#pace.sent === 0) this.#parts.warnings.consumesWithQos0(this.#session, request.address)
+    this.#pace.count()
   }
 
   #holdPubrel(packetId: number): (isAccepted: boolean) => void {
@@ -197,16 +233,10 @@ export class ClientFeeds {
   #refuse(loss: 'not-allowed' | 'too-large', message: Message, { competes }: ClientTarget): Outcome {
     const { ledger, warnings } = this.#parts
     warnings.notConsumed(this.#session, message, loss)
-    if (!competes) {
-      ledger.copies++
-      this.#session.copies++
-      ledger.lose(loss, this.#session, undefined)
-    }
-    // Otherwise a consumer without the permission would turn the whole queue into dead letters.
-    else if (loss === 'not-allowed') {
-      this.#disconnect(Reason.notAuthorized, `may not receive ${message.topic.shown.slice(0, 200)}`)
-      return Outcome.returned
-    }
+    if (competes) return loss === 'not-allowed' ? Outcome.notAllowed : Outcome.tooLarge
+    ledger.copies++
+    this.#session.copies++
+    ledger.lose(loss, this.#session, undefined)
     return Outcome.failed
   }
 

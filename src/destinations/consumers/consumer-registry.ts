@@ -100,8 +100,8 @@ export class ConsumerRegistry {
         this.subscribe(client, filter, { start: 'earliest' }, () => {})()
   }
 
-  closed(client: Client): void {
-    this.feedsOf(client)?.close()
+  closed(client: Client, error: Error | undefined): void {
+    this.feedsOf(client)?.close(error)
     this.#clients.delete(client)
   }
 

@@ -15,6 +15,8 @@ import { noSuchDestination, type Destinations } from '../destinations.ts'
 export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'takeRun'> {
   /** As `Consumer.take`. Without a result, it calls `link.settle` later. */
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
+  /** See `Attachment.setBehind`. */
+  isBehind?(link: FeedLink): boolean
 }
 
 /** A subscription to a destination. It attaches to each node that has it, and again when such a node returns. */
@@ -56,8 +58,9 @@ export class Feed {
     this.#answered()
   }
 
-  /** Attaches to nodes that have become reachable, or have got the destination. */
+  /** Attaches to nodes that have become reachable, or have got the destination. Call it regularly. */
   refresh(): void {
+    for (const link of this.links) link.reportBehind()
     const { directory } = this.#destinations
     if (this.#version === directory.version) return
     this.#version = directory.version
@@ -77,8 +80,8 @@ export class Feed {
     this.#report(undefined)
   }
 
-  close(): void {
-    for (const link of this.links) link.close()
+  close(hasCrashed = false): void {
+    for (const link of this.links) link.close(hasCrashed)
     this.#report(undefined)
   }
 
@@ -130,6 +133,7 @@ export class FeedLink implements Consumer {
   #requestedMs = 0
   #unsettled = 0
   #isCancelled = false
+  #isBehind = false
 
   constructor(
     readonly node: string,
@@ -209,10 +213,17 @@ export class FeedLink implements Consumer {
     if (this.#unsettled === 0) this.close()
   }
 
-  close(): void {
+  reportBehind(): void {
+    const isBehind = this.target.isBehind?.(this) === true
+    if (isBehind !== this.#isBehind) this.attachment?.setBehind(isBehind)
+    this.#isBehind = isBehind
+  }
+
+  close(hasCrashed = false): void {
+    if (hasCrashed) this.reportBehind()
     const { attachment } = this
     this.attachment = undefined
-    attachment?.close()
+    attachment?.close(hasCrashed)
   }
 
   #attached(result: number | MqttError, streamId?: string): void {

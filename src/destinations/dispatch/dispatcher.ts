@@ -5,14 +5,18 @@ import { type LogContext, type MessageLog, sizeOf } from '../log/message-log.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { Lane, OpenMessage } from './lane.ts'
-import { Member, Members } from './members.ts'
+import { Member } from './member.ts'
+import { Members } from './members.ts'
+
+/** Why a message is removed without an acknowledgement. */
+export type DiscardReason = 'expired' | 'too-many-attempts' | 'not-allowed' | 'too-large'
 
 /** What differs between a queue, a consumer group and a single reader. */
 export interface DispatchPolicy {
   readonly strategy: Strategy
   /** Most messages of one key that are in flight. */
   readonly keyPrefetch: number
-  /** Undefined: there is no time limit, and a message that fails is skipped. */
+  /** Undefined: there is no deadline, and a message that fails is skipped. */
   readonly redelivery: Redelivery | undefined
   keyOf(message: Message): string
   /** Messages before this offset may be delivered. */
@@ -20,7 +24,7 @@ export interface DispatchPolicy {
   /** The message as consumers get it. It was read from its log just before. */
   present(message: Message, offset: number, failures: number): Message
   acknowledged(open: OpenMessage): void
-  discarded(open: OpenMessage, message: Message, why: 'expired' | 'too-many-attempts'): void
+  discarded(open: OpenMessage, message: Message, why: DiscardReason): void
   /** Calls `then` when all acknowledgements so far are durable. */
   whenRecorded(then: () => void): void
   /** Called after each run. */
@@ -31,13 +35,19 @@ export interface DispatchPolicy {
 const maxHeld = 10_000
 /** Each KiB counts as one step of a run. */
 const stepShift = 10
+/** A message that no consumer may get is offered again after this time, because permissions can change. */
+const setAsideSeconds = 10
+/** A member that was overdue gets messages again when it has not answered a stale one for this time. */
+const catchUpMs = 1000
 
 /**
  * Gives the messages of logs to competing consumers.
  *
  *   log ──▶ waiting ──deliver──▶ in flight ──acknowledged──▶ completed
- *              ▲                    │ refused, time limit, connection lost
+ *              ▲                    │ refused, deadline, connection lost
  *              └── after a delay ───┴── after `maxDeliveries` ──▶ discarded
+ *
+ * A failure counts only against a message that can have caused it. All others return without a delay.
  */
 export class Dispatcher {
   readonly members = new Members()
@@ -51,10 +61,16 @@ export class Dispatcher {
   readonly #policy: DispatchPolicy
   readonly #clock: LogContext['clock']
   readonly #keyQueues = new KeyQueues()
-  /** Messages without a key queue whose delay is over, and those that have failed too often. */
+  /** The members, and those that have unsubscribed and may still answer. */
+  readonly #attached = new Set<Member>()
+  /** Messages without a key queue whose delay is over. */
   readonly #due = new Set<OpenMessage>()
+  /** Messages that have failed too often, with the reason of the last failure. */
+  readonly #exhausted = new Map<OpenMessage, DiscardReason>()
+  /** Messages that no member can get. During their delay, later messages of their key pass them. */
+  readonly #setAside = new Set<OpenMessage>()
   #open = 0
-  /** No time limit or delay ends before this time. */
+  /** No delay ends before this time. */
   #nextDueMs = Infinity
   // State of the current run.
   #nowMs = 0
@@ -73,7 +89,10 @@ export class Dispatcher {
 
   attach(consumer: Consumer, request: AttachRequest): Attachment {
     const member = new Member(consumer, request)
+    this.#updateWindow(member, this.#clock.now())
     this.members.add(member)
+    this.#attached.add(member)
+    this.#offerSetAside()
     this.#membersChanged()
     const cancel = (): void => {
       if (this.members.remove(member)) this.#membersChanged()
@@ -84,11 +103,16 @@ export class Dispatcher {
         const isAccepted = this.#settle(member, ticket as OpenMessage, outcome)
         if (confirmed !== undefined) this.#confirm(isAccepted, confirmed)
       },
+      extend: (seconds) => this.#extend(member, seconds),
+      setBehind: (isBehind) => {
+        member.hasProgressed ||= member.isBehind && !isBehind
+        member.isBehind = isBehind
+      },
       cancel,
-      close: () => {
+      close: (hasCrashed = false) => {
         cancel()
-        if (member.inFlight === 0 || this.#policy.redelivery === undefined) return
-        for (const open of this.select((one) => one.member === member)) this.#fail(open)
+        this.#attached.delete(member)
+        if (this.#policy.redelivery !== undefined) this.#left(member, hasCrashed)
       },
     }
   }
@@ -108,32 +132,37 @@ export class Dispatcher {
 
   /** The message is not delivered again, and an acknowledgement for it has no effect. */
   close(open: OpenMessage): void {
-    if (open.member !== undefined) this.#release(open)
-    else this.#due.delete(open)
-    open.lane.close(open)
-    this.#open--
-    if (open.keyQueue !== undefined) this.#keyQueues.close(open.keyQueue)
-    this.wake()
+    if (open.member !== undefined) open.member.stale++
+    this.#complete(open)
   }
 
+  /** Also forgets the failures of messages that were not read since the start. */
   closeAll(): void {
     for (const open of this.select(() => true)) this.close(open)
+    for (const { counts } of this.lanes) counts?.clear()
   }
 
-  /** Ends time limits and delays. */
+  /** Reads the failure counts again, after they were copied from another node. */
+  restoreFailures(): void {
+    for (const { counts } of this.lanes) counts?.restore()
+  }
+
+  /** Records the failure counts. */
+  save(): void {
+    for (const { counts } of this.lanes) counts?.save()
+  }
+
+  /** Checks deadlines, and ends delays. */
   tick(nowMs: number): void {
+    const { redelivery } = this.#policy
+    if (redelivery === undefined) return
+    for (const member of this.#attached) this.#check(member, nowMs, redelivery)
+    this.save()
     if (nowMs < this.#nextDueMs) return
     this.#nextDueMs = Infinity
-    for (const open of this.select(({ dueMs }) => dueMs !== 0)) {
-      const { member, dueMs } = open
-      if (dueMs > nowMs) this.#setDue(open, dueMs)
-      else if (member === undefined) this.#resume(open)
-      else {
-        member.isOverdue = true
-        this.#fail(open)
-        if (open.keyQueue !== undefined && !member.isStalled) this.#setStalled(member, true)
-      }
-    }
+    for (const open of this.select(({ member, dueMs }) => member === undefined && dueMs !== 0))
+      if (open.dueMs > nowMs) this.#setDue(open, open.dueMs)
+      else this.#resume(open)
   }
 
   // ── delivery ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -142,21 +171,32 @@ export class Dispatcher {
     this.#nowMs = Math.floor(this.#clock.now())
     this.#steps = stepsPerRun
     // Each part returns false when it must wait for the disk or has no steps left.
-    if (this.#deliverDue() && this.#deliverKeyQueues()) this.lanes.every((lane) => this.#deliverNew(lane))
+    if (this.#discardExhausted() && this.#deliverDue() && this.#deliverKeyQueues())
+      this.lanes.every((lane) => this.#deliverNew(lane))
     if (this.#steps <= 0) this.wake()
     this.#policy.dispatched()
   }
 
-  #deliverDue(): boolean {
-    let hasMember = true
-    for (const open of this.#due) {
-      if (!this.#isExhausted(open) && !hasMember) continue
+  #discardExhausted(): boolean {
+    for (const open of this.#exhausted.keys()) {
       const message = this.#read(open)
       if (!open.isOpen) continue
       if (message === undefined) return false
-      const member = this.#pick(open.lastFailedMember)
-      hasMember = member !== undefined
-      if (member === undefined) continue
+      // `maxDeliveries` was raised.
+      this.#exhausted.delete(open)
+    }
+    return true
+  }
+
+  /** While a suspect waits, no member gets more, so that one of them becomes empty. */
+  #deliverDue(): boolean {
+    for (const open of this.#due) {
+      const member = this.#pick(open)
+      // A message that only some members can get must not stop the others.
+      if (member === undefined && open.refusers !== undefined) continue
+      const message = this.#read(open)
+      if (!open.isOpen) continue
+      if (message === undefined || member === undefined) return false
       this.#due.delete(open)
       this.#send(open, message, member)
     }
@@ -216,17 +256,28 @@ export class Dispatcher {
     else this.#send(open, message, member)
   }
 
-  #pick(avoided: Member | undefined): Member | undefined {
+  /** @param open undefined for a new message */
+  #pick(open: OpenMessage | undefined): Member | undefined {
     const { strategy } = this.#policy
-    if (strategy !== 'single-active') return this.members.pick(strategy === 'least-in-flight', avoided)
-    const [active] = this.members.all
-    return active?.consumer.ready ? active : undefined
+    const isRefused = open !== undefined && this.#substituteFor(open) !== undefined
+    if (strategy !== 'single-active' || isRefused) return this.members.pick(strategy === 'least-in-flight', open)
+    const { active } = this.members
+    return (open === undefined ? active?.ready : active?.accepts(open)) ? active : undefined
+  }
+
+  /** For a message that members have refused: one that has not. If there is none, all are asked again. */
+  #substituteFor(open: OpenMessage): Member | undefined {
+    if (open.refusers === undefined) return undefined
+    const member = this.members.firstFor(open)
+    if (member === undefined) open.refusers = undefined
+    return member
   }
 
   /** Who gets the next message of a key queue. Undefined: it must wait. */
   #memberFor(keyQueue: KeyQueue, open: OpenMessage): Member | undefined {
     const { strategy, keyPrefetch } = this.#policy
-    const member = strategy === 'single-active' ? this.members.all[0] : this.members.ownerOf(keyQueue.hash)
+    const owner = strategy === 'single-active' ? this.members.active : this.members.ownerOf(keyQueue.hash)
+    const member = owner !== undefined && open.refusers?.has(owner) ? (this.#substituteFor(open) ?? owner) : owner
     if (member === undefined || open.dueMs !== 0) return undefined
     // A message that has failed is repeated alone. If it crashes its consumer, the following ones do not fail with it.
     if (
@@ -234,8 +285,8 @@ export class Dispatcher {
       (keyQueue.holder !== member || open.lastFailedMember !== undefined || keyQueue.inFlight >= keyPrefetch)
     )
       return undefined
-    if (member.consumer.ready) return member
-    this.#keyQueues.park(keyQueue, member)
+    if (member.accepts(open)) return member
+    this.#keyQueues.park(keyQueue, member, open.isSuspect)
     return undefined
   }
 
@@ -246,51 +297,61 @@ export class Dispatcher {
     if (!log.has(open.offset)) return void this.close(open)
     const message = log.read(open.offset)
     if (message === undefined) return undefined
-    if (this.#isExhausted(open)) this.#discard(open, message, 'too-many-attempts')
+    if (this.#isExhausted(open)) this.#discard(open, message, this.#exhausted.get(open) ?? 'too-many-attempts')
     else if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')
     return message
   }
 
   #send(open: OpenMessage, message: Message, member: Member): void {
-    const { redelivery } = this.#policy
     const { keyQueue, bytes, failures } = open
-    open.member = member
-    member.inFlight++
+    member.add(open, this.#nowMs)
     this.inFlight++
     this.inFlightBytes += bytes
     this.#steps -= bytes >> stepShift
-    if (failures > 0) this.redelivered++
+    if (failures > 0 || (open.lastFailedMember !== undefined && open.refusers === undefined)) this.redelivered++
     if (keyQueue !== undefined) {
       keyQueue.inFlight++
       keyQueue.holder = failures === 0 ? member : undefined
     }
-    if (redelivery !== undefined) this.#setDue(open, this.#nowMs + redelivery.ackSeconds * 1000)
     const outcome = member.consumer.take(this.#policy.present(message, open.offset, failures), open)
     if (outcome !== undefined) this.#settle(member, open, outcome)
   }
 
-  #discard(open: OpenMessage, message: Message, why: 'expired' | 'too-many-attempts'): void {
+  #discard(open: OpenMessage, message: Message, why: DiscardReason): void {
     this.close(open)
     this.#policy.discarded(open, message, why)
   }
 
   // ── acknowledgements ───────────────────────────────────────────────────────────────────────────────────────────
 
-  /** An acknowledgement after the time limit counts, unless another member has the message. */
+  /** An acknowledgement after the deadline counts, unless another member has the message. */
   #settle(member: Member, open: OpenMessage, outcome: Outcome): boolean {
-    member.isOverdue = false
-    if (member.isStalled) this.#setStalled(member, false)
-    if (!open.isOpen || (open.member !== undefined && open.member !== member)) return false
+    const isHeld = open.member === member
+    if (!isHeld) {
+      member.answeredLate()
+      this.wake()
+    } else if (outcome === Outcome.acknowledged || outcome === Outcome.failed) member.completed(open)
+    if (member.isOverdue) this.#setOverdue(member, false)
     if (outcome !== Outcome.acknowledged) {
-      if (open.member !== member) return false
-      if (outcome === Outcome.returned) this.#return(open)
-      else this.#fail(open)
+      if (isHeld) this.#notAcknowledged(member, open, outcome)
       return false
     }
+    if (!isHeld && (!open.isOpen || open.member !== undefined)) return false
     this.acknowledged++
-    this.close(open)
+    this.#complete(open)
     this.#policy.acknowledged(open)
+    if (!member.hasAcknowledged) this.#offerSetAside()
+    member.hasAcknowledged = true
     return true
+  }
+
+  #complete(open: OpenMessage): void {
+    if (open.member !== undefined) this.#release(open)
+    else for (const waiting of [this.#due, this.#exhausted, this.#setAside]) waiting.delete(open)
+    open.lane.close(open)
+    this.#open--
+    if (open.keyQueue !== undefined) this.#keyQueues.close(open.keyQueue)
+    this.wake()
   }
 
   #confirm(isAccepted: boolean, confirmed: (isAccepted: boolean) => void): void {
@@ -298,10 +359,84 @@ export class Dispatcher {
     else confirmed(false)
   }
 
-  #fail(open: OpenMessage): void {
+  #extend(member: Member, seconds: number): void {
     const { redelivery } = this.#policy
-    if (redelivery === undefined) return this.close(open)
+    if (redelivery === undefined) return
+    const dueMs = Math.ceil(this.#clock.now() + (seconds || redelivery.ackSeconds) * 1000)
+    for (const open of member.messages()) open.dueMs = Math.max(open.dueMs, dueMs)
+  }
+
+  #updateWindow({ window, request }: Member, nowMs: number): void {
+    const { redelivery } = this.#policy
+    const before = window.size
+    window.fixed = redelivery === undefined ? Math.max(1, request.prefetch) : redelivery.prefetch
+    window.advance(nowMs)
+    if (window.size > before) this.wake()
+  }
+
+  // ── failures ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+  #check(member: Member, nowMs: number, { ackSeconds }: Redelivery): void {
+    this.#updateWindow(member, nowMs)
+    if (member.hasProgressed) member.sinceMs = Math.floor(nowMs)
+    member.hasProgressed = false
+    if (member.isCatchingUp && nowMs >= member.sinceMs + catchUpMs) {
+      member.isCatchingUp = false
+      this.wake()
+    }
+    const { oldest, sinceMs, isConcurrent, hasReachedOldest } = member
+    if (oldest === undefined || nowMs < Math.max(sinceMs + ackSeconds * 1000, oldest.dueMs)) return
+    // A member that works on several messages at once keeps the others.
+    const taken = isConcurrent ? [oldest] : member.messages()
+    member.stale += taken.length
+    this.#setOverdue(member, true)
+    oldest.isSuspect ||= hasReachedOldest && !isConcurrent
+    for (const open of taken)
+      if (open === oldest && (isConcurrent || hasReachedOldest)) this.#fail(open)
+      else this.#return(open)
+  }
+
+  /** A crash with several messages counts against none. Even the oldest may be done, with its acknowledgement not yet sent. */
+  #left(member: Member, hasCrashed: boolean): void {
+    const counts = hasCrashed && member.inFlight === 1 && member.hasReachedOldest
+    for (const open of member.messages()) {
+      open.isSuspect ||= hasCrashed
+      if (counts) this.#fail(open)
+      else this.#return(open)
+    }
+  }
+
+  #notAcknowledged(member: Member, open: OpenMessage, outcome: Outcome): void {
+    if (outcome === Outcome.returned) return this.#return(open)
+    if (outcome === Outcome.notAllowed) return this.#refused(member, open, 'not-allowed')
+    if (outcome === Outcome.tooLarge) return this.#refused(member, open, 'too-large')
+    open.isSuspect = false
+    this.#fail(open)
+  }
+
+  /** The member cannot get the message. That counts as one failure when no member can. */
+  #refused(member: Member, open: OpenMessage, why: 'not-allowed' | 'too-large'): void {
+    const { all } = this.members
+    const refusers = (open.refusers ??= new Set()).add(member)
+    if (this.members.firstFor(open) !== undefined) return this.#return(open)
+    this.#setAside.add(open)
+    // Otherwise a consumer without any permission would turn the whole queue into dead letters.
+    const counts = all.some(({ hasAcknowledged }) => hasAcknowledged || why === 'too-large')
+    if (counts && all.every((one) => refusers.has(one))) this.#fail(open, why)
+    else this.#return(open, setAsideSeconds)
+  }
+
+  /** There is a new member, or one that has shown that it may get messages. */
+  #offerSetAside(): void {
+    for (const open of this.#setAside) if (open.failures === 0) this.#resume(open)
+  }
+
+  #fail(open: OpenMessage, why: DiscardReason = 'too-many-attempts'): void {
+    const { redelivery } = this.#policy
+    if (redelivery === undefined) return this.#complete(open)
     const seconds = Math.min(redelivery.retrySeconds * 2 ** Math.min(30, open.failures++), redelivery.maxRetrySeconds)
+    open.lane.counts?.set(open.offset, open.failures)
+    if (this.#isExhausted(open)) this.#exhausted.set(open, why)
     this.#return(open, seconds)
   }
 
@@ -309,10 +444,10 @@ export class Dispatcher {
   #return(open: OpenMessage, seconds = 0): void {
     open.lastFailedMember = open.member
     this.#release(open)
-    open.keyQueue?.putBack(open)
+    if (!this.#setAside.has(open)) open.keyQueue?.putBack(open)
     // An earlier message of the key queue may have waited for this one to return.
     if (open.keyQueue !== undefined) this.#keyQueues.activate(open.keyQueue)
-    if (seconds === 0 || this.#isExhausted(open)) this.#resume(open)
+    if (seconds === 0 || this.#exhausted.has(open)) this.#resume(open)
     else this.#setDue(open, Math.ceil(this.#clock.now() + seconds * 1000))
     this.wake()
   }
@@ -320,14 +455,14 @@ export class Dispatcher {
   /** The delay of a message is over. */
   #resume(open: OpenMessage): void {
     open.dueMs = 0
-    if (open.keyQueue === undefined || this.#isExhausted(open)) this.#due.add(open)
+    if (this.#setAside.delete(open)) open.keyQueue?.putBack(open)
+    if (open.keyQueue === undefined) this.#due.add(open)
     else this.#keyQueues.activate(open.keyQueue)
     this.wake()
   }
 
   #release(open: OpenMessage): void {
-    open.member!.inFlight--
-    open.member = undefined
+    open.member!.remove(open)
     this.inFlight--
     this.inFlightBytes -= open.bytes
     if (open.keyQueue !== undefined) open.keyQueue.inFlight--
@@ -342,8 +477,8 @@ export class Dispatcher {
     if (dueMs < this.#nextDueMs) this.#nextDueMs = dueMs
   }
 
-  #setStalled(member: Member, isStalled: boolean): void {
-    this.members.setStalled(member, isStalled)
+  #setOverdue(member: Member, isOverdue: boolean): void {
+    this.members.setOverdue(member, isOverdue)
     this.#membersChanged()
   }
 

@@ -1,6 +1,6 @@
 import { hashOf } from '../hash.ts'
 import type { OpenMessage } from './lane.ts'
-import type { Member } from './members.ts'
+import type { Member } from './member.ts'
 
 /** The open messages of one key. Those in flight are all at the same member. */
 export class KeyQueue {
@@ -33,10 +33,15 @@ export class KeyQueue {
 
   /** Puts a message that has failed before those that came after it. */
   putBack(message: OpenMessage): void {
-    const at = this.#waiting.findIndex(
-      ({ lastFailedMember, offset }) => lastFailedMember === undefined || offset > message.offset,
-    )
-    this.#waiting.splice(at < 0 ? this.#waiting.length : at, 0, message)
+    const waiting = this.#waiting
+    let at = 0
+    for (let end = waiting.length; at < end;) {
+      const middle = (at + end) >> 1
+      const { lastFailedMember, offset } = waiting[middle]!
+      if (lastFailedMember === undefined || offset > message.offset) end = middle
+      else at = middle + 1
+    }
+    waiting.splice(at, 0, message)
   }
 }
 
@@ -46,6 +51,8 @@ export class KeyQueues {
   readonly #active = new Set<KeyQueue>()
   /** Key queues that wait until their member is ready. */
   readonly #parked = new Map<Member, Set<KeyQueue>>()
+  /** Key queues that begin with a suspect, and are the next ones of their member. */
+  readonly #reserved = new Map<Member, KeyQueue>()
   readonly #keyQueues = new Map<string, KeyQueue>()
 
   /** Counts a new open message. */
@@ -69,18 +76,28 @@ export class KeyQueues {
   /** The members have changed. */
   activateAll(): void {
     this.#parked.clear()
+    for (const member of this.#reserved.keys()) this.#endReservation(member)
     for (const keyQueue of this.#keyQueues.values()) this.activate(keyQueue)
   }
 
-  park(keyQueue: KeyQueue, member: Member): void {
-    this.#parked.set(member, (this.#parked.get(member) ?? new Set<KeyQueue>()).add(keyQueue))
+  /** The key queue waits for its member. A busy member would never be empty for a suspect, so it gets nothing else. */
+  park(keyQueue: KeyQueue, member: Member, isSuspect: boolean): void {
+    if (isSuspect && member.inFlight > 0 && !member.isReserved) {
+      member.isReserved = true
+      this.#reserved.set(member, keyQueue)
+    } else this.#parked.set(member, (this.#parked.get(member) ?? new Set<KeyQueue>()).add(keyQueue))
   }
 
   /** Removes and yields the key queues that may continue. */
   *take(): Generator<KeyQueue, void> {
+    for (const [member, keyQueue] of this.#reserved) {
+      if (member.inFlight > 0) continue
+      this.#endReservation(member)
+      yield keyQueue
+    }
     for (const [member, keyQueues] of this.#parked)
       for (const keyQueue of keyQueues) {
-        if (!member.consumer.ready) break
+        if (!member.ready) break
         keyQueues.delete(keyQueue)
         yield keyQueue
       }
@@ -88,5 +105,10 @@ export class KeyQueues {
       this.#active.delete(keyQueue)
       yield keyQueue
     }
+  }
+
+  #endReservation(member: Member): void {
+    member.isReserved = false
+    this.#reserved.delete(member)
   }
 }

@@ -1,7 +1,8 @@
 import type { Ticket } from '../consumer.ts'
 import type { MessageLog } from '../log/message-log.ts'
+import type { FailureCounts } from './failure-counts.ts'
 import type { KeyQueue } from './key-queues.ts'
-import type { Member } from './members.ts'
+import type { Member } from './member.ts'
 
 /** A message that was taken from its log, and is not completed. It is in flight, or waits for a consumer. */
 export class OpenMessage implements Ticket {
@@ -10,12 +11,19 @@ export class OpenMessage implements Ticket {
   /** Who had it when it last failed or was returned. */
   lastFailedMember: Member | undefined = undefined
   failures = 0
-  /** In flight: when the delivery fails. Otherwise: when it may be delivered again. Monotonic, in whole milliseconds. */
+  /** It may have stopped a consumer. So it is the only message of the next one, and a further failure is its own. */
+  isSuspect = false
+  /** Members that cannot get it, because of their permissions or its size. */
+  refusers: Set<Member> | undefined = undefined
+  /** In flight: its extended deadline, or 0. Otherwise: when it may be delivered again. Monotonic, in whole milliseconds. */
   dueMs = 0
   keyQueue: KeyQueue | undefined = undefined
   isOpen = true
   previous: OpenMessage | undefined = undefined
   next: OpenMessage | undefined = undefined
+  /** Its neighbors among the messages of its member. */
+  older: OpenMessage | undefined = undefined
+  newer: OpenMessage | undefined = undefined
 
   constructor(
     readonly lane: Lane,
@@ -34,9 +42,11 @@ export class Lane {
   first: OpenMessage | undefined = undefined
   #last: OpenMessage | undefined = undefined
 
+  /** @param counts undefined: messages are not repeated */
   constructor(
     readonly log: MessageLog,
     public cursor: number,
+    readonly counts: FailureCounts | undefined,
   ) {}
 
   /** All messages before it are completed. */
@@ -47,6 +57,7 @@ export class Lane {
   /** Opens the message at the cursor. */
   open(bytes: number): OpenMessage {
     const message = new OpenMessage(this, this.cursor++, bytes)
+    message.failures = this.counts?.of(message.offset) ?? 0
     message.previous = this.#last
     if (this.#last) this.#last.next = message
     else this.first = message
@@ -59,6 +70,7 @@ export class Lane {
     else this.first = next
     if (next) next.previous = previous
     else this.#last = previous
+    if (message.failures > 0) this.counts?.set(message.offset, 0)
     message.isOpen = false
     message.previous = message.next = undefined
   }

@@ -1,22 +1,6 @@
-import type { AttachRequest, Consumer } from '../consumer.ts'
-import { hashOf, mix } from '../hash.ts'
-
-/** A consumer, as its dispatcher knows it. */
-export class Member {
-  inFlight = 0
-  /** It has missed a time limit, and has not answered since. */
-  isOverdue = false
-  /** It is overdue with a message of a key queue. */
-  isStalled = false
-  readonly hash: number
-
-  constructor(
-    readonly consumer: Consumer,
-    readonly request: AttachRequest,
-  ) {
-    this.hash = hashOf(request.client)
-  }
-}
+import { mix } from '../hash.ts'
+import type { OpenMessage } from './lane.ts'
+import type { Member } from './member.ts'
 
 /** Number of members that `pick` compares. */
 const candidateCount = 16
@@ -43,31 +27,43 @@ export class Members {
     return at >= 0
   }
 
-  /** A stalled member loses its keys, and its place as the active one. */
-  setStalled(member: Member, isStalled: boolean): void {
-    member.isStalled = isStalled
+  /** The member that gets all messages with the strategy `single-active`. */
+  get active(): Member | undefined {
+    return this.all.find(({ isOverdue }) => !isOverdue)
+  }
+
+  /** The first member that may get a message which others have refused. */
+  firstFor({ refusers }: OpenMessage): Member | undefined {
+    return this.all.find((member) => !member.isOverdue && refusers?.has(member) !== true)
+  }
+
+  /** An overdue member loses its keys, and its place as the active one. */
+  setOverdue(member: Member, isOverdue: boolean): void {
+    member.isOverdue = isOverdue
     if (this.remove(member)) this.add(member)
   }
 
   /**
    * A member that is ready. Members take turns.
    * @param prefersLeastInFlight prefers the one with the fewest messages in flight
-   * @param avoided gets the message only if no other member is ready
+   * @param open a message that is repeated. The client that had it last gets it only if no other one is ready
    */
-  pick(prefersLeastInFlight: boolean, avoided?: Member): Member | undefined {
+  pick(prefersLeastInFlight: boolean, open?: OpenMessage): Member | undefined {
     const { all } = this
+    const avoided = open?.lastFailedMember?.hash
     let best: Member | undefined
     for (let seen = 0, at = this.#turn; seen < all.length; seen++, at++) {
       if (at >= all.length) at = 0
       const member = all[at]!
-      const isBetter = best === undefined || best === avoided || (member !== avoided && member.inFlight < best.inFlight)
-      if (isBetter && member.consumer.ready) {
+      const isBetter =
+        best === undefined || best.hash === avoided || (member.hash !== avoided && member.inFlight < best.inFlight)
+      if (isBetter && (open === undefined ? member.ready : member.accepts(open))) {
         best = member
         this.#turn = at + 1
       }
       if (
         best !== undefined &&
-        best !== avoided &&
+        best.hash !== avoided &&
         (!prefersLeastInFlight || best.inFlight === 0 || seen >= candidateCount)
       )
         break
@@ -80,7 +76,7 @@ export class Members {
     const slot = keyHash % keySlots
     let owner = this.#owners.get(slot)
     if (owner !== undefined) return owner
-    const rank = ({ hash, isStalled }: Member): number => mix(hash ^ mix(slot)) + (isStalled ? 0 : 2 ** 32)
+    const rank = ({ hash, isOverdue }: Member): number => mix(hash ^ mix(slot)) + (isOverdue ? 0 : 2 ** 32)
     for (const member of this.all) if (owner === undefined || rank(member) > rank(owner)) owner = member
     this.#owners.set(slot, owner)
     return owner

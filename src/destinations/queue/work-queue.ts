@@ -5,6 +5,7 @@ import type { RecoveredSession } from '../../store/port.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
 import type { QueueDefinition, Strategy } from '../definition.ts'
 import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import { FailureCounts } from '../dispatch/failure-counts.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
 import { findExpired } from '../log/expired.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
@@ -83,6 +84,11 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     this.dispatcher.closeAll()
     this.dispatcher.wake()
     return this.logs.reduce((sum, log) => sum + log.removeBefore(Infinity), 0)
+  }
+
+  override flush(): void {
+    super.flush()
+    this.dispatcher.save()
   }
 
   override delete(): void {
@@ -208,7 +214,11 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   }
 
   #addLanes(count: number, sessions: readonly RecoveredSession[]): void {
-    while (this.logs.length < count) this.dispatcher.lanes.unshift(new Lane(this.addLog(sessions), 0))
+    while (this.logs.length < count) {
+      const key = `${this.address}/log/${this.logs.length}`
+      const log = this.addLog(sessions)
+      this.dispatcher.lanes.unshift(new Lane(log, 0, new FailureCounts(this.context.tables.failures, key, log)))
+    }
   }
 }
 

@@ -35,7 +35,10 @@ export class RemoteConsumers {
     const consumer = consumers?.get(id)
     if (type === Frame.settle) consumer?.settle(reader.varint(), reader.u8() as Outcome, reader.u8() === 1)
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
-    else if (type === Frame.close && consumers?.delete(id)) consumer!.close(reader.varint())
+    else if (type === Frame.extend) consumer?.attachment?.extend(reader.varint())
+    else if (type === Frame.behind) consumer?.attachment?.setBehind(reader.u8() === 1)
+    else if (type === Frame.close && consumers?.delete(id))
+      consumer!.close(reader.varint(), reader.left === 0 || reader.u8() === 1)
   }
 
   unlinked(node: string): void {
@@ -123,10 +126,10 @@ class RemoteConsumer implements Consumer {
   }
 
   /** @param takenTag later messages have not reached the client */
-  close(takenTag = Infinity): void {
+  close(takenTag = Infinity, hasCrashed = false): void {
     for (const tag of this.#unsettled.keys()) if (tag > takenTag) this.settle(tag, Outcome.returned, false)
     this.#count(-this.#bytes)
-    this.attachment?.close()
+    this.attachment?.close(hasCrashed)
   }
 
   #confirm(tag: number, isAccepted: boolean): void {

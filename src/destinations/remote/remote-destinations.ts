@@ -95,14 +95,26 @@ class RemoteAttachment implements Attachment {
     })
   }
 
+  extend(seconds: number): void {
+    this.options.send(Frame.extend, (writer) => writer.varint(seconds))
+  }
+
+  setBehind(isBehind: boolean): void {
+    this.options.send(Frame.behind, (writer) => writer.u8(isBehind ? 1 : 0))
+  }
+
   cancel(): void {
     this.#isCancelled = true
     this.options.send(Frame.cancel)
     this.wake()
   }
 
-  close(): void {
-    if (!this.#isClosed) this.options.send(Frame.close, (writer) => writer.varint(this.#takenTag))
+  close(hasCrashed = false): void {
+    if (!this.#isClosed)
+      this.options.send(Frame.close, (writer) => {
+        writer.varint(this.#takenTag)
+        writer.u8(hasCrashed ? 1 : 0)
+      })
     this.#isClosed = true
     this.#waiting.length = 0
     if (this.#confirmations.size === 0) this.options.forget()

@@ -1,7 +1,8 @@
 import type { Message } from '../../mqtt/message.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
-import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import { type DiscardReason, Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import { FailureCounts } from '../dispatch/failure-counts.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
 import type { MessageLog } from '../log/message-log.ts'
 import type { MessageStream } from './stream.ts'
@@ -36,7 +37,10 @@ export class StreamReader implements DispatchPolicy {
     offset: number,
   ) {
     this.#stream = stream
-    this.#lane = new Lane(stream.log, offset)
+    const { address, context, log } = stream
+    const counts =
+      group === undefined ? undefined : new FailureCounts(context.tables.failures, `${address}/group/${group}`, log)
+    this.#lane = new Lane(log, offset, counts)
     this.strategy = group === undefined ? 'round-robin' : 'key'
     this.dispatcher = new Dispatcher([this.#lane], this, stream.context)
     this.usedMs = stream.context.clock.now()
@@ -98,6 +102,7 @@ export class StreamReader implements DispatchPolicy {
   save(): void {
     const { key, offset, keepSeconds, owner } = this
     if (key === undefined) return
+    this.dispatcher.save()
     const { offsets } = this.#stream.context.tables
     const saved = offsets.get(key)
     if (offset !== saved?.offset || keepSeconds !== saved.keepSeconds) offsets.set(key, { offset, keepSeconds, owner })
@@ -124,7 +129,7 @@ export class StreamReader implements DispatchPolicy {
   /** The message stays in the stream. */
   acknowledged(): void {}
 
-  discarded({ failures }: OpenMessage, message: Message, why: 'expired' | 'too-many-attempts'): void {
+  discarded({ failures }: OpenMessage, message: Message, why: DiscardReason): void {
     if (why === 'expired') return
     const stream = this.#stream
     stream.lose(why, message)

@@ -67,6 +67,13 @@ export class LimitWarnings {
     })
   }
 
+  consumesWithQos0({ clientId }: Session, address: string): void {
+    this.#consumers.log(`qos 0 ${clientId}`, (more) => {
+      const text = 'a consumer has subscribed with QoS 0: messages that it gets and does not handle are lost; use QoS 1'
+      this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text)
+    })
+  }
+
   notRetained(message: Message): void {
     // Undefined for messages of the host program and of other nodes.
     const publisher = message.publisher as Session | undefined

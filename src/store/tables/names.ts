@@ -28,6 +28,8 @@ export const tableNumbers = {
   'aedes-packet-ids': 15,
   /** Whether recent transactions were committed or aborted. */
   'transaction-outcomes': 16,
+  /** How often messages of queues and consumer groups have failed. */
+  'delivery-counts': 20,
   /** How the arrival times of a stream relate to the store's time. */
   'stream-arrivals': 25,
   /** Delayed messages that are due at a Unix time, or were moved to the end of their queue. */

@@ -56,7 +56,7 @@ export async function subscribeFromStart(client: RawClient, topic: string, qos: 
 export async function makeQueues(to: string): Promise<void> {
   setWallClock(writtenMs)
   const first = await start(temporaryFolder())
-  for (const [path, body] of Object.entries(settings)) await first.ask('PUT', `/v1/${path}`, body)
+  for (const [path, body] of Object.entries(settings)) await first.ask('PUT', `/v1/${path}`, { ...body, prefetch: 100 })
   await publishHalf(first, 0)
   await consume(first, 'worker', '$queue/jobs', [0, undefined, 0x80])
   await consume(first, 'member', '$share/early/$stream/plain', [0, 0])

@@ -46,9 +46,9 @@ export async function makeState(to: string): Promise<void> {
 
 function optionsOf(node: string | undefined): TestClusterOptions {
   const destinations = new Map<string, Definition>([
-    ['$queue/ranked', { ...queueDefaults, node, priorities: true, compress: true }],
+    ['$queue/ranked', { ...queueDefaults, node, prefetch: 100, priorities: true, compress: true }],
     ['$queue/jobs', { ...queueDefaults, node, filter: 'job/#', maxDeliveries: 1 }],
-    ['$stream/log', { ...streamDefaults, node, filter: 'log/#' }],
+    ['$stream/log', { ...streamDefaults, node, prefetch: 100, filter: 'log/#' }],
   ])
   return { limits, keeps: sizes, destinations, joinsAll: true }
 }

@@ -1,0 +1,106 @@
+import type { AttachRequest, Consumer } from '../consumer.ts'
+import { hashOf } from '../hash.ts'
+import type { OpenMessage } from './lane.ts'
+import { PrefetchWindow } from './prefetch.ts'
+
+/**
+ * A consumer, as its dispatcher knows it. Only its oldest message has a deadline, because the others may wait behind it.
+ *
+ *   oldest ⇄ … ⇄ newest      its messages in flight, in the order of sending
+ */
+export class Member {
+  readonly window = new PrefetchWindow()
+  readonly hash: number
+  inFlight = 0
+  oldest: OpenMessage | undefined = undefined
+  /** Messages that were taken from it, and that it may still work on. */
+  stale = 0
+  /** Since when it can work on its oldest message. */
+  sinceMs = 0
+  /** The next tick sets `sinceMs`. So an acknowledgement need not read the clock. */
+  hasProgressed = false
+  /** It has answered a message that came after the oldest one, so it works on several at once. */
+  isConcurrent = false
+  /** Its client has an earlier message of another subscription. */
+  isBehind = false
+  /** It has missed a deadline, and has not answered since. */
+  isOverdue = false
+  /** It was overdue, and is answering its stale messages. It would get them a second time. */
+  isCatchingUp = false
+  /** A suspect waits until it has no messages. */
+  isReserved = false
+  hasAcknowledged = false
+  #newest: OpenMessage | undefined = undefined
+
+  constructor(
+    readonly consumer: Consumer,
+    readonly request: AttachRequest,
+  ) {
+    this.hash = hashOf(request.client)
+  }
+
+  /** It can get a message now. */
+  get ready(): boolean {
+    if (this.inFlight >= this.window.size || this.isOverdue || this.isCatchingUp || this.isReserved) return false
+    return this.oldest?.isSuspect !== true && this.consumer.ready
+  }
+
+  /** Nothing else of its client comes before its oldest message. */
+  get hasReachedOldest(): boolean {
+    return this.stale === 0 && !this.isBehind
+  }
+
+  /** It can get this message now. */
+  accepts({ isSuspect, refusers }: OpenMessage): boolean {
+    return !(isSuspect && this.inFlight > 0) && refusers?.has(this) !== true && this.ready
+  }
+
+  /** Its messages in flight, the oldest first. */
+  messages(): OpenMessage[] {
+    const messages: OpenMessage[] = []
+    for (let open = this.oldest; open !== undefined; open = open.newer) messages.push(open)
+    return messages
+  }
+
+  add(open: OpenMessage, nowMs: number): void {
+    open.member = this
+    open.older = this.#newest
+    if (this.#newest !== undefined) this.#newest.newer = open
+    else {
+      this.oldest = open
+      this.sinceMs = nowMs
+      this.hasProgressed = false
+    }
+    this.#newest = open
+    this.inFlight++
+  }
+
+  remove(open: OpenMessage): void {
+    const { older, newer } = open
+    if (older !== undefined) older.newer = newer
+    else {
+      this.oldest = newer
+      this.hasProgressed = true
+      this.isConcurrent = false
+    }
+    if (newer !== undefined) newer.older = older
+    else this.#newest = older
+    open.member = open.older = open.newer = undefined
+    this.inFlight--
+  }
+
+  /** Its client has acknowledged or refused a message that is in flight. */
+  completed(open: OpenMessage): void {
+    this.window.countCompletion()
+    this.isConcurrent = open !== this.oldest
+    this.isCatchingUp = false
+    this.stale = 0
+  }
+
+  /** It has answered a message that is no longer in flight. */
+  answeredLate(): void {
+    if (this.stale > 0) this.stale--
+    this.isCatchingUp = this.stale > 0 && (this.isOverdue || this.isCatchingUp)
+    this.hasProgressed = true
+  }
+}
