@@ -82,7 +82,7 @@ export class DelayedMessages extends StoredMessages {
       notes.keep((seq) => this.has(seq))
       // A crash in `#moveOldest` leaves both copies.
       for (const seq of this.numbers()) if (notes.seqOf(notes.get(seq).arrival) !== seq) this.remove(seq)
-      if (quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))
+      if (this.size > 0 && quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))
     })
   }
 

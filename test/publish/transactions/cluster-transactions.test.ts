@@ -18,7 +18,7 @@ test('a transaction belongs to its user, and publishes in its tenant', () => {
   first.disconnect()
   const users = ['ann', 'bob@north', 'ann@south', 'ann@north']
   expect(users.map((user) => new Producer(cluster, 'b', user).send('$tx/1/$commit'))).toEqual([0x83, 0x83, 0x83, 0])
-  cluster.run(100)
+  cluster.until(() => subscriber.received.length > 0)
   expect(subscriber.received).toMatchObject([{ topic: 't', text: 'x', retain: true }])
 })
 
