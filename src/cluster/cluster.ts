@@ -370,7 +370,7 @@ export class ClusterNode implements Cluster {
       forwarding,
       missedMoves: this.#missedMoves,
       changeSubscription: (session, filter, present) => {
-        if (isRouted(filter.filter)) this.#subscriptions.changed(filter, session.persistent, present)
+        if (isRouted(filter.filter, filter.group)) this.#subscriptions.changed(filter, session.persistent, present)
       },
     })
   }

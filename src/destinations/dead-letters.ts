@@ -90,8 +90,8 @@ export class DeadLetters extends StoredMessages {
   ownerOfDestination = (destination: string): string => destination
   #policy: DeadLetterPolicy | undefined = undefined
   readonly #owned = new OwnedNumbers()
-  readonly #countQuota: Quota
-  readonly #bytesQuota: Quota
+  readonly countQuota: Quota
+  readonly bytesQuota: Quota
   #largest = { owner: anonymous, calls: 0 }
   readonly #context: DeadLetterContext
   /** A loss happens in the middle of a delivery, when nothing can be published. */
@@ -102,8 +102,8 @@ export class DeadLetters extends StoredMessages {
     context.stored.onRestore(internalQueues.deadLetters.prefix, ([session]) => session && this.restore(session))
     this.#context = context
     const { quotas, limits } = context.queues
-    this.#countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
-    this.#bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
+    this.countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
+    this.bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
   }
 
   override restore(session: RecoveredSession): void {
@@ -114,8 +114,8 @@ export class DeadLetters extends StoredMessages {
   override remove(seq: number): boolean {
     if (!this.has(seq)) return false
     const owner = this.#owned.delete(seq)
-    this.#countQuota.release(owner, 1)
-    this.#bytesQuota.release(owner, this.bytesOf(seq))
+    this.countQuota.release(owner, 1)
+    this.bytesQuota.release(owner, this.bytesOf(seq))
     return super.remove(seq)
   }
 
@@ -150,10 +150,18 @@ export class DeadLetters extends StoredMessages {
     )
   }
 
+  /** Stores a dead letter of another node, without making room for it or publishing it. */
+  adopt(letter: Message, owner: string): void {
+    letter.persistent = this.context.store.hasDisk
+    this.#append(letter, owner)
+  }
+
   /** All dead letters that have not expired, the oldest first. */
   override *numbers(): Iterable<number> {
-    this.#removeExpired()
-    yield* super.numbers()
+    // Letters that a drain has moved here may expire before earlier ones.
+    for (const seq of super.numbers())
+      if (this.#isExpired(seq)) this.remove(seq)
+      else yield seq
   }
 
   /** Reads a dead letter, from the disk if necessary. Undefined: it is gone or damaged. */
@@ -217,16 +225,21 @@ export class DeadLetters extends StoredMessages {
     const { store } = this.context
     this.#removeExpired()
     for (const [letter, owner] of letters) {
-      this.#makeRoom(this.#countQuota, owner, 1)
-      this.#makeRoom(this.#bytesQuota, owner, letter.bytes)
+      this.#makeRoom(this.countQuota, owner, 1)
+      this.#makeRoom(this.bytesQuota, owner, letter.bytes)
       // The limit was lowered.
-      while (this.size >= this.#countQuota.limit) this.remove(this.head)
-      const seq = this.next
+      while (this.size >= this.countQuota.limit) this.remove(this.head)
       letter.persistent = store.hasDisk && !store.full
-      if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner)) store.endMessage(letter)
-      this.#charge(seq, owner)
+      this.#append(letter, owner)
       if (publishes) this.publish(letter)
     }
+  }
+
+  #append(letter: Message, owner: string): void {
+    const { store } = this.context
+    const seq = this.next
+    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner)) store.endMessage(letter)
+    this.#charge(seq, owner)
   }
 
   /**
@@ -250,15 +263,17 @@ export class DeadLetters extends StoredMessages {
   }
 
   #charge(seq: number, owner: string): void {
-    this.#countQuota.take(owner, 1)
-    this.#bytesQuota.take(owner, this.bytesOf(seq))
+    this.countQuota.take(owner, 1)
+    this.bytesQuota.take(owner, this.bytesOf(seq))
     this.#owned.add(seq, owner)
   }
 
   #removeExpired(): void {
-    const { store } = this.context
-    const nowSeconds = (this.#context.clock.now() + store.offsetMs) / 1000
-    while (this.size > 0 && (this.expiryOf(this.head) || Infinity) <= nowSeconds) this.remove(this.head)
+    while (this.size > 0 && this.#isExpired(this.head)) this.remove(this.head)
+  }
+
+  #isExpired(seq: number): boolean {
+    return (this.expiryOf(seq) || Infinity) <= (this.#context.clock.now() + this.context.store.offsetMs) / 1000
   }
 }
 

@@ -19,6 +19,10 @@ import type { PublishSteps } from './publish-steps.ts'
 import { type SlowMatchParts, whenMatched } from './slow-match.ts'
 import { PublishTransactional, type TransactionalParts } from './transactions/publish-transactional.ts'
 import { isTransactional } from './transactions/topic.ts'
+import { MovableKind } from './transfer/movable.ts'
+import { MovableDeadLetters, MovableDelayed, type MovableMessagesParts } from './transfer/movable-messages.ts'
+import type { TransferParts } from './transfer/batch-receiver.ts'
+import { StateTransfer } from './transfer/state-transfer.ts'
 
 type StepParts = RouterParts &
   AdmissionParts &
@@ -26,7 +30,9 @@ type StepParts = RouterParts &
   SlowMatchParts &
   PublishOnceParts &
   PublishDelayedParts &
-  TransactionalParts
+  TransactionalParts &
+  TransferParts &
+  MovableMessagesParts
 
 interface PublishParts extends StepParts {
   readonly events: EventLog
@@ -70,7 +76,11 @@ export class PublishHandler {
     const steps = this.#steps()
     this.#once = new PublishOnce(parts, steps)
     this.#delayed = new PublishDelayed(parts, steps, this.#once)
-    this.#transactional = new PublishTransactional(parts, steps, this.#once)
+    const transfer = new StateTransfer(parts)
+    this.#transactional = new PublishTransactional(parts, steps, this.#once, transfer)
+    transfer.register(MovableKind.delayed, new MovableDelayed(parts))
+    transfer.register(MovableKind.deadLetters, new MovableDeadLetters(parts))
+    transfer.register(MovableKind.messageIds, this.#once.deduplication.movable)
   }
 
   #steps(): PublishSteps {

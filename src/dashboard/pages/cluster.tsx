@@ -92,10 +92,11 @@ function Drain({ node }: { node: string }): VNode {
       remaining,
       waiting,
       sources = [],
+      unmoved = sources,
     } = await call(api.cluster.drain, { clientsPerSecond: Number(rate), node })
     const messages = sum(waiting, (queue) => queue.messages)
-    if (remaining + messages + sources.length === 0) return `Node ${node} was drained: ${many(moved, 'session')} moved.`
-    const rest = [many(remaining, 'session'), `${many(messages, 'message')} for other nodes`, ...sources]
+    if (remaining + messages + unmoved.length === 0) return `Node ${node} was drained: ${many(moved, 'session')} moved.`
+    const rest = [many(remaining, 'session'), `${many(messages, 'message')} for other nodes`, ...unmoved]
     throw new Error(`Node ${node} has not left the cluster. It still has ${rest.join(', ')}.`)
   }
   return (

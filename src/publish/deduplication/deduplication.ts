@@ -7,6 +7,7 @@ import { ChannelKind } from '../../services/channel.ts'
 import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import { convertMessageIds } from '../format-4.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
+import { MovableKeys } from '../transfer/movable-keys.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 
 interface DeduplicationContext extends RecentKeysContext, NodeCallsContext, StoredContext {
@@ -35,6 +36,7 @@ const idsPerCall = 1000
  * With -Infinity seconds, the text is the scope (tenant and user) of the following keys.
  */
 export class Deduplication {
+  readonly movable: MovableKeys
   readonly #context: DeduplicationContext
   readonly #known: RecentKeys
   readonly #calls: NodeCalls
@@ -44,6 +46,7 @@ export class Deduplication {
   constructor(context: DeduplicationContext) {
     this.#context = context
     this.#known = new RecentKeys('message-ids', context, () => context.limits.deduplicationIds)
+    this.movable = new MovableKeys(['message id', 'message ids'], this.#known)
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
       called: (reader, answer) => {
         this.#receive(reader)
@@ -89,6 +92,7 @@ export class Deduplication {
       this.#known.add(key, expirySeconds, scope)
       return publish() || store.sync()
     })
+    this.movable.added([key, expirySeconds, scope])
     this.#pending.set(key, { lsn, expirySeconds, scope, shared })
     if (lsn < store.durable) this.#shareDurable()
     return lsn

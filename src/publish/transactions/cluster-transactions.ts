@@ -17,9 +17,11 @@ interface ClusterTransactionStatus {
 
 const statusMs = 2000
 const requestMs = 10_000
+/** How often, and after which pause, the nodes are asked again for a transaction that is being moved. */
+const moving = { attempts: 50, pauseMs: 100 }
 const memberKey = 'member'
 
-/** A transaction stays on the node where it began. This class finds that node, and passes requests on to it. */
+/** A transaction stays on the node where it began, until a drain moves it. This class finds that node, and passes requests on to it. */
 export class ClusterTransactions {
   readonly #local: LocalTransactions
   readonly #context: NodeCallsContext
@@ -31,7 +33,11 @@ export class ClusterTransactions {
     this.#local = local
     this.#context = context
     this.#calls = new NodeCalls(ChannelKind.transactions, context, {
-      called: (reader, answer) => local.handle(readRequest(reader, context.topics, context.clock.now()), answer),
+      called: (reader, answer) => {
+        const request = readRequest(reader, context.topics, context.clock.now())
+        // An earlier release would take `moved` for a second part. Without an answer it lets the producer try again.
+        if (!request.isLegacy || local.status(request) !== TransactionOutcome.moved) local.handle(request, answer)
+      },
       announced: (node, key, value) => {
         if (key !== memberKey) return
         if (value === 0) this.#members.delete(node)
@@ -43,7 +49,9 @@ export class ClusterTransactions {
 
   /** Finds the other node that has a transaction. Undefined: it is here, or can begin here. */
   locate(request: TransactionRequest, then: (node: string | undefined) => void): void {
-    if (this.#members.size === 0 || this.#local.status(request) !== TransactionOutcome.unknown) return then(undefined)
+    const status = this.#local.status(request)
+    const isHere = status !== TransactionOutcome.unknown && status !== TransactionOutcome.moved
+    if (this.#members.size === 0 || isHere) return then(undefined)
     request.message?.keep()
     this.#askNodes(request, ({ holders: [first] }) => then(first?.node === this.#self ? undefined : first?.node))
   }
@@ -100,14 +108,21 @@ export class ClusterTransactions {
     })
   }
 
-  #askNodes(request: TransactionRequest, then: (status: ClusterTransactionStatus) => void): void {
+  #askNodes(request: TransactionRequest, then: (status: ClusterTransactionStatus) => void, attempt = 0): void {
+    const { wheel, clock } = this.#context
     const nodes = this.#calls.channel.nodes()
     const asksAll = [...this.#members].every((node) => nodes.includes(node))
     this.#calls.callAll(nodes, statusMs, this.#writer({ ...request, action: Action.status }), (codes) => {
       const others = nodes.map((node, at) => ({ node, status: codes[at] ?? TransactionOutcome.unknown }))
       const all = [{ node: this.#self, status: this.#local.status(request) }, ...others]
-      const holders = all.filter(({ status }) => status !== TransactionOutcome.unknown)
-      then({ holders, isComplete: asksAll && !codes.includes(undefined) })
+      const known = all.filter(({ status }) => status !== TransactionOutcome.unknown)
+      const holders = known.filter(({ status }) => status !== TransactionOutcome.moved)
+      const isMoving = holders.length === 0 && known.length > 0
+      // One node may have answered before a move, and the other after it.
+      const isOpenTwice = holders.filter(({ status }) => status === TransactionOutcome.open).length > 1
+      if (isMoving ? attempt < moving.attempts : isOpenTwice && attempt === 0)
+        return void wheel.at(clock.now() + moving.pauseMs, () => this.#askNodes(request, then, attempt + 1))
+      then({ holders: isMoving ? known.slice(0, 1) : holders, isComplete: asksAll && !codes.includes(undefined) })
     })
   }
 

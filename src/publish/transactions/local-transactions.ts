@@ -9,9 +9,11 @@ import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
 import { convertTransactions } from '../format-4.ts'
 import { OwnerCounts } from '../owner-counts.ts'
-import { RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
+import { type RecentKey, RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
 import { parsePublisher, type StoredPublisher, type PublishVerdict } from '../../services/stored/stored-publisher.ts'
+import type { NotedMessage } from '../transfer/movable.ts'
+import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 
@@ -42,23 +44,26 @@ interface TransactionContext extends RecentKeysContext, StoredContext {
   hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
   publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): Lsn
   sendCheck(message: Message): void
+  /** Whether a drain is moving the transaction with this key to another node. */
+  isMoving(key: string): boolean
 }
 
 const maxOutcomes = 100_000
 
 /**
- * The transactions that began on this node.
+ * The transactions that began on this node, or that a drain has moved here.
  *
  *   open ─┬─ commit ─▶ publishing ─ on disk, then all messages in one turn ─▶ committed ─┬─▶ only the outcome is kept
  *         └─ abort, refused message, last check ────────────────────────────▶ aborted ───┘
  */
 export class LocalTransactions {
+  readonly byKey = new Map<string, Transaction>()
+  readonly byScope = new OwnerCounts()
+  readonly countQuota: Quota
+  readonly bytesQuota: Quota
+  readonly movableOutcomes: MovableKeys
   readonly #context: TransactionContext
   readonly #states: Table<TransactionState>
-  readonly #byKey = new Map<string, Transaction>()
-  readonly #byScope = new OwnerCounts()
-  readonly #countQuota: Quota
-  readonly #bytesQuota: Quota
   /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
   readonly #outcomes: RecentKeys
   /** The lsn of the last change that an answer may depend on. */
@@ -67,10 +72,12 @@ export class LocalTransactions {
   constructor(context: TransactionContext) {
     this.#context = context
     const { quotas, limits } = context
-    this.#countQuota = quotas.create('limits.transactions', () => limits.transactions)
-    this.#bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
+    this.countQuota = quotas.create('limits.transactions', () => limits.transactions)
+    this.bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
     this.#states = context.store.table('transactions', jsonCodec<TransactionState>())
     this.#outcomes = new RecentKeys('transaction-outcomes', context, () => maxOutcomes)
+    const nouns = ['outcome of a transaction', 'outcomes of transactions'] as const
+    this.movableOutcomes = new MovableKeys(nouns, this.#outcomes, (outcome) => this.#adoptOutcome(outcome))
     context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
   }
 
@@ -81,7 +88,7 @@ export class LocalTransactions {
 
   /** Handles a request. `then` is called when the outcome is on disk. */
   handle(request: TransactionRequest, then: (outcome: TransactionOutcome) => void): void {
-    const transaction = request.action === Action.commit ? this.#byKey.get(keyOf(request)) : undefined
+    const transaction = request.action === Action.commit ? this.byKey.get(keyOf(request)) : undefined
     if (transaction === undefined) return this.#answer(request, this.#handle(request), then)
     this.#authorizeFrom(transaction, 0, (verdict) => {
       // It may have ended while a hook was asked.
@@ -92,7 +99,7 @@ export class LocalTransactions {
   }
 
   #isOpen(transaction: Transaction): boolean {
-    return this.#byKey.get(transaction.key) === transaction && transaction.current.phase === 'open'
+    return this.byKey.get(transaction.key) === transaction && transaction.current.phase === 'open'
   }
 
   /** Checks the half messages from `first` on, also those that are added meanwhile. Hooks that answer at once run in a loop. */
@@ -134,9 +141,10 @@ export class LocalTransactions {
   add(request: TransactionRequest, isRelayed: boolean, record: (message: Message) => Lsn): TransactionOutcome {
     const key = keyOf(request)
     const status = this.#status(key)
+    if (status === TransactionOutcome.moved) return TransactionOutcome.unavailable
     if (status !== TransactionOutcome.open && status !== TransactionOutcome.unknown) return status
     const message = request.message!
-    const transaction = this.#byKey.get(key) ?? this.#begin(key, request)
+    const transaction = this.byKey.get(key) ?? this.#begin(key, request)
     const exceeded = this.#exceeded(transaction, message)
     if (exceeded !== undefined) return this.#abort(transaction, exceeded)
     const { current } = transaction
@@ -154,12 +162,47 @@ export class LocalTransactions {
     return TransactionOutcome.open
   }
 
+  /** Takes over an open transaction of another node. @param isComplete none of its half messages was damaged */
+  adopt(state: TransactionState, halves: readonly NotedMessage[], isComplete: boolean): void {
+    const key = keyOf(state)
+    const status = this.#status(key)
+    // The producer has begun a second part here. A commit that finds two parts aborts them, too.
+    if (status === TransactionOutcome.open) this.#abort(this.byKey.get(key)!)
+    if (status !== TransactionOutcome.unknown && status !== TransactionOutcome.moved) return
+    const transaction = this.#create(key, state)
+    if (!isComplete) return void this.#abort(transaction)
+    this.#lsn = transaction.change({})
+    for (const { message, note } of halves)
+      if (transaction.add(message, note)) this.#lsn = this.#context.store.endMessage(message)
+    this.#count(transaction)
+    this.#wait(transaction)
+  }
+
+  /** Removes a transaction without leaving an outcome. */
+  remove(transaction: Transaction): void {
+    const { key, current } = transaction
+    this.#context.wheel.cancel(transaction)
+    this.byKey.delete(key)
+    this.byScope.remove(current.scope)
+    this.countQuota.release(current.scope, 1)
+    this.bytesQuota.release(current.scope, transaction.countedBytes)
+    transaction.delete()
+    this.#states.delete(key)
+  }
+
+  #adoptOutcome(outcome: RecentKey): void {
+    const part = this.byKey.get(outcome[0].slice(1))
+    if (part?.current.phase === 'open') this.remove(part)
+    this.#lsn = this.#outcomes.add(...outcome)
+  }
+
   #status(key: string): TransactionOutcome {
-    const transaction = this.#byKey.get(key)
+    const transaction = this.byKey.get(key)
     if (transaction)
       return transaction.current.phase === 'open' ? TransactionOutcome.open : TransactionOutcome.committed
     if (this.#outcomes.includes(`+${key}`)) return TransactionOutcome.committed
-    return this.#outcomes.includes(`-${key}`) ? TransactionOutcome.aborted : TransactionOutcome.unknown
+    if (this.#outcomes.includes(`-${key}`)) return TransactionOutcome.aborted
+    return this.#context.isMoving(key) ? TransactionOutcome.moved : TransactionOutcome.unknown
   }
 
   #handle(request: TransactionRequest): TransactionOutcome {
@@ -168,9 +211,11 @@ export class LocalTransactions {
     if (action === Action.add) return this.add(request, true, (message) => store.endMessage(message))
     const key = keyOf(request)
     const status = this.#status(key)
-    if (status === TransactionOutcome.unknown && action === Action.fail) return this.#abort(this.#begin(key, request))
+    const isAbsent = status === TransactionOutcome.unknown || status === TransactionOutcome.moved
+    if (isAbsent && action === Action.fail) return this.#abort(this.#begin(key, request))
+    if (status === TransactionOutcome.moved && action !== Action.status) return TransactionOutcome.unavailable
     if (status !== TransactionOutcome.open) return status
-    const transaction = this.#byKey.get(key)!
+    const transaction = this.byKey.get(key)!
     if (action === Action.commit) return this.#commit(transaction, request.count)
     return action === Action.abort || action === Action.fail ? this.#abort(transaction) : status
   }
@@ -182,27 +227,27 @@ export class LocalTransactions {
 
   #create(key: string, state: TransactionState): Transaction {
     const transaction = new Transaction(key, state, this.#states, this.#context, this.#timedOut)
-    this.#byKey.set(key, transaction)
-    this.#byScope.add(state.scope)
-    this.#countQuota.take(state.scope, 1)
-    this.#bytesQuota.take(state.scope, 0)
+    this.byKey.set(key, transaction)
+    this.byScope.add(state.scope)
+    this.countQuota.take(state.scope, 1)
+    this.bytesQuota.take(state.scope, 0)
     return transaction
   }
 
   #count(transaction: Transaction): void {
     const { current, bytes, countedBytes } = transaction
-    this.#bytesQuota.take(current.scope, bytes)
-    this.#bytesQuota.release(current.scope, countedBytes)
+    this.bytesQuota.take(current.scope, bytes)
+    this.bytesQuota.release(current.scope, countedBytes)
     transaction.countedBytes = bytes
   }
 
   #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
     const { limits, store } = this.#context
-    if (size === 0 && this.#countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
-    if (size === 0 && this.#byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
+    if (size === 0 && this.countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
+    if (size === 0 && this.byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
       return TransactionOutcome.tooLarge
-    return store.full || this.#bytesQuota.refuse(current.scope, message.bytes) !== undefined
+    return store.full || this.bytesQuota.refuse(current.scope, message.bytes) !== undefined
       ? TransactionOutcome.storeFull
       : undefined
   }
@@ -259,15 +304,11 @@ export class LocalTransactions {
   /** Replaces a transaction by its outcome. @returns the lsn of that change */
   #end(transaction: Transaction, outcome: '+' | '-'): Lsn {
     const { key, current } = transaction
-    this.#context.wheel.cancel(transaction)
-    this.#byKey.delete(key)
-    this.#byScope.remove(current.scope)
-    this.#countQuota.release(current.scope, 1)
-    this.#bytesQuota.release(current.scope, transaction.countedBytes)
+    const ended: RecentKey = [outcome + key, this.#outcomes.nowSeconds + outcomeSeconds, current.scope]
+    this.movableOutcomes.added(ended)
     return this.#context.store.atomically(() => {
-      transaction.delete()
-      this.#states.delete(key)
-      return this.#outcomes.add(outcome + key, this.#outcomes.nowSeconds + outcomeSeconds, current.scope)
+      this.remove(transaction)
+      return this.#outcomes.add(...ended)
     })
   }
 
@@ -305,7 +346,7 @@ export class LocalTransactions {
     for (const [key, state] of this.#states)
       this.#wait(this.#create(key, state), state.phase === 'publishing' ? 0 : undefined)
     for (const session of queues) {
-      const transaction = this.#byKey.get(session.clientId.slice(sessionPrefix.length))
+      const transaction = this.byKey.get(session.clientId.slice(sessionPrefix.length))
       const queue = transaction ?? new StoredMessages(session.clientId, this.#context)
       queue.restore(session)
       // Only damage of the log leaves a queue without its row.

@@ -4,6 +4,7 @@ import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import { ClusterTransactions } from './cluster-transactions.ts'
 import { LocalTransactions } from './local-transactions.ts'
+import { MovableTransactions } from './movable-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { parseTransactional } from './topic.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
@@ -13,6 +14,8 @@ import { addressed } from '../admission/admission.ts'
 import { type Client, holdWhileConnected } from '../../services/client.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-steps.ts'
+import { MovableKind } from '../transfer/movable.ts'
+import type { StateTransfer } from '../transfer/state-transfer.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
 export type TransactionalParts = Pick<
@@ -92,7 +95,7 @@ export class PublishTransactional {
   readonly #local: LocalTransactions
   readonly #cluster: ClusterTransactions
 
-  constructor(parts: TransactionalParts, steps: PublishSteps, once: PublishOnce) {
+  constructor(parts: TransactionalParts, steps: PublishSteps, once: PublishOnce, transfer: StateTransfer) {
     const { cluster, store } = parts
     this.#parts = parts
     this.#steps = steps
@@ -108,7 +111,10 @@ export class PublishTransactional {
         !store.full && steps.refusal(this.#sentBy(half, producer), undefined) === undefined,
       publish: (half, producer) => this.#deliver(half, producer),
       sendCheck: (message) => void steps.admission.submit('tx-check', message),
+      isMoving: (key) => transfer.isMoving(key),
     })
+    transfer.register(MovableKind.transactions, new MovableTransactions(parts, this.#local))
+    transfer.register(MovableKind.outcomes, this.#local.movableOutcomes)
     this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })
   }
 
@@ -173,6 +179,7 @@ export class PublishTransactional {
     const record = (half: Message): Lsn =>
       (lsn = this.#steps.record(from, half, packetId, this.#steps.highestDurability, true))
     const outcome = this.#local.add(request, false, record)
+    if (outcome === TransactionOutcome.unavailable) return from.fail(unavailable)
     if (outcome === TransactionOutcome.open)
       return this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
     holdWhileConnected<TransactionOutcome>(

@@ -32,6 +32,8 @@ export const TransactionOutcome = {
   incomplete: 10,
   /** A producer may no longer publish one of its messages. */
   forbidden: 11,
+  /** Only for `status`: a drain is moving it to another node. */
+  moved: 12,
 } as const
 export type TransactionOutcome = (typeof TransactionOutcome)[keyof typeof TransactionOutcome]
 
@@ -51,12 +53,15 @@ export interface TransactionRequest {
   /** For `add`: a `StoredPublisher` as JSON, for the message and for the checks. Earlier releases do not send them. */
   readonly publisher?: string | undefined
   readonly checkPublisher?: string | undefined
+  /** For `status`: it comes from a release that does not know `TransactionOutcome.moved`. */
+  readonly isLegacy?: boolean
 }
 
 export function writeRequest(writer: RecordWriter, request: TransactionRequest, nowMs: number): void {
   writer.u8(request.action)
   for (const text of [request.scope, request.id, request.client, request.checkTopic]) writer.text(text)
   writer.varint(request.count)
+  if (request.action === Action.status) writer.u8(1)
   if (request.action !== Action.add) return
   // The expiry is relative, because the clocks of nodes differ.
   writeBody(writer, request.message!, -nowMs)
@@ -71,6 +76,7 @@ export function readRequest(reader: RecordReader, topics: TopicTable, nowMs: num
   const count = reader.varint()
   const body = action === Action.add ? new MessageReader().overBody(reader.buffer, reader.at, reader.end) : undefined
   const request = { action, scope, id, client, checkTopic, count, message: body?.message(topics, -nowMs) }
+  if (action === Action.status) return { ...request, isLegacy: reader.left === 0 }
   if (body === undefined || body.payloadEnd === reader.end) return request
   reader.at = body.payloadEnd
   return { ...request, publisher: reader.text() || undefined, checkPublisher: reader.text() || undefined }

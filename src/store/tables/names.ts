@@ -38,6 +38,9 @@ export const tableNumbers = {
   'unserved-recipients': 30,
   /** Where the other nodes were last reached. */
   'peer-addresses': 31,
+  /** State that a drain has sent to another node, until it confirms; and the last batch from each node. */
+  'transfer-batches': 40,
+  'transfer-receipts': 41,
 } as const
 
 export type TableName = keyof typeof tableNumbers

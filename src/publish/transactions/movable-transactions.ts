@@ -1,0 +1,84 @@
+import type { BrokerServices } from '../../services/services.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { OwnerCounts } from '../owner-counts.ts'
+import {
+  type ArrivingItems,
+  fitQuotas,
+  type MovableState,
+  type MovableItem,
+  readNoted,
+  readToEnd,
+  writeNoted,
+} from '../transfer/movable.ts'
+import type { LocalTransactions } from './local-transactions.ts'
+import type { Transaction, TransactionState } from './transaction.ts'
+
+type MovableTransactionsParts = Pick<BrokerServices, 'store' | 'topics' | 'limits'>
+
+/**
+ * Open transactions, each as a whole. One that is committed publishes its messages here.
+ *
+ *   state (JSON) · number of half messages (varint) · the readable ones, each behind 1 (u8) · 0 (u8)
+ */
+export class MovableTransactions implements MovableState {
+  readonly nouns = ['open transaction', 'open transactions'] as const
+  readonly limits = 'limits.transactions and the other limits of transactions'
+  readonly #parts: MovableTransactionsParts
+  readonly #local: LocalTransactions
+
+  constructor(parts: MovableTransactionsParts, local: LocalTransactions) {
+    this.#parts = parts
+    this.#local = local
+  }
+
+  left(): number {
+    return this.#local.byKey.size
+  }
+
+  *next(): Iterable<MovableItem> {
+    for (const transaction of this.#local.byKey.values())
+      if (transaction.current.phase === 'open')
+        yield {
+          key: transaction.key,
+          write: (writer) => this.#write(writer, transaction),
+          remove: () => this.#local.remove(transaction),
+        }
+  }
+
+  read(reader: RecordReader, shiftMs: number): ArrivingItems {
+    const { store, topics, limits } = this.#parts
+    const items = readToEnd(reader, () => {
+      const state = JSON.parse(reader.text()) as TransactionState
+      const count = reader.varint()
+      const halves = []
+      while (reader.u8() === 1) halves.push(readNoted(reader, topics, store.offsetMs - shiftMs))
+      const bytes = halves.reduce((sum, { message }) => sum + message.bytes, 0)
+      return { state, count, halves, bytes, owner: state.scope }
+    })
+    const fit = (): boolean => {
+      const arriving = new OwnerCounts()
+      for (const { owner } of items) arriving.add(owner)
+      const isAllowed = ({ owner, count, bytes }: (typeof items)[number]): boolean =>
+        count <= limits.transactionMessages &&
+        bytes <= limits.transactionBytes &&
+        this.#local.byScope.of(owner) + arriving.of(owner) <= limits.transactionsPerUser
+      return items.every(isAllowed) && fitQuotas(this.#local, items)
+    }
+    const add = (): void => {
+      for (const { state, count, halves } of items) this.#local.adopt(state, halves, halves.length === count)
+    }
+    return { fit, add }
+  }
+
+  #write(writer: RecordWriter, transaction: Transaction): void {
+    writer.text(JSON.stringify(transaction.current))
+    writer.varint(transaction.next)
+    for (const seq of transaction.numbers()) {
+      const half = transaction.copyOf(seq, true)
+      if (half === undefined) continue
+      writer.u8(1)
+      writeNoted(writer, half, this.#parts.store.offsetMs)
+    }
+    writer.u8(0)
+  }
+}

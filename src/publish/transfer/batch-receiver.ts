@@ -1,0 +1,113 @@
+import { MqttError } from '../../mqtt/reason.ts'
+import type { BrokerServices } from '../../services/services.ts'
+import { Timer } from '../../sessions/wheel.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import { jsonCodec } from '../../store/tables/codecs.ts'
+import type { Table } from '../../store/tables/table.ts'
+import type { NodeCalls } from '../node-calls.ts'
+import { TransferAnswer, TransferCall } from './batch.ts'
+import type { ArrivingItems, MovableState } from './movable.ts'
+
+export type TransferParts = Pick<BrokerServices, 'clock' | 'store' | 'cluster' | 'wheel' | 'host'>
+
+/** The last batch that this node has accepted from another one. */
+interface BatchReceipt {
+  readonly id: string
+  /** Our store's time minus that of the sender. */
+  readonly shiftMs: number
+  /** The sender may not know yet that the batch has arrived. */
+  readonly isOpen: boolean
+}
+
+const askMs = 1000
+/** A smaller difference between the times of two stores is taken for latency. */
+const latencyMs = 100
+/** The batches of a sender get the same shift unless it is wrong by this much, so that their times stay in order. */
+const sameShiftMs = 1000
+
+/** The receiving side of `StateTransfer`. */
+export class BatchReceiver {
+  readonly #parts: TransferParts
+  readonly #calls: NodeCalls
+  readonly #kinds: ReadonlyMap<number, MovableState>
+  /** By sender. */
+  readonly #receipts: Table<BatchReceipt>
+  readonly #timer = new Timer(() => this.#askSenders())
+
+  constructor(parts: TransferParts, calls: NodeCalls, kinds: ReadonlyMap<number, MovableState>) {
+    this.#parts = parts
+    this.#calls = calls
+    this.#kinds = kinds
+    this.#receipts = parts.store.table('transfer-receipts', jsonCodec<BatchReceipt>())
+    if (this.#receipts.size > 0) this.askSoon()
+  }
+
+  /** Nodes that would take their batch back if this one left the cluster. */
+  openSenders(): string[] {
+    const { cluster } = this.#parts
+    return [...this.#receipts].flatMap(([node, { isOpen }]) => (isOpen && cluster.isMember(node) ? [node] : []))
+  }
+
+  askSoon(): void {
+    const { wheel, clock } = this.#parts
+    if (this.#timer.dueMs === Infinity) wheel.schedule(this.#timer, clock.now() + askMs)
+  }
+
+  /** Handles an offer or a delivery. @throws CorruptRecordError */
+  receive(call: number, id: string, reader: RecordReader, answer: (code: number) => void): void {
+    const { store, cluster, clock } = this.#parts
+    const from = reader.text()
+    const movable = this.#kinds.get(reader.u8())
+    const receipt = this.#receipts.get(from)
+    const shiftMs = steadyShift(clock.now() + store.offsetMs - reader.f64(), receipt)
+    if (receipt?.id !== id) {
+      if (cluster.draining) return answer(TransferAnswer.draining)
+      if (store.full) return answer(TransferAnswer.storeFull)
+      const items = movable && readItems(movable, reader, shiftMs)
+      if (items === undefined) return answer(TransferAnswer.unreadable)
+      if (!items.fit()) return answer(TransferAnswer.overLimit)
+      if (call === TransferCall.offer) return answer(TransferAnswer.yes)
+      store.atomically(() => {
+        items.add()
+        this.#receipts.set(from, { id, shiftMs, isOpen: true })
+      })
+      this.askSoon()
+    }
+    store.whenDurable(store.sync(), () => answer(TransferAnswer.yes))
+  }
+
+  #askSenders(): void {
+    this.#parts.wheel.cancel(this.#timer)
+    for (const node of this.openSenders()) {
+      const receipt = this.#receipts.get(node)!
+      this.askSoon()
+      this.#calls.call(
+        node,
+        10 * askMs,
+        (writer) => {
+          writer.u8(TransferCall.isOpen)
+          writer.text(receipt.id)
+        },
+        (code) => {
+          if (code === TransferAnswer.no && this.#receipts.get(node) === receipt)
+            this.#receipts.set(node, { ...receipt, isOpen: false })
+        },
+      )
+    }
+  }
+}
+
+function steadyShift(measuredMs: number, last: BatchReceipt | undefined): number {
+  if (last !== undefined && Math.abs(measuredMs - last.shiftMs) < sameShiftMs) return last.shiftMs
+  return Math.abs(measuredMs) < latencyMs ? 0 : Math.round(measuredMs)
+}
+
+/** Undefined: a topic is over the limits of this node. */
+function readItems(movable: MovableState, reader: RecordReader, shiftMs: number): ArrivingItems | undefined {
+  try {
+    return movable.read(reader, shiftMs)
+  } catch (error) {
+    if (error instanceof MqttError) return undefined
+    throw error
+  }
+}
