@@ -17,6 +17,6 @@ export class SessionTree extends SubscriptionTree<LocalSubscriber> {
   }
 }
 
-export function isRouted(filter: TopicFilter, group?: string): boolean {
+export function isRouted(filter: TopicFilter, group: string | undefined): boolean {
   return parseDestinationFilter(group === undefined ? { filter } : { filter, group }) === undefined
 }
