@@ -69,7 +69,9 @@ export class SimulatedConsumer {
       seen.record('acknowledged', message)
     }
     const refuses = hasFaults && !this.#isReader && random.chance(0.05)
-    cluster.time.after(hasFaults ? random.below(random.chance(0.03) ? 2500 : 40) : 0, () => {
+    const workMs = hasFaults ? random.below(random.chance(0.03) ? 2500 : 40) : 0
+    if (workMs > 2000) client.publish('$queue/$extend/3', '', 0)
+    cluster.time.after(workMs, () => {
       if (client.state === 'closed') return
       if (!refuses) seen.record('acknowledged', message)
       client.answer(packet, refuses ? 0x80 : 0)

@@ -35,9 +35,13 @@ export class DestinationSimulation {
     const random = (this.random = new SimulationRandom(seed).fork(9))
     this.#qos = seed % 3 === 0 ? 1 : 2
     const strategy = random.pick([...strategies, 'key'] as const)
+    const prefetch = seed % 2 === 0 ? undefined : 20
     const destinations = new Map<string, Definition>([
-      ['$queue/q', { ...queueDefaults, ...common, strategy, retrySeconds: random.below(2) }],
-      ['$stream/s', { ...streamDefaults, ...common, compress: random.chance(0.5), maxAgeSeconds: unreachedAgeSeconds }],
+      ['$queue/q', { ...queueDefaults, ...common, prefetch, strategy, retrySeconds: random.below(2) }],
+      [
+        '$stream/s',
+        { ...streamDefaults, ...common, prefetch, compress: random.chance(0.5), maxAgeSeconds: unreachedAgeSeconds },
+      ],
     ])
     const keeps = { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192, reserveBytes }
     const networkConditions = { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 } as const

@@ -1,0 +1,71 @@
+import { expect, test } from 'vitest'
+import { DestinationBroker, numbers } from './kit.ts'
+
+const group = { filter: '$share/g/$stream/s', with: { 'stream-offset': 'earliest' } }
+const rounds = (count: number, round: () => number) => Array.from({ length: count }, round)
+
+test.each([
+  ['a queue', () => DestinationBroker.queue(), {}, [1, 1, 2, 4, 8, 16, 20, 20]],
+  ['a group', () => DestinationBroker.stream(), group, [1, 1, 2, 4, 8, 16, 20, 20]],
+  ['prefetch: 7', () => DestinationBroker.queue({ prefetch: 7 }), {}, [7, 7, 7]],
+  ['prefetch: 50', () => DestinationBroker.queue({ prefetch: 50 }), {}, [20, 20, 20]],
+])('%s: messages in each round trip, with a receive maximum of 20', (_name, create, options, expected) => {
+  const hand = create()
+  hand.fill(100)
+  const consumer = hand.consumer('a', { ...options, prefetch: 20 })
+  expect(rounds(expected.length, () => consumer.ack())).toEqual(expected)
+})
+
+test('prefetch falls to the completions of the last second', () => {
+  const hand = DestinationBroker.queue()
+  const consumer = hand.consumer('a')
+  hand.fill(500)
+  consumer.drain()
+  hand.advance(800)
+  hand.fill(3)
+  expect(consumer.ack()).toBe(3)
+  hand.advance(200)
+  hand.fill(100)
+  expect(consumer.take().slice(3)).toHaveLength(3)
+})
+
+test('a consumer with QoS 0 that leaves after one message takes only that one, and is logged', () => {
+  const warnings: unknown[] = []
+  const hand = DestinationBroker.queue()
+  hand.broker.parts.host.log.warn = (fields: unknown) => void warnings.push(fields)
+  const once = hand.consumer('once', { qos: 0 })
+  hand.advance(5000)
+  hand.fill(100)
+  once.client.close()
+  expect([once.take(), hand.destination.messages]).toEqual([['0'], 99])
+  expect(warnings).toEqual([{ client: 'once', address: '$queue/q' }])
+  const steady = hand.consumer('steady', { qos: 0 })
+  const counts = rounds(8, () => {
+    const { length } = steady.take()
+    hand.advance(100)
+    return length
+  })
+  expect(counts).toEqual([1, 1, 2, 4, 8, 16, 32, 35])
+})
+
+test('a message that is too large goes to another consumer, or becomes a dead letter with this reason', () => {
+  const hand = DestinationBroker.queue({ maxDeliveries: 2, prefetch: 5 })
+  const small = hand.client('small', { properties: { maximumPacketSize: 100 } }).subscribe('$queue/q', 1)
+  const large = hand.consumer('large')
+  for (const text of numbers(0, 3)) hand.publish(text.padEnd(200))
+  expect(large.drain()).toHaveLength(3)
+  large.client.close()
+  for (const text of ['x'.repeat(200), 'fits']) hand.publish(text)
+  hand.advance(1000)
+  expect(small.takePackets().slice(1)).toMatchObject([{ payload: Buffer.from('fits') }])
+  expect(hand.broker.parts.deadLetters.letter(0)).toMatchObject({ reason: 'too-large', count: 2 })
+})
+
+test.each([
+  ['$queue/$extend', 0x10],
+  ['$queue/$extend/604800', 0x10],
+  ...['', '0', '604801', '1.5', '-1', 'soon', '5/a'].map((text) => [`$queue/$extend/${text}`, 0x90] as const),
+])('%s from a client without messages is answered with %i', (topic, reason) => {
+  const hand = DestinationBroker.queue({ filter: '$queue/#' })
+  expect([hand.publish('', topic), hand.destination.messages]).toEqual([reason, 0])
+})
