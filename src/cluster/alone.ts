@@ -11,6 +11,7 @@ export const alone: Cluster = {
   isMember: () => false,
   onDrain() {},
   setBroker() {},
+  whenReady: (then) => then(),
   channel: () => noChannel,
   restore() {},
   locateSession: (_request, then) => then({ epoch: 0 }),

@@ -1,11 +1,13 @@
 import type { Channel, ChannelKind, ChannelListener } from '../services/channel.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 import type { Forwarding } from './forwarding/forwarding.ts'
-import type { SubscriptionTable } from './forwarding/subscriptions.ts'
+import type { Gossip } from './gossip/gossip.ts'
 import { KeyKind } from './gossip/keys.ts'
 import type { KnownNodes } from './known-nodes.ts'
 import type { ClusterModule, NodeId, Peers } from './transport/peers.ts'
 import { FrameType } from './transport/wire.ts'
+
+const confirmMs = 5000
 
 /**
  * Frames and table keys of features whose content is opaque to the cluster.
@@ -16,14 +18,14 @@ import { FrameType } from './transport/wire.ts'
 export class Channels implements ClusterModule {
   readonly family = 0x70
   readonly #peers: Peers
-  readonly #table: SubscriptionTable
+  readonly #gossip: Gossip
   readonly #nodes: KnownNodes
   readonly #forwarding: Forwarding
   readonly #open = new Map<number, { readonly listener: ChannelListener; readonly capable: Set<NodeId> }>()
 
-  constructor(peers: Peers, table: SubscriptionTable, nodes: KnownNodes, forwarding: Forwarding) {
+  constructor(peers: Peers, gossip: Gossip, nodes: KnownNodes, forwarding: Forwarding) {
     this.#peers = peers
-    this.#table = table
+    this.#gossip = gossip
     this.#nodes = nodes
     this.#forwarding = forwarding
   }
@@ -33,13 +35,14 @@ export class Channels implements ClusterModule {
     const prefix = KeyKind.channel + kind
     const capable = new Set<NodeId>()
     this.#open.set(kind, { listener, capable })
-    this.#table.set(prefix, 1)
+    this.#gossip.own.set(prefix, 1)
     return {
       self: this.#peers.self,
       nodes: () => [...this.#nodes.reachable()].filter((node) => capable.has(node)),
       reachesAll: () => this.#reachesAll(),
       whenForwarded: (then) => this.#whenForwarded(then),
-      announce: (key, value) => this.#table.set(prefix + key, value),
+      whenKnown: (then) => this.#gossip.whenConfirmed(this.#nodes.reachable(), confirmMs, then),
+      announce: (key, value) => this.#gossip.own.set(prefix + key, value),
       send: (node, write) => {
         const writer = this.#peers.begin(node, FrameType.channel)
         if (writer === undefined) return false

@@ -125,7 +125,7 @@ export class ClusterNode implements Cluster {
     })
     this.handover = this.#createHandover()
     this.requests = new NodeRequests(this.links, host.clock)
-    this.#channels = new Channels(this.links, this.gossip.own, this.nodes, this.forwarding)
+    this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
     const { links, membership, nodes, persistedTables } = this
     const joins = options.join.length > 0
     this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, joins })

@@ -14,6 +14,7 @@ import type { Lsn, RecoveredSession } from '../store/port.ts'
 import { destinationKey, topicOfAddress } from './address.ts'
 import { Backlog } from './backlog.ts'
 import type { Definition, Definitions } from './definition.ts'
+import type { HostedDestination } from './hosted-destination.ts'
 
 interface AbsenceContext extends StoredContext {
   readonly topics: TopicTable
@@ -27,7 +28,7 @@ interface AbsenceContext extends StoredContext {
 interface DestinationLocations {
   readonly self: string
   readonly configured: Definitions
-  readonly directory: { readonly version: number; nodesOf(address: string): string[] }
+  readonly directory: { readonly version: number; nodesOf(address: string): string[]; isCopied(address: string): boolean }
 }
 
 /** A configured destination that takes no new messages. */
@@ -151,7 +152,7 @@ export class AbsentDestinations implements DestinationBacklog {
   configuredOn(node: string): ReturnType<DestinationBacklog['configuredOn']> {
     const { configured, directory } = this.destinations
     return [...configured]
-      .filter(([address]) => directory.nodesOf(address).includes(node))
+      .filter(([address]) => directory.nodesOf(address).includes(node) && !directory.isCopied(address))
       .map(([address, definition]) => ({
         key: destinationKey(address),
         takes: (topic) => takes(address, definition, topic),
@@ -162,7 +163,10 @@ export class AbsentDestinations implements DestinationBacklog {
   hosted(key: string): Delivery<LocalSubscriber> | undefined {
     const { tree, topics } = this.#context
     const { deliveries } = tree.match(topics.named(topicOfAddress(clientIdOf(key))))
-    return deliveries.find(({ subscriber }) => subscriber.clientId === key)
+    // A move relies on both nodes getting each message.
+    return deliveries.find(
+      ({ subscriber }) => subscriber.clientId === key && !(subscriber as HostedDestination).isMoving,
+    )
   }
 
   tick(): void {

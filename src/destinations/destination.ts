@@ -6,6 +6,7 @@ import { destinationKey } from './address.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
+import type { Dispatcher } from './dispatch/dispatcher.ts'
 import { type LogContext, type LogOwner, MessageLog } from './log/message-log.ts'
 import { keyOfSession } from './tables.ts'
 
@@ -47,6 +48,8 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     return this.logs.reduce((sum, log) => sum + log.end, 0)
   }
 
+  /** One for a queue, and one for each reader or group of a stream. */
+  abstract get dispatchers(): readonly Dispatcher[]
   /** It is full, and publishers are refused. */
   abstract get rejects(): boolean
   /** @returns true when the message was added to the store's record, which the caller must then complete */

@@ -2,11 +2,14 @@ import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import { AddedProperties } from './added-properties.ts'
 import { type Channel, ChannelKind } from '../services/channel.ts'
-import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import { type Definition, type Definitions, queueDefaults, streamDefaults } from './definition.ts'
 import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
+import { Moves } from './move/moves.ts'
+import { placeReader, withRestartNotice } from './stream/identity.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
 import { convertSession } from './format-4.ts'
 import {
   addressOfKey,
@@ -15,6 +18,7 @@ import {
   type DestinationOrigin,
   destinationPrefix,
   type DestinationState,
+  isHeldSession,
 } from './tables.ts'
 import { StoredMessages } from '../services/stored/stored-messages.ts'
 import { Tasks } from '../services/tasks.ts'
@@ -29,7 +33,9 @@ import { RemoteDestinations } from './remote/remote-destinations.ts'
 import type { BrokerServices } from '../services/services.ts'
 
 interface DestinationParts
-  extends HostedDestinationParts, Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits'> {
+  extends
+    HostedDestinationParts,
+    Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits' | 'events'> {
   readonly deadLetters: DeadLetters
 }
 
@@ -43,6 +49,7 @@ export class Destinations {
   /** By address. */
   readonly hosted = new Map<string, HostedDestination>()
   readonly directory: Directory
+  readonly moves: Moves
   /** The name of this node; empty without a cluster. */
   readonly self: string
   configured: Definitions
@@ -54,6 +61,7 @@ export class Destinations {
   readonly #remote: RemoteDestinations
   /** Since when a configured destination is missing, or a hosted one is outranked. */
   readonly #conditionSinceMs = new Map<string, number>()
+  #ids = 0
   #rotation = this.hosted.values()
 
   constructor(parts: DestinationParts, configured: Definitions = new Map()) {
@@ -84,6 +92,10 @@ export class Destinations {
     }
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
+    const moveContext = { ...this.#context, services: parts, hosted: this.hosted, newId: () => this.#newId() }
+    this.moves = new Moves(moveContext, (address) => this.configured.get(address))
+    // Before the first client connects.
+    if (!parts.cluster.ready) parts.cluster.whenReady(() => this.#createConfigured())
     parts.stored.onRestore(destinationPrefix, (sessions) => this.#restore(sessions))
   }
 
@@ -114,6 +126,7 @@ export class Destinations {
 
   /** Deletes a destination of this node with its messages. False: there is none. */
   delete(address: string): boolean {
+    this.moves.cancel(address)
     this.hosted.get(address)?.delete()
     this.#conditionSinceMs.delete(address)
     return this.hosted.delete(address)
@@ -152,13 +165,18 @@ export class Destinations {
 
   tick(nowMs: number): void {
     this.#createConfigured()
+    this.moves.tick(nowMs)
     const wallMs = this.wall()
     for (const hosted of this.#nextToTick()) {
+      if (hosted.isLeaving) continue
       hosted.correctCreation(wallMs)
       hosted.destination.tick(nowMs)
       hosted.checkFull()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
-      else if (this.#parts.cluster.ready) this.#resolveRank(hosted)
+      else if (this.#parts.cluster.ready && !this.moves.has(hosted.destination.address)) {
+        this.moves.follow(hosted)
+        this.#resolveRank(hosted)
+      }
     }
   }
 
@@ -180,13 +198,34 @@ export class Destinations {
 
   readonly #attachHere: Attach = (consumer, request, attached) => {
     this.checkRequest(request)
-    const hosted = this.hosted.get(request.address) ?? this.#createFor(request)
-    const [attachment, offset] = hosted.destination.attach(consumer, request)
+    const known = this.hosted.get(request.address)
+    if (known?.isLeaving ?? this.moves.has(request.address)) return this.#postpone(consumer)
+    const hosted = known ?? this.#createFor(request)
+    const id = hosted.destination instanceof MessageStream ? hosted.state.id : undefined
+    const [attachment, offset] = hosted.destination.attach(...this.#placed(consumer, request, id))
     hosted.markUsed()
     // Consumers must be able to empty a full disk.
-    if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset))
-    else this.whenEffective(hosted, () => attached(offset))
-    return attachment
+    if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset, id))
+    else this.whenEffective(hosted, () => attached(offset, id))
+    return hosted.attachments.add(consumer, attachment)
+  }
+
+  /** During a move, a consumer tries again with each tick. */
+  #postpone(consumer: Consumer): Attachment {
+    this.#parts.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
+    return { settle() {}, wake() {}, extend() {}, setBehind() {}, cancel() {}, close() {} }
+  }
+
+  /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
+  #placed(consumer: Consumer, asked: AttachRequest, streamId: string | undefined): [Consumer, AttachRequest] {
+    if (streamId === undefined) return [consumer, asked]
+    const { request, isNew } = placeReader(asked, streamId, this.#context.destinations.tables.deletedReaders)
+    const { address, client, group } = request
+    if (!isNew || this.directory.partsOf(address) > 1) return [consumer, request]
+    const why = 'the stream was deleted and created again: reading begins with its oldest message'
+    this.#parts.host.log.warn({ address, client: clientIdOf(client), group }, why)
+    this.#parts.events.subscriptionWarning(client, address, why)
+    return [withRestartNotice(consumer), request]
   }
 
   #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedDestination {
@@ -232,16 +271,17 @@ export class Destinations {
   #createConfigured(): void {
     const { alone, ready } = this.#parts.cluster
     for (const [address, definition] of this.configured) {
-      if (this.hosted.has(address)) continue
-      const isMissing = ready && definition.node === undefined && this.directory.nodesOf(address).length === 0
+      if (this.hosted.has(address) || this.moves.has(address)) continue
+      const { node } = definition
+      // Also the named node asks the directory, because a drain may have moved the destination away from it.
+      const isMissing = ready && (node ?? this.self) === this.self && this.directory.nodesOf(address).length === 0
       // The nodes before this one may not have the destination in their configuration.
-      const waitMs = isMissing ? this.#candidates(address).indexOf(this.self) * announceMs : 0
-      if (this.#hasHeldFor(address, isMissing, waitMs) || alone || definition.node === this.self)
-        this.declare(address, definition, 'configuration')
+      const waitMs = isMissing && node === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
+      if (this.#hasHeldFor(address, isMissing, waitMs) || alone) this.declare(address, definition, 'configuration')
     }
   }
 
-  /** Two nodes have a destination after it was moved, or after it was created on both sides of a partition. */
+  /** Two nodes have a destination after it was created on both sides of a partition, or by an earlier release for the setting `node`. */
   #resolveRank(hosted: HostedDestination): void {
     const { destination, state } = hosted
     const isOutranked = this.directory.isOutranked(destination.address, state)
@@ -275,9 +315,14 @@ export class Destinations {
   }
 
   #host(address: string, state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination {
-    const hosted = new HostedDestination(address, state, this.#context, sessions)
+    const hosted = new HostedDestination(address, { ...state, id: state.id ?? this.#newId() }, this.#context, sessions)
     this.hosted.set(address, hosted)
     return hosted
+  }
+
+  /** The position of the store differs even if the clock repeats itself. */
+  #newId(): string {
+    return [this.self, Math.floor(this.wall()), this.#parts.store.next, ++this.#ids].join('/')
   }
 
   /** Also deletes the parts that a crash during a deletion, or damage, has left. */
@@ -288,17 +333,26 @@ export class Destinations {
     const unusedRows = new Set(tables.segments.keys())
     for (const session of sessions) {
       const key = keyOfSession(session)
-      if (byAddress.get(addressOfKey(key))?.push(session)) unusedRows.delete(key)
+      const isUsed = !isHeldSession(session) || tables.states.get(addressOfKey(key))?.arrival !== undefined
+      if (isUsed && byAddress.get(addressOfKey(key))?.push(session)) unusedRows.delete(key)
       else this.#deleteStored(session)
     }
     for (const key of unusedRows) tables.segments.delete(key)
     for (const key of [...tables.failures.keys()]) if (!byAddress.has(addressOfKey(key))) tables.failures.delete(key)
-    for (const [address, state] of [...tables.states]) this.#host(address, state, byAddress.get(address)!)
+    const restored = new Map<string, HostedDestination | undefined>()
+    for (const [address, state] of [...tables.states]) {
+      const own = byAddress.get(address)!
+      restored.set(
+        address,
+        state.arrival ? this.moves.restoreArrival(address, state, own) : this.#host(address, state, own),
+      )
+    }
     for (const [key, offset] of [...tables.offsets]) {
-      const stream = this.hosted.get(addressOfKey(key))?.destination
+      const stream = restored.get(addressOfKey(key))?.destination
       if (stream instanceof MessageStream) stream.restoreReader(key, offset)
       else tables.offsets.delete(key)
     }
+    for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
     this.configure(this.configured)
   }
 

@@ -3,8 +3,10 @@ import { parseFilter } from '../mqtt/topic.ts'
 import type { FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
+import { OpenAttachments } from './move/attachments.ts'
+import { forgetReaders, rememberReaders } from './stream/identity.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { destinationKey } from './address.ts'
+import { destinationKey, topicOfAddress } from './address.ts'
 import { InternalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
@@ -38,7 +40,12 @@ const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId
  */
 export class HostedDestination extends InternalSubscriber {
   readonly destination: Destination
+  readonly attachments = new OpenAttachments()
   state: DestinationState
+  /** It is being copied to another node, and serves no consumers. */
+  isLeaving = false
+  /** A move sees each message first. With a result, as that of `deliver`, it has taken the message. */
+  intercept: ((message: Message) => boolean | undefined) | undefined = undefined
   readonly #context: HostContext
   /** The size of its messages in the store. */
   readonly #stored = { bytes: 0 }
@@ -62,6 +69,7 @@ export class HostedDestination extends InternalSubscriber {
       definition.kind === 'queue'
         ? new WorkQueue(address, definition, destinations, sessions)
         : new MessageStream(address, definition, destinations, sessions)
+    for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? 0)
     if (this.destination instanceof WorkQueue) this.destination.sizeChanged = () => this.checkFull()
     this.update({})
   }
@@ -69,6 +77,10 @@ export class HostedDestination extends InternalSubscriber {
   /** It refuses messages. */
   get isFull(): boolean {
     return this.#isFull
+  }
+
+  get isMoving(): boolean {
+    return this.isLeaving || this.state.arrival !== undefined
   }
 
   /** Whose share its messages and dead letters use: that of the client that has created it, or else one of its own. */
@@ -112,7 +124,8 @@ export class HostedDestination extends InternalSubscriber {
     const { states } = destination.context.tables
     if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
       states.set(destination.address, this.state)
-    this.#subscribeTo(isRetired ? [] : [destination.address, definition.filter ?? destination.address])
+    const topic = topicOfAddress(destination.address)
+    this.#subscribeTo(isRetired ? [] : [topic, definition.filter ?? topic])
     this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
   }
@@ -123,12 +136,18 @@ export class HostedDestination extends InternalSubscriber {
     this.#subscribeTo([])
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)
+    if (this.destination instanceof MessageStream) {
+      if (this.state.arrival ?? this.state.departure) forgetReaders(this.destination)
+      else rememberReaders(this.destination)
+    }
     this.destination.delete()
     this.#countBytes()
     this.#releaseShares()
   }
 
   override deliver(message: Message): boolean {
+    const isHeld = this.intercept?.(message)
+    if (isHeld !== undefined) return isHeld
     const { ledger, store, fullQueues } = this.#context.parts
     ledger.copies++
     // Other messages were accepted by the node of their publisher, or cannot be refused.
@@ -153,12 +172,13 @@ export class HostedDestination extends InternalSubscriber {
     // A full disk refuses all messages, with its own reason.
     const lacksSpace = share.isFull && !this.#context.parts.store.full
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
-    this.#setFull(this.subscriptions.size > 0 && (lacksSpace || this.destination.rejects))
+    const takesMessages = this.subscriptions.size > 0 && this.state.arrival === undefined
+    this.#setFull(takesMessages && (lacksSpace || this.destination.rejects))
   }
 
   /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */
   #dropsMatch({ topic }: Message): boolean {
-    return this.#isOfClient && topic.name !== this.destination.address
+    return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
   }
 
   #countBytes(): void {
@@ -189,7 +209,8 @@ export class HostedDestination extends InternalSubscriber {
     this.#isFull = isFull
     const { address, definition } = this.destination
     const filter = this.#isOfClient ? undefined : definition.filter
-    this.#context.directory.publishFull(address, filter ?? address, isFull)
+    const topic = topicOfAddress(address)
+    this.#context.directory.publishFull(topic, filter ?? topic, isFull)
   }
 
   #subscribeTo(filters: readonly string[]): void {

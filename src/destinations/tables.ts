@@ -1,6 +1,6 @@
 import { internalQueues } from '../services/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
-import { jsonCodec } from '../store/tables/codecs.ts'
+import { jsonCodec, numberCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { Definition } from './definition.ts'
 
@@ -10,6 +10,8 @@ import type { Definition } from './definition.ts'
 //   ADDRESS                  destinations                               its definition
 //   ADDRESS/log/N/tail                        many messages             the newest messages of priority N
 //   ADDRESS/log/N/OFFSET     segments         one message: the content  a segment
+//   ADDRESS/held/…                                                      a log of what is published during a move to this node
+//   ADDRESS/HASH             deleted-readers                            a group or reader whose stream was deleted
 //   ADDRESS/group/NAME       stream-offsets                             the offset of a consumer group
 //   ADDRESS/log/N            delivery-counts                            the failures of the messages of a queue
 //   ADDRESS/group/NAME       delivery-counts                            the failures of the messages of a consumer group
@@ -25,6 +27,26 @@ export function addressOfKey(key: string): string {
   return key.split('/', 2).join('/')
 }
 
+export function isHeldSession(session: { readonly clientId: string }): boolean {
+  return keyOfSession(session).split('/', 3)[2] === 'held'
+}
+
+/** One attempt to move a destination. */
+export interface MoveAttempt {
+  /** The other node. */
+  readonly node: string
+  readonly id: string
+}
+
+/** A move to this node that has not ended. */
+interface ArrivalState extends MoveAttempt {
+  readonly phase: 'copying' | 'complete' | 'appending'
+  /** Applies when the copy is complete. */
+  readonly definition: Definition
+  /** The held messages before this offset were appended. */
+  readonly next: number
+}
+
 /** Who has defined a destination. */
 export type DestinationOrigin = 'configuration' | 'api' | 'client'
 
@@ -37,6 +59,14 @@ export interface DestinationState {
   readonly createdSeconds: number
   /** Another node takes the new messages. This one keeps those that it has until they are gone. */
   readonly isRetired: boolean
+  /** Differs from that of an earlier destination with the same address. A move keeps it. */
+  readonly id?: string | undefined
+  /** The id of the move that has brought it here, and the next offset of each log at that time. */
+  readonly lastMove?: string | undefined
+  readonly firstOffsets?: readonly number[] | undefined
+  readonly arrival?: ArrivalState | undefined
+  /** It belongs to that node, which has not confirmed it yet. */
+  readonly departure?: MoveAttempt | undefined
 }
 
 export interface StoredOffset {
@@ -97,6 +127,7 @@ export interface DestinationTables {
   readonly offsets: Table<StoredOffset>
   readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
+  readonly deletedReaders: Table<number>
 }
 
 export function openDestinationTables(store: Store): DestinationTables {
@@ -105,5 +136,6 @@ export function openDestinationTables(store: Store): DestinationTables {
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
     failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),
+    deletedReaders: store.table('deleted-readers', numberCodec),
   }
 }

@@ -1,7 +1,7 @@
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 
 /** Features that exchange data between nodes. The numbers are on the wire and on disk, and are never reused. */
-export const ChannelKind = { queues: 0, deduplication: 1, transactions: 2, tunnels: 3, transfers: 7 } as const
+export const ChannelKind = { queues: 0, deduplication: 1, transactions: 2, tunnels: 3, moves: 6, transfers: 7 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 
 /** Connects a feature with the same feature on the other nodes of the cluster. */
@@ -14,6 +14,8 @@ export interface Channel {
   reachesAll(): boolean
   /** Calls `then` when the messages that the other nodes have queued for this one are here. Never if a link ends before. */
   whenForwarded(then: () => void): void
+  /** Calls `then` when the reachable nodes know the subscriptions and values of this one, or after some seconds with false. */
+  whenKnown(then: (isKnown: boolean) => void): void
   /** Sends a frame. Frames arrive in order until `unlinked`. False: there is no link to the node. */
   send(node: string, write: (writer: RecordWriter) => void): boolean
   /**
@@ -41,6 +43,7 @@ export const noChannel: Channel = {
   nodes: () => [],
   reachesAll: () => true,
   whenForwarded: (then) => then(),
+  whenKnown: (then) => then(true),
   send: () => false,
   announce() {},
 }

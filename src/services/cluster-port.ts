@@ -135,6 +135,8 @@ export interface Cluster {
   readonly alone: boolean
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
   readonly ready: boolean
+  /** Calls `then` when `ready` becomes true, or at once. */
+  whenReady(then: () => void): void
   /** A drain has begun, so this node must not take over anything from others. It stays true until a restart. */
   readonly draining: boolean
   /** Whether a node belongs to the cluster, reachable or not. False after it has left or was evicted. */

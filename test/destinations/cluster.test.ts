@@ -59,13 +59,12 @@ test('a full queue rejects publishers of another node until it has room', () => 
 })
 
 describe('a change of `node`', () => {
-  test('moves a queue when its old part is empty', () => {
+  test('moves a queue with its messages', () => {
     const cluster = new DestinationCluster('abc').configure(queue, { node: 'a' })
     cluster.send('c', ['old'])
     cluster.configure(queue, { node: 'b' }).send('c', ['new'])
-    expect(cluster.hostsOf(queue)).toEqual(['a', 'b'])
-    expect(cluster.consume('c', queue).texts.sort()).toEqual(['new', 'old'])
     expect(cluster.hostsOf(queue)).toEqual(['b'])
+    expect(cluster.consume('c', queue).texts).toEqual(['old', 'new'])
   })
 
   test.each([false, true])('keeps what an unreachable node has for the old one; restart: %s', (restarts) => {
@@ -87,10 +86,10 @@ describe('a change of `node`', () => {
     cluster.configure(stream, { node: 'b' }).send('a', ['new'])
     const reader = cluster.client('a', 'reader', persistent)
     cluster.run(500)
-    expect(reader.texts.sort()).toEqual(['new', 'old'])
+    expect(reader.texts).toEqual(['old', 'new'])
   })
 
-  test('keeps the position in each part when a reader subscribes again', () => {
+  test('keeps the position when a reader subscribes again', () => {
     const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
     const reader = cluster.consume('a', stream)
     cluster.send('a', ['0'])

@@ -1,3 +1,4 @@
+import type { DrainProgress } from '../../src/cluster/drain.ts'
 import { type Definition, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import type { SessionOptions, TestClient, UserProperties } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
@@ -13,17 +14,17 @@ export class DestinationCluster extends TestCluster {
   #clients = 0
 
   /** @param nodes one letter for each */
-  constructor(nodes: string, options: TestClusterOptions = {}) {
+  constructor(nodes: string, options: TestClusterOptions = {}, seed?: number) {
     const destinations = new Map<string, Definition>()
-    super(nodes.split(''), { joinsAll: true, ...options, destinations })
+    super(nodes.split(''), { joinsAll: true, ...options, destinations }, seed)
     this.#destinations = destinations
   }
 
-  configure(address: string, settings: Partial<Definition> = {}): this {
+  configure(address: string, settings: Partial<Definition> = {}, runMs = 6000): this {
     const defaults = address === queue ? queueDefaults : streamDefaults
     this.#destinations.set(address, { ...defaults, filter: 't/#', ...settings } as Definition)
     for (const { broker, isUp } of this.machines.values()) if (isUp) broker.destinations.configure(this.#destinations)
-    this.run(6000)
+    this.run(runMs)
     return this
   }
 
@@ -61,6 +62,14 @@ export class DestinationCluster extends TestCluster {
     this.until(() => client.granted !== undefined)
     this.run(500)
     return client
+  }
+
+  /** Drains a node. @returns the result, once there is one */
+  drain(node: string): () => DrainProgress | undefined {
+    let result: DrainProgress | undefined
+    const { process, cluster } = this.machine(node)
+    process.enter(() => cluster.drain(1000, (progress) => (result = progress)))
+    return () => result
   }
 
   powerCycle(node: string): void {

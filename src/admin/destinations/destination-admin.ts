@@ -42,6 +42,8 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseConfigured(name)
     if (parts.cluster.alone) return [this.#node]
     const nodes = this.#knownNodes(name)
+    // The node that has it moves it. A node of an earlier release gets a second part instead.
+    if (nodes.length > 0 && named !== undefined && destinations.moves.reaches(named)) return nodes
     const last = named ?? nodes.at(-1) ?? destinations.creatorOf(this.addressOf(name))
     return [...nodes.filter((node) => node !== last), last]
   }
@@ -68,6 +70,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   async declare(name: string, definition: Definition): Promise<SourceDetails> {
     this.#refuseConfigured(name)
     this.#refuseFullDisk()
+    this.#refuseMoving(name)
     const address = this.addressOf(name)
     const stored = parseField('filter', () => withTenantFilter(address, definition))
     const hosted = this.broker.destinations.declare(address, stored, 'api')
@@ -105,6 +108,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   /** Resolves when what `apply` has changed is on disk, and the other nodes know of it. */
   async change<Result>(name: string, apply: (destination: Kind) => Result): Promise<Result> {
+    this.#refuseMoving(name)
     const hosted = this.#hosted(name)
     const result = apply(hosted.destination as Kind)
     hosted.checkFull()
@@ -132,6 +136,13 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     if (!this.broker.destinations.configured.has(this.addressOf(name))) return
     const advice = 'change it there, or remove it there and reload first'
     throw new AdminProblem(409, 'configured', `the ${this.kind} ${name} is defined in the configuration: ${advice}`)
+  }
+
+  #refuseMoving(name: string): void {
+    const { hosted, moves } = this.broker.destinations
+    const address = this.addressOf(name)
+    if (hosted.get(address)?.isLeaving ?? moves.has(address))
+      throw new AdminProblem(409, 'moving', `the ${this.kind} ${name} is moving to another node: try again afterwards`)
   }
 
   #refuseFullDisk(): void {

@@ -9,7 +9,7 @@ import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
 
-export function summaryOf({ destination, state }: HostedDestination, node: string): SourceSummary {
+export function summaryOf({ destination, state, isLeaving }: HostedDestination, node: string): SourceSummary {
   const { address, definition, messages, bytes, received } = destination
   const readers = readersOf(destination)
   // Readers without a group are temporary. Counters that included them could decrease.
@@ -18,7 +18,7 @@ export function summaryOf({ destination, state }: HostedDestination, node: strin
     name: address.slice(address.indexOf('/') + 1),
     node,
     origin: state.origin,
-    state: state.isRetired ? 'moved' : destination.rejects ? 'full' : 'active',
+    state: state.isRetired || isLeaving ? 'moved' : destination.rejects ? 'full' : 'active',
     ...{ filter: definition.filter, messages, bytes, received },
     consumers: sum(readers, ({ members }) => members.all.length),
     inFlight: sum(readers, ({ inFlight }) => inFlight),

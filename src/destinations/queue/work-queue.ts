@@ -55,6 +55,10 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     this.dispatcher.wake()
   }
 
+  get dispatchers(): readonly Dispatcher[] {
+    return [this.dispatcher]
+  }
+
   get rejects(): boolean {
     return this.definition.overflow === 'reject' && this.#exceedsLimits(1)
   }

@@ -9,7 +9,9 @@ import type { DestinationState } from '../tables.ts'
 //   ADDRESS FILTER    1: the destination is full and rejects messages
 //
 // If several nodes have a destination, the one with the lowest rank takes the new messages.
-const Rank = { named: 1, firstCreated: 2, undated: 0xffff_fffe, retired: 0xffff_ffff } as const
+const Rank = { named: 1, firstCreated: 2, undated: 0xffff_fffc, arriving: 0xffff_fffd, departed: 0xffff_fffe, retired: 0xffff_ffff } as const
+
+const isOfMove = (rank: number): boolean => rank === Rank.arriving || rank === Rank.departed
 
 /** Which nodes have which queues and streams. */
 export class Directory {
@@ -34,6 +36,16 @@ export class Directory {
   nodesOf(address: string): string[] {
     const ranks = [...(this.#ranks.get(address) ?? [])]
     return ranks.sort(([a, aRank], [b, bRank]) => aRank - bRank || (a < b ? -1 : 1)).map(([node]) => node)
+  }
+
+  /** Whether a move is near its end: two nodes have all messages, and get the new ones. */
+  isCopied(address: string): boolean {
+    return [...(this.#ranks.get(address)?.values() ?? [])].some(isOfMove)
+  }
+
+  /** The number of its parts with different messages. */
+  partsOf(address: string): number {
+    return [...(this.#ranks.get(address)?.values() ?? [])].filter((rank) => !isOfMove(rank)).length
   }
 
   /** Whether another node has the destination and comes before this one. */
@@ -70,7 +82,9 @@ export class Directory {
     this.announced(this.#channel.self, key, value)
   }
 
-  #rankOf({ definition, createdSeconds, isRetired }: DestinationState): number {
+  #rankOf({ definition, createdSeconds, isRetired, arrival, departure }: DestinationState): number {
+    if (arrival !== undefined) return arrival.phase === 'copying' ? 0 : Rank.arriving
+    if (departure !== undefined) return Rank.departed
     if (isRetired) return Rank.retired
     if (definition.node === this.#channel.self) return Rank.named
     return isClockSet(createdSeconds * 1000) ? Math.min(Rank.firstCreated + createdSeconds, Rank.undated) : Rank.undated

@@ -3,6 +3,7 @@ import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { propertyName } from '../added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../consumer.ts'
 import type { StreamDefinition } from '../definition.ts'
+import type { Dispatcher } from '../dispatch/dispatcher.ts'
 import { ArrivalTimes } from '../log/arrival-times.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
@@ -71,6 +72,10 @@ export class MessageStream extends Destination<StreamDefinition> {
     for (const { group, dispatcher } of this.readers)
       if (group === undefined || dispatcher.members.all.length > 0) return true
     return false
+  }
+
+  get dispatchers(): readonly Dispatcher[] {
+    return Array.from(this.readers, ({ dispatcher }) => dispatcher)
   }
 
   configure(definition: StreamDefinition): void {

@@ -234,6 +234,7 @@ export class Node implements Peers {
       draining: false,
       isMember: () => false,
       onDrain: () => undefined,
+      whenReady: (then) => then(),
       channel: () => noChannel,
       setBroker: (broker) => void (forwarding.broker = broker),
       restore: (sessions) => forwarding.restore(sessions),

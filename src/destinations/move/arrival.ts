@@ -1,0 +1,253 @@
+import type { Message } from '../../mqtt/message.ts'
+import { stepsPerRun } from '../../services/tasks.ts'
+import { type RecoveredSession, whyFull } from '../../store/port.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import { MessageReader } from '../../store/records/message.ts'
+import type { Definition } from '../definition.ts'
+import { HostedDestination } from '../hosted-destination.ts'
+import { type LogEntry, type LogOwner, MessageLog, sizeOf } from '../log/message-log.ts'
+import { MessageStream } from '../stream/stream.ts'
+import { type DestinationState, isHeldSession, type MoveAttempt } from '../tables.ts'
+import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
+import { SerialMarks } from './serial-marks.ts'
+
+type StepOf<Type> = Extract<MoveStep, { type: Type }>
+
+/** Held messages above this number are packed into segments. */
+const heldTailOffsets = 60_000
+
+/** Takes a destination of another node. See `protocol.ts`. */
+export class Arrival implements LogOwner {
+  /** Segments have no serials, so nothing is packed before the cut. */
+  readonly tailLimit = { offsets: Infinity, bytes: Infinity }
+  readonly definition = { compress: false }
+  readonly address: string
+  readonly attempt: MoveAttempt
+  #phase: 'copying' | 'completing' | 'complete' | 'appending' | 'over' = 'copying'
+  readonly #context: MoveContext
+  readonly #ended: (hosted: HostedDestination | undefined) => void
+  readonly #append: () => void
+  /** Undefined until it subscribes. */
+  #parts: { readonly hosted: HostedDestination; readonly held: MessageLog } | undefined = undefined
+  #marks: SerialMarks | undefined = undefined
+  /** All messages that the copy contains have also come directly. */
+  #isFenced = false
+  #sentMs = -Infinity
+
+  /** @param ended gets the destination, unless the move has failed */
+  constructor(
+    address: string,
+    attempt: MoveAttempt,
+    context: MoveContext,
+    ended: (hosted: HostedDestination | undefined) => void,
+  ) {
+    this.address = address
+    this.attempt = attempt
+    this.#context = context
+    this.#ended = ended
+    this.#append = context.destinations.tasks.create(() => this.#appendHeld())
+  }
+
+  /** Messages that were published before the offer are not in the marks of the old node, so they must not be held. */
+  begin({ state, logs }: StepOf<'offer'>): void {
+    const { channel } = this.#context
+    channel.whenForwarded(() => {
+      if (this.#phase === 'over') return
+      const arrival = { ...this.attempt, definition: state.definition, phase: 'copying', next: 0 } as const
+      const definition = withoutRemovals(state.definition, logs)
+      this.#open({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, [])
+      channel.whenKnown((isKnown) => {
+        if (this.#phase === 'over') return
+        if (isKnown && channel.reachesAll()) this.#send({ type: 'holding' })
+        else this.#refuse('a node of the cluster does not answer')
+      })
+    })
+  }
+
+  /** Continues after a start. */
+  restore(state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination | undefined {
+    const hosted = this.#open(state, sessions)
+    const { phase } = state.arrival!
+    if (phase === 'copying') return void this.#discard()
+    this.tailLimit.offsets = heldTailOffsets
+    this.#isFenced = true
+    this.#phase = 'completing'
+    hosted.destination.whenRecorded(() => (phase === 'appending' ? this.#accept() : this.#report()))
+    return hosted
+  }
+
+  receive(step: MoveStep, reader: RecordReader): void {
+    if (step.type === 'cut') this.#cut(step)
+    else if (step.type === 'batch') this.#copy(step.log, reader)
+    else if (step.type === 'end') this.#end(step)
+    else if (step.type === 'commit' && this.#phase === 'complete') this.#accept()
+    else if (step.type === 'abort') this.#discard()
+  }
+
+  unlinked(node: string): void {
+    if (this.#phase === 'copying' && (node === this.attempt.node || !this.#isFenced))
+      this.#refuse(`the link to node ${node} has ended`)
+  }
+
+  tick(nowMs: number): void {
+    const { cluster } = this.#context.services
+    if (this.#phase === 'appending') this.#append()
+    if (this.#phase !== 'complete') return
+    // The old node cannot decide any more, and this is the only copy.
+    if (cluster.ready && !cluster.isMember(this.attempt.node)) this.#accept()
+    else if (nowMs - this.#sentMs >= repeatMs) this.#report()
+  }
+
+  // ── the owner of the held messages ─────────────────────────────────────────────────────────────────────────────
+
+  present(message: Message): Message {
+    return this.#context.destinations.properties.to(message, 0)
+  }
+
+  readable(): void {}
+
+  damaged(messages: number): void {
+    this.#parts?.hosted.destination.damaged(messages)
+  }
+
+  // ── steps ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  #open(state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination {
+    const { address } = this
+    const own = sessions.filter((session) => !isHeldSession(session))
+    const hosted = new HostedDestination(address, state, this.#context, own)
+    const held = new MessageLog(`${address}/held`, hosted.destination.context, this, sessions.filter(isHeldSession))
+    hosted.intercept = (message) => this.#marks?.covers(message) !== true && held.append(message)
+    this.#parts = { hosted, held }
+    return hosted
+  }
+
+  #cut(step: StepOf<'cut'>): void {
+    const { channel } = this.#context
+    const { held } = this.#parts!
+    const marks = (this.#marks = new SerialMarks(channel.self, step.marks))
+    for (let offset = held.seek(0); offset < held.end; offset = held.seek(offset + 1)) {
+      const message = held.read(offset, true)
+      if (message !== undefined && marks.covers(message)) held.remove(offset, sizeOf(message))
+    }
+    this.tailLimit.offsets = heldTailOffsets
+    if (!channel.reachesAll()) return this.#refuse('a node of the cluster is not reachable')
+    // After this, no message comes that the marks cover, so they need not be stored.
+    channel.whenForwarded(() => {
+      this.#isFenced = true
+      this.#requestNext()
+    })
+  }
+
+  #copy(log: number, reader: RecordReader): void {
+    const { parts, destinations } = this.#context
+    if (parts.store.full) return this.#refuse(whyFull(parts.store))
+    const { hosted } = this.#parts!
+    const body = new MessageReader()
+    const entries: LogEntry[] = []
+    while (reader.left > 0) {
+      const offset = reader.varint()
+      const atMs = reader.f64()
+      const message = body.overBody(reader.buffer, reader.at, reader.end).message(destinations.topics, -parts.now())
+      entries.push({ offset, atMs, message })
+      reader.at = body.payloadEnd
+    }
+    hosted.destination.logs[log]!.appendSegment(entries)
+    hosted.checkFull()
+    this.#requestNext()
+  }
+
+  /** Only one batch is in memory, because the next one is requested when it is durable. */
+  #requestNext(): void {
+    this.#parts!.hosted.destination.whenRecorded(() => {
+      if (this.#phase === 'copying') this.#send({ type: 'next' })
+    })
+  }
+
+  #end({ ends, rows, periods }: StepOf<'end'>): void {
+    const { hosted } = this.#parts!
+    const { destination } = hosted
+    const { tables } = destination.context
+    for (const [at, end] of ends.entries()) destination.logs[at]!.skipTo(end)
+    for (const [key, row] of rows.failures) tables.failures.set(key, row)
+    for (const [key, row] of rows.deletedReaders) tables.deletedReaders.set(key, row)
+    if (destination instanceof MessageStream) {
+      destination.arrivals.adopt(periods!)
+      for (const [key, row] of rows.offsets) destination.restoreReader(key, row)
+    } else for (const dispatcher of destination.dispatchers) dispatcher.restoreFailures()
+    // The state is the last record: a crash before it discards the copy.
+    destination.flush()
+    this.#parts!.held.flush()
+    this.#context.parts.store.sync()
+    hosted.update({ firstOffsets: ends, arrival: { ...hosted.state.arrival!, phase: 'complete' } })
+    this.#phase = 'completing'
+    destination.whenRecorded(() => this.#report())
+  }
+
+  #report(): void {
+    if (this.#phase === 'over') return
+    this.#phase = 'complete'
+    this.#sentMs = this.#context.parts.now()
+    this.#send({ type: 'complete' })
+  }
+
+  #accept(): void {
+    const { hosted } = this.#parts!
+    const arrival = hosted.state.arrival!
+    this.#phase = 'appending'
+    hosted.update({ definition: arrival.definition, arrival: { ...arrival, phase: 'appending' } })
+    this.#append()
+  }
+
+  /** New messages are held until none is left, which keeps their order. */
+  #appendHeld(): void {
+    const { store } = this.#context.parts
+    if (this.#phase !== 'appending' || store.full) return
+    const { hosted, held } = this.#parts!
+    const arrival = hosted.state.arrival!
+    const messages: Message[] = []
+    let next = held.seek(arrival.next)
+    for (let bytes = 0; next < held.end && bytes < batchBytes && messages.length < stepsPerRun;) {
+      const message = held.read(next, true)?.keep()
+      next = held.seek(next + 1)
+      if (message === undefined) continue
+      message.persistent = store.hasDisk
+      messages.push(message)
+      bytes += message.bytes
+    }
+    const isLast = next === held.end
+    store.atomically(() => {
+      for (const message of messages) if (hosted.destination.append(message)) store.endMessage(message)
+      hosted.update({ arrival: isLast ? undefined : { ...arrival, next } })
+    })
+    if (!isLast) return this.#append()
+    this.#phase = 'over'
+    hosted.intercept = undefined
+    held.delete()
+    this.#ended(hosted)
+  }
+
+  #refuse(why: string): void {
+    this.#send({ type: 'refused', why })
+    this.#discard()
+  }
+
+  #discard(): void {
+    this.#phase = 'over'
+    this.#parts?.hosted.delete()
+    this.#parts?.held.delete()
+    this.#ended(undefined)
+  }
+
+  #send(step: MoveStep): void {
+    sendStep(this.#context.channel, this.address, this.attempt, step)
+  }
+}
+
+/** Limits must not remove messages from a copy that is not complete. */
+function withoutRemovals(definition: Definition, logs: number): Definition {
+  const unlimited = { maxMessages: undefined, maxBytes: undefined }
+  return definition.kind === 'queue'
+    ? { ...definition, ...unlimited, lastValue: false, priorities: logs > 1 }
+    : { ...definition, ...unlimited, maxAgeSeconds: undefined, compact: false }
+}

@@ -1,0 +1,213 @@
+import { RecordWriter } from '../../store/records/codec.ts'
+import { writeBody } from '../../store/records/message.ts'
+import type { Table } from '../../store/tables/table.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
+import { segmentOffsets } from '../log/segment-content.ts'
+import { MessageStream } from '../stream/stream.ts'
+import type { MoveAttempt } from '../tables.ts'
+import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
+import { SerialMarks } from './serial-marks.ts'
+
+/** Consumers have this time to acknowledge the messages that they have. */
+const settleMs = 5000
+/** An attempt ends when the other node does not answer for this time. */
+const answerMs = 30_000
+
+/** Gives a destination of this node to another one. See `protocol.ts`. */
+export class Departure {
+  readonly hosted: HostedDestination
+  readonly attempt: MoveAttempt
+  /** `deciding`: the decision is recorded, and not durable yet. */
+  #phase: 'offered' | 'settling' | 'fencing' | 'copying' | 'deciding' | 'committed' | 'over' = 'offered'
+  readonly #context: MoveContext
+  readonly #ended: (failure: string | undefined) => void
+  readonly #marks: SerialMarks
+  readonly #definition: string
+  #changedMs: number
+  /** The copy contains the messages before these offsets, by log. */
+  #ends: number[] = []
+  /** Where the next batch begins. */
+  #log = 0
+  #offset = 0
+  #copied = 0
+
+  /** Continues a move that is decided, or prepares a new one. */
+  constructor(
+    hosted: HostedDestination,
+    attempt: MoveAttempt,
+    context: MoveContext,
+    ended: (failure: string | undefined) => void,
+  ) {
+    this.hosted = hosted
+    this.attempt = attempt
+    this.#context = context
+    this.#ended = ended
+    this.#marks = new SerialMarks(context.channel.self)
+    this.#definition = JSON.stringify(hosted.state.definition)
+    this.#changedMs = context.parts.now()
+    if (hosted.state.departure !== undefined) this.#decide()
+  }
+
+  /** Messages that are not copied yet. */
+  get left(): number {
+    return Math.max(0, this.hosted.destination.messages - this.#copied)
+  }
+
+  offer(isDrain: boolean): void {
+    const { hosted } = this
+    const { logs } = hosted.destination
+    hosted.intercept = (message) => void this.#marks.add(message)
+    const bytes = logs.reduce((sum, log) => sum + log.storedBytes, 0)
+    const needsDisk = this.#context.parts.store.hasDisk
+    this.#send({ type: 'offer', state: hosted.state, logs: logs.length, bytes, needsDisk, isDrain })
+  }
+
+  receive(step: MoveStep): void {
+    if (step.type === 'holding') this.#settle()
+    else if (step.type === 'next') this.#sendBatch()
+    else if (step.type === 'complete' && this.#phase === 'copying') this.#decide()
+    else if (step.type === 'done') this.#finish()
+    else if (step.type === 'refused') this.#fail(step.why)
+  }
+
+  /** A node that starts again before the cut may not know the subscription of the new node. */
+  unlinked(node: string): void {
+    const isAffected = node === this.attempt.node || this.#phase !== 'copying'
+    if (isAffected && !this.#isDecided) this.#fail(`the link to node ${node} has ended`)
+  }
+
+  tick(nowMs: number): void {
+    const waitedMs = nowMs - this.#changedMs
+    if (this.#phase === 'committed') {
+      const { cluster } = this.#context.services
+      if (cluster.ready && !cluster.isMember(this.attempt.node)) this.#fail('the node was removed from the cluster')
+      else if (waitedMs >= repeatMs) this.#commit()
+    } else if (this.#isDecided) return
+    else if (JSON.stringify(this.hosted.state.definition) !== this.#definition) this.#fail('the settings have changed')
+    else if (waitedMs >= answerMs) this.#fail('a node does not answer')
+    else if (this.#phase === 'settling' && (waitedMs >= settleMs || this.#isSettled())) this.#fence()
+  }
+
+  cancel(): void {
+    this.#fail('it was deleted')
+  }
+
+  get #isDecided(): boolean {
+    return this.#phase === 'deciding' || this.#phase === 'committed'
+  }
+
+  #settle(): void {
+    this.#enter('settling')
+    this.hosted.isLeaving = true
+    for (const { members } of this.hosted.destination.dispatchers)
+      for (const member of [...members.all]) members.remove(member)
+    if (this.#isSettled()) this.#fence()
+  }
+
+  #isSettled(): boolean {
+    return this.hosted.destination.dispatchers.every(({ inFlight }) => inFlight === 0)
+  }
+
+  /** Waits for the messages that were published before the other nodes knew the subscription of the new node. */
+  #fence(): void {
+    const { channel } = this.#context
+    this.#enter('fencing')
+    this.hosted.attachments.interrupt()
+    if (!channel.reachesAll()) return this.#fail('a node of the cluster is not reachable')
+    channel.whenForwarded(() => {
+      if (this.#phase === 'fencing') this.#cut()
+    })
+  }
+
+  #cut(): void {
+    const { hosted } = this
+    this.#enter('copying')
+    this.#ends = hosted.destination.logs.map(({ end }) => end)
+    hosted.intercept = undefined
+    this.#send({ type: 'cut', marks: this.#marks.rows })
+  }
+
+  #sendBatch(): void {
+    const { logs } = this.hosted.destination
+    const batch = new RecordWriter(4096)
+    this.#enter('copying')
+    for (; this.#log < logs.length; this.#log++, this.#offset = 0) {
+      this.#fill(batch)
+      if (batch.at > 0) return this.#send({ type: 'batch', log: this.#log }, batch)
+    }
+    this.#sendEnd()
+  }
+
+  /** Writes the next messages of the current log that fit into one segment. */
+  #fill(batch: RecordWriter): void {
+    const log = this.hosted.destination.logs[this.#log]!
+    const nowMs = this.#context.parts.now()
+    let end = this.#ends[this.#log]!
+    for (; (this.#offset = log.seek(this.#offset)) < end && batch.at < batchBytes; this.#offset++) {
+      const message = log.read(this.#offset, true)
+      if (message === undefined) continue
+      end = Math.min(end, this.#offset + segmentOffsets)
+      batch.varint(this.#offset)
+      batch.f64(log.atMs)
+      writeBody(batch, message, -nowMs)
+      this.#copied++
+    }
+  }
+
+  #sendEnd(): void {
+    const { destination } = this.hosted
+    const { offsets, failures, deletedReaders } = destination.context.tables
+    const prefix = `${destination.address}/`
+    const rowsOf = <T>(table: Table<T>): [string, T][] => [...table].filter(([key]) => key.startsWith(prefix))
+    destination.flush()
+    const rows = { offsets: rowsOf(offsets), failures: rowsOf(failures), deletedReaders: rowsOf(deletedReaders) }
+    const periods = destination instanceof MessageStream ? destination.arrivals.exported() : undefined
+    this.#send({ type: 'end', ends: this.#ends, rows, periods })
+  }
+
+  #decide(): void {
+    const { hosted } = this
+    this.#enter('deciding')
+    hosted.isLeaving = true
+    hosted.update({ departure: this.attempt })
+    hosted.destination.whenRecorded(() => {
+      if (this.#phase === 'deciding') this.#commit()
+    })
+  }
+
+  #commit(): void {
+    this.#enter('committed')
+    this.#send({ type: 'commit' })
+  }
+
+  #finish(): void {
+    const { hosted } = this
+    this.#enter('over')
+    this.#context.hosted.delete(hosted.destination.address)
+    hosted.delete()
+    this.#ended(undefined)
+  }
+
+  #fail(why: string): void {
+    const { hosted } = this
+    // Readers may have got offsets from the other node that name other messages here.
+    if (this.#isDecided) hosted.update({ departure: undefined, id: this.#context.newId() })
+    this.#enter('over')
+    if (hosted.isLeaving) hosted.attachments.interrupt()
+    hosted.isLeaving = false
+    hosted.intercept = undefined
+    this.#send({ type: 'abort' })
+    this.#ended(why)
+  }
+
+  #enter(phase: 'settling' | 'fencing' | 'copying' | 'deciding' | 'committed' | 'over'): void {
+    this.#phase = phase
+    this.#changedMs = this.#context.parts.now()
+  }
+
+  #send(step: MoveStep, rest?: RecordWriter): void {
+    const { channel } = this.#context
+    const { address } = this.hosted.destination
+    sendStep(channel, address, this.attempt, step, rest && ((writer) => writer.bytes(rest.buffer, 0, rest.at)))
+  }
+}

@@ -1,0 +1,246 @@
+import { ChannelKind } from '../../services/channel.ts'
+import { type RecoveredSession, whyFull } from '../../store/port.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import type { Definition } from '../definition.ts'
+import { rankedNodes } from '../hash.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
+import type { DestinationState, MoveAttempt } from '../tables.ts'
+import { Arrival } from './arrival.ts'
+import { Departure } from './departure.ts'
+import { type MoveContext, type MoveFrame, type MoveStep, sendStep } from './protocol.ts'
+
+/** Moves from this node at the same time. Each has one batch in memory. */
+const maxDepartures = 32
+/** Pause after a failed attempt: in a drain, and for the setting `node`. */
+const retryMs = { drain: 500, named: 3000 } as const
+
+interface MoveFailure {
+  readonly node: string
+  readonly why: string
+  readonly atMs: number
+}
+
+/** Moves whole queues and streams between nodes: for a drain, and to the node that the setting `node` names. */
+export class Moves {
+  // By address.
+  readonly #departures = new Map<string, Departure>()
+  readonly #arrivals = new Map<string, Arrival>()
+  /** The last attempt for each destination, if it has failed. */
+  readonly #failures = new WeakMap<HostedDestination, MoveFailure>()
+  readonly #context: MoveContext
+  readonly #configured: (address: string) => Definition | undefined
+  /** Moves that have ended here, and whose records may not be durable. */
+  #unrecorded = 0
+  #drainTargets: readonly string[] = []
+
+  constructor(context: Omit<MoveContext, 'channel'>, configured: (address: string) => Definition | undefined) {
+    const { cluster } = context.services
+    const channel = cluster.channel(ChannelKind.moves, {
+      frame: (from, reader) => this.#receive(from, reader),
+      unlinked: (node) => {
+        for (const move of [...this.#departures.values(), ...this.#arrivals.values()]) move.unlinked(node)
+      },
+    })
+    this.#context = { ...context, channel }
+    this.#configured = configured
+    cluster.onDrain({
+      left: () => this.#left(),
+      handOver: (targets) => this.#handOver(targets),
+      describe: () => this.#describe(),
+    })
+  }
+
+  /** Whether this node is giving the destination away or is taking it. */
+  has(address: string): boolean {
+    return this.#departures.has(address) || this.#arrivals.has(address)
+  }
+
+  /** Whether the node is reachable, and its release can take a destination. */
+  reaches(node: string): boolean {
+    return node === this.#context.channel.self || this.#context.channel.nodes().includes(node)
+  }
+
+  /** Continues a move to this node after a start. Undefined: the copy was not complete, and is deleted. */
+  restoreArrival(
+    address: string,
+    state: DestinationState,
+    sessions: readonly RecoveredSession[],
+  ): HostedDestination | undefined {
+    const { node, id } = state.arrival!
+    return this.#addArrival(address, { node, id }).restore(state, sessions)
+  }
+
+  /** Continues a move from this node after a start, if it was decided. */
+  restoreDeparture(hosted: HostedDestination): void {
+    if (hosted.state.departure !== undefined) this.#addDeparture(hosted, hosted.state.departure)
+  }
+
+  /** Moves a destination to the node that its definition names. Call it regularly. */
+  follow(hosted: HostedDestination): void {
+    const { channel, services } = this.#context
+    const { definition, isRetired } = hosted.state
+    const { node = channel.self } = definition
+    if (node === channel.self || isRetired || services.cluster.draining) return
+    if (this.reaches(node) && this.#mayBegin(hosted, retryMs.named)) this.#begin(hosted, node, false)
+  }
+
+  /** Call it before a destination is deleted. */
+  cancel(address: string): void {
+    this.#departures.get(address)?.cancel()
+  }
+
+  tick(nowMs: number): void {
+    for (const departure of this.#departures.values()) departure.tick(nowMs)
+    for (const arrival of this.#arrivals.values()) arrival.tick(nowMs)
+  }
+
+  // ── drain ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  #left(): number {
+    let left = this.#arrivals.size + this.#unrecorded
+    for (const [address, { destination }] of this.#context.hosted)
+      left += 2 + (this.#departures.get(address)?.left ?? destination.messages)
+    return left
+  }
+
+  #handOver(targets: readonly string[]): void {
+    this.#drainTargets = targets.filter((node) => this.reaches(node))
+    for (const hosted of this.#context.hosted.values()) {
+      if (this.#departures.size >= maxDepartures) return
+      const node = this.#mayBegin(hosted, retryMs.drain) ? this.#targetOf(hosted) : undefined
+      if (node !== undefined) this.#begin(hosted, node, true)
+    }
+  }
+
+  /** The named node comes first. After a failure it is the turn of the next node. */
+  #targetOf(hosted: HostedDestination): string | undefined {
+    const { address, definition } = hosted.destination
+    const holders = this.#context.directory.nodesOf(address)
+    const free = this.#drainTargets.filter((node) => !holders.includes(node))
+    const nodes = rankedNodes(free, address).sort((a, b) => +(b === definition.node) - +(a === definition.node))
+    return nodes[(nodes.indexOf(this.#failures.get(hosted)?.node ?? '') + 1) % nodes.length]
+  }
+
+  #describe(): string[] {
+    return [
+      ...Array.from(this.#context.hosted, ([address, hosted]) => `${address}: ${this.#whyHere(hosted)}`),
+      ...Array.from(this.#arrivals, ([address, { attempt }]) => `${address}: it is coming from node ${attempt.node}`),
+    ]
+  }
+
+  #whyHere(hosted: HostedDestination): string {
+    const departure = this.#departures.get(hosted.destination.address)
+    const failure = this.#failures.get(hosted)
+    if (this.#drainTargets.length === 0) return 'no reachable node has a release that can take it'
+    if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
+    if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`
+    if (departure !== undefined) return `it is moving to node ${departure.attempt.node}`
+    return this.#targetOf(hosted) === undefined ? 'each other node has a part of it already' : 'it waits for its move'
+  }
+
+  // ── departures ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** A node that is not reachable could have messages that it sends only to this one. */
+  #mayBegin(hosted: HostedDestination, pauseMs: number): boolean {
+    const { channel, directory, parts, services } = this.#context
+    const { address } = hosted.destination
+    return (
+      this.#departures.size < maxDepartures &&
+      !this.#departures.has(address) &&
+      parts.now() - (this.#failures.get(hosted)?.atMs ?? -Infinity) >= pauseMs &&
+      !directory.isCopied(address) &&
+      services.cluster.ready &&
+      channel.reachesAll()
+    )
+  }
+
+  #begin(hosted: HostedDestination, node: string, isDrain: boolean): void {
+    this.#addDeparture(hosted, { node, id: this.#context.newId() }).offer(isDrain)
+  }
+
+  #addDeparture(hosted: HostedDestination, attempt: MoveAttempt): Departure {
+    const { address } = hosted.destination
+    const departure = new Departure(hosted, attempt, this.#context, (why) => {
+      this.#departures.delete(address)
+      if (why !== undefined) return this.#failed(hosted, attempt.node, why)
+      this.#context.services.host.log.info(
+        { address, node: attempt.node },
+        'a queue or stream has moved to another node',
+      )
+      this.#unrecorded++
+      hosted.destination.whenRecorded(() => this.#unrecorded--)
+    })
+    this.#departures.set(address, departure)
+    return departure
+  }
+
+  #failed(hosted: HostedDestination, node: string, why: string): void {
+    const { parts, services } = this.#context
+    const fields = { address: hosted.destination.address, node, why }
+    if (this.#failures.get(hosted)?.why !== why)
+      services.host.log.warn(fields, 'a queue or stream was not moved, and stays on this node')
+    this.#failures.set(hosted, { node, why, atMs: parts.now() })
+  }
+
+  // ── frames and arrivals ────────────────────────────────────────────────────────────────────────────────────────
+
+  #receive(node: string, reader: RecordReader): void {
+    const frame = JSON.parse(reader.text()) as MoveFrame
+    const { address, id } = frame
+    const attempt = { node, id }
+    const departure = this.#departures.get(address)
+    const arrival = this.#arrivals.get(address)
+    if (departure?.attempt.id === id) departure.receive(frame)
+    else if (arrival?.attempt.id === id) arrival.receive(frame, reader)
+    else if (frame.type === 'complete') this.#answer(address, attempt, { type: 'abort' })
+    else if (frame.type === 'commit') this.#confirm(address, attempt)
+    else if (frame.type === 'offer') {
+      const why = this.#refusalOf(frame)
+      if (why === undefined) this.#addArrival(address, attempt).begin(frame)
+      else this.#answer(address, attempt, { type: 'refused', why })
+    }
+  }
+
+  #refusalOf({ address, bytes, needsDisk, isDrain }: Extract<MoveFrame, { type: 'offer' }>): string | undefined {
+    const { channel, hosted, parts, services, space } = this.#context
+    const { store } = parts
+    const { node = channel.self } = this.#configured(address) ?? {}
+    if (services.cluster.draining) return 'the node is being drained'
+    if (hosted.has(address) || this.has(address)) return 'the node has a part of it already'
+    if (!isDrain && node !== channel.self) return `the configuration there names node ${node}`
+    if (!services.cluster.ready || !channel.reachesAll()) return 'the node does not reach all others'
+    if (needsDisk && !store.hasDisk) return 'the node stores nothing on disk'
+    if (store.full) return whyFull(store)
+    return space.used + bytes > space.limit ? `it does not fit into ${space.key}` : undefined
+  }
+
+  #addArrival(address: string, attempt: MoveAttempt): Arrival {
+    const arrival = new Arrival(address, attempt, this.#context, (hosted) => {
+      this.#arrivals.delete(address)
+      if (hosted === undefined) return
+      this.#context.hosted.set(address, hosted)
+      const definition = this.#configured(address)
+      if (definition !== undefined) hosted.update({ definition, origin: 'configuration' })
+      this.#confirm(address, attempt)
+    })
+    this.#arrivals.set(address, arrival)
+    return arrival
+  }
+
+  /** The old node stays in the directory until all nodes know this one, so none of them creates the destination again. */
+  #confirm(address: string, attempt: MoveAttempt): void {
+    const { channel } = this.#context
+    const hosted = this.#context.hosted.get(address)
+    if (hosted?.state.lastMove !== attempt.id)
+      return this.#answer(address, attempt, { type: 'refused', why: 'the node has lost its copy' })
+    hosted.destination.whenRecorded(() =>
+      channel.whenKnown((isKnown) => {
+        if (isKnown && channel.reachesAll()) this.#answer(address, attempt, { type: 'done' })
+      }),
+    )
+  }
+
+  #answer(address: string, attempt: MoveAttempt, step: MoveStep): void {
+    sendStep(this.#context.channel, address, attempt, step)
+  }
+}

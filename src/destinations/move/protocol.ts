@@ -1,0 +1,83 @@
+import type { Channel } from '../../services/channel.ts'
+import type { BrokerServices } from '../../services/services.ts'
+import type { RecordWriter } from '../../store/records/codec.ts'
+import type { HostContext, HostedDestination } from '../hosted-destination.ts'
+import type { ArrivalPeriod } from '../log/arrival-times.ts'
+import type { DestinationState, DestinationTables, MoveAttempt, StoredOffset } from '../tables.ts'
+import type { SerialMarks } from './serial-marks.ts'
+
+// A move is a commit in two phases. The old node stores all messages until the end, so it can continue after a failure.
+//
+//   old node (`Departure`)                          new node (`Arrival`)
+//                                   offer ─▶        subscribes, and holds new messages in a log of their own
+//   detaches the consumers          ◀─ holding      all nodes know the subscription
+//   has all earlier messages        cut ─▶          drops the held messages that the copy contains
+//                                   batch ⇄ next    writes the copy, one segment at a time
+//                                   end ─▶
+//   records the decision            ◀─ complete     the copy is durable; from now on only the old node decides
+//                                   commit ─▶       appends the held messages, and serves the destination
+//   deletes its copy                ◀─ done         all nodes know the new node
+//
+// `complete` and `commit` are repeated until they are answered. A node that does not know the move answers `abort` or `refused`.
+
+export type MoveStep =
+  | {
+      readonly type: 'offer'
+      readonly state: DestinationState
+      /** The number of its logs. */
+      readonly logs: number
+      readonly bytes: number
+      readonly needsDisk: boolean
+      readonly isDrain: boolean
+    }
+  | { readonly type: 'cut'; readonly marks: SerialMarks['rows'] }
+  /** Followed by messages: offset varint · arrival time f64 · body as in the store, with the expiry as the time left */
+  | { readonly type: 'batch'; readonly log: number }
+  | {
+      readonly type: 'end'
+      /** The next offset of each log. */
+      readonly ends: readonly number[]
+      readonly rows: MovedRows
+      readonly periods: readonly ArrivalPeriod[] | undefined
+    }
+  | { readonly type: 'refused'; readonly why: string }
+  | { readonly type: 'holding' | 'next' | 'complete' | 'commit' | 'done' | 'abort' }
+
+type FailureRow = NonNullable<ReturnType<DestinationTables['failures']['get']>>
+
+/** The rows of a destination in the tables with these names. */
+interface MovedRows {
+  readonly offsets: readonly (readonly [string, StoredOffset])[]
+  readonly failures: readonly (readonly [string, FailureRow])[]
+  readonly deletedReaders: readonly (readonly [string, number])[]
+}
+
+/** A frame begins with this as JSON. */
+export type MoveFrame = MoveStep & { readonly address: string; readonly id: string }
+
+export interface MoveContext extends HostContext {
+  readonly services: Pick<BrokerServices, 'host' | 'cluster'>
+  readonly channel: Channel
+  /** A text that is unique in the cluster and over restarts. */
+  readonly newId: () => string
+  /** The destinations that this node serves, by address. */
+  readonly hosted: Map<string, HostedDestination>
+}
+
+/** A batch ends with the message that exceeds this size. */
+export const batchBytes = 256 * 1024
+/** Pause before `complete` or `commit` is sent again. */
+export const repeatMs = 500
+
+export function sendStep(
+  channel: Channel,
+  address: string,
+  { node, id }: MoveAttempt,
+  step: MoveStep,
+  rest?: (writer: RecordWriter) => void,
+): void {
+  channel.send(node, (writer) => {
+    writer.text(JSON.stringify({ ...step, address, id }))
+    rest?.(writer)
+  })
+}

@@ -1,0 +1,30 @@
+import type { Message } from '../../mqtt/message.ts'
+
+/**
+ * The last message that a destination has got from each node. Messages of one node and QoS arrive in the order of their
+ * serials, so this separates those that the old node has stored from those that the new node must store.
+ */
+export class SerialMarks {
+  readonly #self: string
+  /** By node, then by QoS. */
+  readonly #serials: Map<string, number[]>
+
+  constructor(self: string, rows: SerialMarks['rows'] = []) {
+    this.#self = self
+    this.#serials = new Map(rows)
+  }
+
+  get rows(): readonly (readonly [node: string, serials: number[]])[] {
+    return [...this.#serials]
+  }
+
+  add({ origin = this.#self, qos, serial }: Message): void {
+    let serials = this.#serials.get(origin)
+    if (serials === undefined) this.#serials.set(origin, (serials = [0, 0, 0]))
+    if (serial > serials[qos]!) serials[qos] = serial
+  }
+
+  covers({ origin = this.#self, qos, serial }: Message): boolean {
+    return serial <= (this.#serials.get(origin)?.[qos] ?? -1)
+  }
+}

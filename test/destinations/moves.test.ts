@@ -1,0 +1,222 @@
+import type { IPublishPacket } from 'mqtt-packet'
+import { describe, expect, test } from 'vitest'
+import type { TestClient } from '../cluster/support/client.ts'
+import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'
+import { numbers } from './kit.ts'
+
+const group = `$share/g/${stream}`
+
+function drained(cluster: DestinationCluster, node: string) {
+  const result = cluster.drain(node)
+  cluster.until(() => result() !== undefined, 60_000)
+  return result()!
+}
+
+/** The user properties of the messages that the client gets from now on. */
+function propertiesOf(client: TestClient) {
+  const all: Record<string, unknown>[] = []
+  client.onPacket = (packet) => {
+    if (packet.cmd === 'publish') all.push({ ...packet.properties?.userProperties })
+  }
+  return all
+}
+
+function readAll(cluster: DestinationCluster, node: string, filter: string) {
+  const client = cluster.client(node, 'inspector')
+  const properties = propertiesOf(client)
+  client.subscribe(filter, 1, earliest.with)
+  cluster.run(1000)
+  client.disconnect()
+  return properties.map((own, at) => ({ text: client.texts[at], ...own }))
+}
+
+describe('a drain', () => {
+  test.each(['disk', 'memory'] as const)('keeps offsets, times and positions of a stream in %s', (stores) => {
+    const cluster = new DestinationCluster('abc', { stores }).configure(stream, { node: 'a' }).withSmallTail(stream)
+    const offline = [stream, group].map((filter) => cluster.consume('b', filter, { id: filter, ...persistent }))
+    const online = cluster.consume('c', stream)
+    cluster.send('b', numbers(0, 5))
+    for (const client of offline) client.disconnect()
+    cluster.send('c', numbers(5, 12))
+    cluster.destination(stream).logs[0]!.removeBefore(2)
+    const before = readAll(cluster, 'b', stream)
+    expect(before).toHaveLength(10)
+
+    expect(drained(cluster, 'a').done).toBe(true)
+    expect(cluster.hostsOf(stream)).not.toContain('a')
+    cluster.send('b', ['12'])
+    expect(readAll(cluster, 'b', stream)).toMatchObject([...before, { text: '12', 'stream-offset': '12' }])
+    expect(online.texts).toEqual(numbers(0, 13))
+    const returned = offline.map(({ id }) => cluster.client('b', id, persistent))
+    cluster.run(1000)
+    expect(returned.map(({ texts }) => texts)).toEqual([numbers(5, 13), numbers(5, 13)])
+    cluster.audit()
+  })
+
+  test('keeps the priorities and delivery counts of a queue', () => {
+    const cluster = new DestinationCluster('ab').configure(queue, { node: 'a', priorities: true })
+    const worker = cluster.consume('b', queue, { acks: false })
+    worker.onPacket = (packet) => {
+      if (packet.cmd !== 'publish') return
+      worker.answer(packet, 0x80)
+      worker.disconnect()
+    }
+    cluster.send('b', ['failed'], { priority: '9' })
+    for (const priority of ['1', '5']) cluster.send('b', [priority], { priority })
+    expect(drained(cluster, 'a').done).toBe(true)
+    cluster.powerCycle('b')
+    expect(readAll(cluster, 'b', queue)).toMatchObject([
+      { text: 'failed', 'delivery-count': '2' },
+      { text: '5' },
+      { text: '1' },
+    ])
+  })
+
+  test('keeps the next offset of an empty stream over a restart', () => {
+    const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
+    cluster.send('b', numbers(0, 3))
+    cluster.destination(stream).logs[0]!.removeBefore(3)
+    drained(cluster, 'a')
+    cluster.powerCycle('b')
+    cluster.send('b', ['next'])
+    cluster.powerCycle('b')
+    expect(readAll(cluster, 'b', stream)).toMatchObject([{ text: 'next', 'stream-offset': '3' }])
+  })
+
+  test.each([
+    [1000, ['job']],
+    [Infinity, ['job', 'job']],
+  ])('lets a worker that needs %d ms get %j', (workMs, texts) => {
+    const cluster = new DestinationCluster('ab').configure(queue, { node: 'a' })
+    const worker = cluster.consume('b', queue, { acks: false })
+    const jobs: IPublishPacket[] = []
+    worker.onPacket = (packet) => void (packet.cmd === 'publish' && jobs.push(packet))
+    cluster.send('b', ['job'])
+    if (workMs < Infinity) cluster.time.after(workMs, () => worker.answer(jobs[0]!))
+    expect(drained(cluster, 'a').done).toBe(true)
+    cluster.run(1000)
+    expect(worker.texts).toEqual(texts)
+    expect(jobs.at(-1)!.properties?.userProperties).toBeUndefined()
+  })
+
+  test('sends a backlog in small batches, while messages of each QoS enter once', () => {
+    let largest = 0
+    const crosses = (_from: string, _to: string, { length }: Uint8Array) => void (largest = Math.max(largest, length))
+    const cluster = new DestinationCluster('abc', { crosses }).configure(stream, { node: 'a' })
+    const backlog = numbers(0, 300).map((text) => text.padEnd(10_000))
+    cluster.send('a', backlog)
+    const publishers = ['b', 'c'].map((node) => cluster.client(node, node))
+    const result = cluster.drain('a')
+    let rounds = 0
+    for (; result() === undefined; rounds++) {
+      for (const client of publishers)
+        for (const qos of [0, 1, 2] as const) client.publish('t/a', `${client.id} ${qos} ${rounds}`, qos)
+      cluster.run(3)
+    }
+    expect(largest).toBeLessThan(300_000)
+    const { texts } = cluster.consume('b', stream, earliest)
+    expect(texts.slice(0, 300)).toEqual(backlog)
+    for (const prefix of ['b 0', 'b 1', 'b 2', 'c 0', 'c 1', 'c 2'])
+      expect(texts.filter((text) => text.startsWith(prefix))).toEqual(numbers(0, rounds).map((n) => `${prefix} ${n}`))
+  })
+
+  test.each<[string, (cluster: DestinationCluster) => void]>([
+    ['a move needs all nodes', (cluster) => cluster.crash('c')],
+    [
+      'no reachable node has a release',
+      (cluster) => (cluster.machine('a').broker.destinations.moves.reaches = () => false),
+    ],
+    ['the disk is full', (cluster) => ['b', 'c'].forEach((node) => (cluster.machine(node).disk.capacity = 0))],
+  ])('fails with "%s", and the queue stays in service', (why, prepare) => {
+    const cluster = new DestinationCluster('abc', { keeps: { reserveBytes: 32_768 } }).configure(queue, { node: 'a' })
+    cluster.send('b', ['kept'])
+    const consumer = cluster.client('b', 'consumer')
+    prepare(cluster)
+    cluster.run(12_000)
+    const { done, unmoved } = drained(cluster, 'a')
+    expect([done, unmoved?.join()]).toEqual([false, expect.stringContaining(why)])
+    consumer.subscribe(queue)
+    cluster.run(1000)
+    expect([cluster.hostsOf(queue), consumer.texts]).toEqual([['a'], ['kept']])
+  })
+
+  test('is undone when the named node returns, which creates no empty copy', () => {
+    const cluster = new DestinationCluster('ab').configure(queue, { node: 'a' })
+    cluster.send('b', ['before'])
+    drained(cluster, 'a')
+    cluster.crash('a')
+    cluster.send('b', ['after'])
+    cluster.restart('a')
+    const { hosted } = cluster.machine('a').broker.destinations
+    cluster.until(() => hosted.has(queue))
+    expect(hosted.get(queue)!.destination.messages).toBe(2)
+    expect(cluster.consume('b', queue).texts).toEqual(['before', 'after'])
+    expect(cluster.hostsOf(queue)).toEqual(['a'])
+  })
+})
+
+test.each([
+  ['commit', 'b', 'a'],
+  ['complete', 'a', 'b'],
+])('a move that is at "%s" when node %s is lost for good ends on %s', (step, lost, left) => {
+  const crosses = (_from: string, _to: string, bytes: Uint8Array) => {
+    if (Buffer.from(bytes).includes(`"type":"${step}"`)) isReached = true
+  }
+  let isReached = false
+  const cluster = new DestinationCluster('ab', { crosses }).configure(queue, { node: 'a' })
+  cluster.send('a', ['before'])
+  cluster.configure(queue, { node: 'b' }, 0).until(() => isReached)
+  cluster.crash(lost)
+  cluster.run(20_000)
+  cluster.send(left, ['during'])
+  cluster.machine(left).process.enter(() => cluster.node(left).evict(lost))
+  cluster.run(3000)
+  expect(cluster.consume(left, queue).texts).toEqual(['before', 'during'])
+})
+
+describe('a stream that is created again', () => {
+  const recreate = (cluster: DestinationCluster) => {
+    const { process, broker } = cluster.machine('a')
+    process.enter(() => broker.destinations.delete(stream))
+    cluster.run(500)
+    cluster.send('a', ['new 0', 'new 1', 'new 2'])
+  }
+  const expectTold = (cluster: DestinationCluster, reader: TestClient, properties: Record<string, unknown>[]) => {
+    const { broker, log } = cluster.machine('a')
+    expect(reader.texts.filter((text) => text.startsWith('new'))).toEqual(['new 0', 'new 1', 'new 2'])
+    expect(properties.map((own) => own['stream-restarted'])).toEqual(['1', undefined, undefined])
+    expect(broker.parts.events.read({ type: 'warning', limit: 9 }).events).toMatchObject([
+      { client: 'reader', topic: stream },
+    ])
+    expect(log.filter(({ message }) => message.includes('created again'))).toHaveLength(1)
+  }
+
+  test.each([stream, group])('tells %s, which was cut off meanwhile', (filter) => {
+    const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
+    const reader = cluster.consume('b', filter, { id: 'reader' })
+    cluster.send('a', ['old 0', 'old 1'])
+    const properties = propertiesOf(reader)
+    cluster.partition(['a'], ['b'])
+    cluster.breakLinks('a', 'b')
+    recreate(cluster)
+    cluster.heal()
+    cluster.run(15_000)
+    expectTold(cluster, reader, properties)
+  })
+
+  test.each([
+    [stream, persistent],
+    [group, {}],
+  ])('tells %s, which was offline', (filter, session) => {
+    const cluster = new DestinationCluster('a').configure(stream, { node: 'a' })
+    cluster.consume('a', filter, { id: 'reader', ...session }).disconnect()
+    recreate(cluster)
+    cluster.powerCycle('a')
+    const reader = cluster.dial('a', 'reader', session)
+    const properties = propertiesOf(reader)
+    cluster.run(500)
+    if (filter === group) cluster.subscribe(reader, filter, 1)
+    cluster.run(500)
+    expectTold(cluster, reader, properties)
+  })
+})
