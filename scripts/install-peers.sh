@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services. Does nothing
-# when all of them are installed. With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
+# Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services.
+# Installs Node-RED into .peers. Does nothing when all of them are installed.
+# With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
 set -euo pipefail
 
 packages=(iproute2 mosquitto mosquitto-clients nats-server prometheus python3-paho-mqtt strace)
@@ -17,6 +18,17 @@ elif [ "${1:-}" = ui ]; then
   services=()
   programs=(chromium)
   module=
+fi
+
+# Node-RED has its own folder, so that its 300 packages are no dependencies of the project.
+node_red=4.1.18
+peers=$(cd "$(dirname "$0")/.." && pwd)/.peers
+if [ "${1:-peers}" = peers ] && [ ! -e "$peers/node-red-$node_red" ]; then
+  echo "peers: installing node-red $node_red"
+  rm -rf "$peers"
+  mkdir "$peers"
+  npm install --prefix "$peers" --ignore-scripts --omit=optional --no-audit --no-fund --loglevel=error "node-red@$node_red"
+  touch "$peers/node-red-$node_red"
 fi
 
 installed() { dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed; }
