@@ -39,11 +39,7 @@ export function subCommand(io: Io): Command {
       'topic filter to unsubscribe from, in a session kept with -c; may be repeated',
       filters,
     )
-    .option(
-      '-q, --qos <qos>',
-      'QoS of the subscription: 0, 1 or 2 (default: 0, and 1 for queues and consumer groups)',
-      qos,
-    )
+    .option('-q, --qos <qos>', 'QoS: 0, 1 or 2 (default: 0; queues and consumer groups: 1)', qos)
     .option('-R, --no-stale', 'do not show retained messages')
     .option('--retained-only', 'show only retained messages, and end at the first other one')
     .option('--remove-retained', 'delete each retained message that arrives from the broker')
