@@ -61,10 +61,10 @@ test('a message that is too large goes to another consumer, or becomes a dead le
   expect(hand.broker.parts.deadLetters.letter(0)).toMatchObject({ reason: 'too-large', count: 2 })
 })
 
-test.each([
+test.each<[string, number]>([
   ['$queue/$extend', 0x10],
   ['$queue/$extend/604800', 0x10],
-  ...['', '0', '604801', '1.5', '-1', 'soon', '5/a'].map((text) => [`$queue/$extend/${text}`, 0x90] as const),
+  ...['', '0', '604801', '1.5', '-1', 'soon', '5/a'].map((text): [string, number] => [`$queue/$extend/${text}`, 0x90]),
 ])('%s from a client without messages is answered with %i', (topic, reason) => {
   const hand = DestinationBroker.queue({ filter: '$queue/#' })
   expect([hand.publish('', topic), hand.destination.messages]).toEqual([reason, 0])
