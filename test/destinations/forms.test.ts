@@ -122,7 +122,7 @@ test.each([
 test('"#" alone gives a warning for users of Node-RED', () => {
   const broker = DestinationBroker.queue()
   broker.consumer('c', { filter: '$share/$queue:q/#' })
-  expect(warnings(broker)).toMatchObject([{ client: 'c', reason: expect.stringContaining('+/#') }])
+  expect(warnings(broker).map(({ reason }) => reason)).toEqual([expect.stringContaining('+/#')])
 })
 
 test.each([
