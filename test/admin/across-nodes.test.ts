@@ -57,8 +57,12 @@ function numberRoutes(node: string, numbers: Readonly<Record<string, number>>): 
   ]
 }
 
-/** Three nodes; `c` does not answer when `silent` is true. */
-function threeNodes(data: Readonly<Record<string, Readonly<Record<string, number>>>>, silent = false) {
+/** Three nodes; `c` does not answer when `silent` is true, and has `routesOfC` if they are given. */
+function threeNodes(
+  data: Readonly<Record<string, Readonly<Record<string, number>>>>,
+  silent = false,
+  routesOfC?: readonly Route[],
+) {
   const answers = new Map<string, Parameters<OtherNodes['serve']>[0]>()
   const audited: string[] = []
   const apis = Object.entries(data).map(([self, numbers]) => {
@@ -70,7 +74,7 @@ function threeNodes(data: Readonly<Record<string, Readonly<Record<string, number
       serve: (answer) => answers.set(self, answer),
     }
     return new AdminApi({
-      routes: numberRoutes(self, numbers),
+      routes: (self === 'c' ? routesOfC : undefined) ?? numberRoutes(self, numbers),
       nodes,
       tokens: [{ secret: token, scope: 'admin' }],
       sameSecret,
@@ -117,6 +121,15 @@ describe('a list', () => {
   test('contains an item once that is on two nodes while it is moved', async () => {
     const answer = await threeNodes({ a: { one: 1 }, b: { two: 2 }, c: { two: 2, three: 3 } }).ask('GET', '/v1/numbers')
     expect(answer).toMatchObject({ total: 3, items: [{ name: 'one' }, { name: 'three' }, { name: 'two' }] })
+  })
+
+  test('names a node whose release lacks the path, or has it only for another method', async () => {
+    const otherMethod = numberRoutes('c', {}).map((one): Route => ({ ...one, method: 'PUT' }))
+    for (const routes of [[], otherMethod])
+      expect(await threeNodes(data, false, routes).ask('GET', '/v1/numbers')).toMatchObject({
+        total: 5,
+        unreachable: ['c'],
+      })
   })
 
   test('names the nodes that did not answer', async () => {
