@@ -52,6 +52,8 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   )
   if (before && before.node !== node)
     note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
+  else if (typeof settings.node === 'string' && settings.node !== node)
+    note(io, `it moves with its messages from node ${escapeControls(node)} to ${escapeControls(settings.node)}`)
 }
 
 /** Without defaults for commander, because a flag that is left out keeps the current value. */
