@@ -125,7 +125,7 @@ describe('a queue that the operator defines for a tenant', () => {
     const done = <T>(promise: Promise<T>) => (cluster.run(3000), promise)
     const { name, settings } = await done(admin.declare('q@north', { ...queueDefaults, filter: 't/#' }))
     expect([name, settings['filter']]).toEqual(['q@north', 't/#'])
-    await done(admin.add('q@north', { topic: 't/added', payload: 'm', qos: 1 }))
+    await done(admin.add('q@north', { topic: 't/added', payload: 'm', encoding: 'utf8', qos: 1 }))
     for (const user of users) send(cluster, 'a', user, ['t/a'])
     expect(cluster.destination(address).messages).toBe(2)
     expect(seen(cluster.consume('a', '$share/$queue:q/t/#', { username: ann }))).toEqual(['t/added m', `t/a ${ann}`])
