@@ -109,7 +109,7 @@ export const segmentCodec: Codec<SegmentRow> = {
   },
 }
 
-type FailureRow = readonly (readonly [offset: number, failures: number])[]
+export type FailureRow = readonly (readonly [offset: number, failures: number])[]
 
 const failureCodec: Codec<FailureRow> = {
   write(writer, row) {

@@ -17,7 +17,7 @@ type StepOf<Type> = Extract<MoveStep, { type: Type }>
 const heldTailOffsets = 60_000
 
 /** Takes a destination of another node. See `protocol.ts`. */
-export class Arrival implements LogOwner {
+export class DestinationArrival implements LogOwner {
   /** Segments have no serials, so nothing is packed before the cut. */
   readonly tailLimit = { offsets: Infinity, bytes: Infinity }
   readonly definition = { compress: false }

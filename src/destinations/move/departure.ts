@@ -14,7 +14,7 @@ const settleMs = 5000
 const answerMs = 30_000
 
 /** Gives a destination of this node to another one. See `protocol.ts`. */
-export class Departure {
+export class DestinationDeparture {
   readonly hosted: HostedDestination
   readonly attempt: MoveAttempt
   /** `deciding`: the decision is recorded, and not durable yet. */

@@ -5,8 +5,8 @@ import type { Definition } from '../definition.ts'
 import { rankedNodes } from '../hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import type { DestinationState, MoveAttempt } from '../tables.ts'
-import { Arrival } from './arrival.ts'
-import { Departure } from './departure.ts'
+import { DestinationArrival } from './arrival.ts'
+import { DestinationDeparture } from './departure.ts'
 import { type MoveContext, type MoveFrame, type MoveStep, sendStep } from './protocol.ts'
 
 /** Moves from this node at the same time. Each has one batch in memory. */
@@ -23,8 +23,8 @@ interface MoveFailure {
 /** Moves whole queues and streams between nodes: for a drain, and to the node that the setting `node` names. */
 export class Moves {
   // By address.
-  readonly #departures = new Map<string, Departure>()
-  readonly #arrivals = new Map<string, Arrival>()
+  readonly #departures = new Map<string, DestinationDeparture>()
+  readonly #arrivals = new Map<string, DestinationArrival>()
   /** The last attempt for each destination, if it has failed. */
   readonly #failures = new WeakMap<HostedDestination, MoveFailure>()
   readonly #context: MoveContext
@@ -158,9 +158,9 @@ export class Moves {
     this.#addDeparture(hosted, { node, id: this.#context.newId() }).offer(isDrain)
   }
 
-  #addDeparture(hosted: HostedDestination, attempt: MoveAttempt): Departure {
+  #addDeparture(hosted: HostedDestination, attempt: MoveAttempt): DestinationDeparture {
     const { address } = hosted.destination
-    const departure = new Departure(hosted, attempt, this.#context, (why) => {
+    const departure = new DestinationDeparture(hosted, attempt, this.#context, (why) => {
       this.#departures.delete(address)
       if (why !== undefined) return this.#failed(hosted, attempt.node, why)
       this.#context.services.host.log.info(
@@ -214,8 +214,8 @@ export class Moves {
     return space.used + bytes > space.limit ? `it does not fit into ${space.key}` : undefined
   }
 
-  #addArrival(address: string, attempt: MoveAttempt): Arrival {
-    const arrival = new Arrival(address, attempt, this.#context, (hosted) => {
+  #addArrival(address: string, attempt: MoveAttempt): DestinationArrival {
+    const arrival = new DestinationArrival(address, attempt, this.#context, (hosted) => {
       this.#arrivals.delete(address)
       if (hosted === undefined) return
       this.#context.hosted.set(address, hosted)

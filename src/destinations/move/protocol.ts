@@ -3,12 +3,12 @@ import type { BrokerServices } from '../../services/services.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { HostContext, HostedDestination } from '../hosted-destination.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
-import type { DestinationState, DestinationTables, MoveAttempt, StoredOffset } from '../tables.ts'
+import type { DestinationState, FailureRow, MoveAttempt, StoredOffset } from '../tables.ts'
 import type { SerialMarks } from './serial-marks.ts'
 
 // A move is a commit in two phases. The old node stores all messages until the end, so it can continue after a failure.
 //
-//   old node (`Departure`)                          new node (`Arrival`)
+//   old node (`DestinationDeparture`)               new node (`DestinationArrival`)
 //                                   offer ─▶        subscribes, and holds new messages in a log of their own
 //   detaches the consumers          ◀─ holding      all nodes know the subscription
 //   has all earlier messages        cut ─▶          drops the held messages that the copy contains
@@ -42,8 +42,6 @@ export type MoveStep =
     }
   | { readonly type: 'refused'; readonly why: string }
   | { readonly type: 'holding' | 'next' | 'complete' | 'commit' | 'done' | 'abort' }
-
-type FailureRow = NonNullable<ReturnType<DestinationTables['failures']['get']>>
 
 /** The rows of a destination in the tables with these names. */
 interface MovedRows {
