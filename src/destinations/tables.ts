@@ -109,9 +109,9 @@ export const segmentCodec: Codec<SegmentRow> = {
   },
 }
 
-export type FailureRow = readonly (readonly [offset: number, failures: number])[]
+export type StoredFailures = readonly (readonly [offset: number, failures: number])[]
 
-const failureCodec: Codec<FailureRow> = {
+const failureCodec: Codec<StoredFailures> = {
   write(writer, row) {
     for (const value of row.flat()) writer.varint(value)
   },
@@ -125,7 +125,7 @@ const failureCodec: Codec<FailureRow> = {
 export interface DestinationTables {
   readonly states: Table<DestinationState>
   readonly offsets: Table<StoredOffset>
-  readonly failures: Table<FailureRow>
+  readonly failures: Table<StoredFailures>
   readonly segments: Table<SegmentRow>
   readonly deletedReaders: Table<number>
 }
