@@ -109,9 +109,9 @@ export const segmentCodec: Codec<SegmentRow> = {
   },
 }
 
-export type StoredFailures = readonly (readonly [offset: number, failures: number])[]
+export type FailureRow = readonly (readonly [offset: number, failures: number])[]
 
-const failureCodec: Codec<StoredFailures> = {
+const failureCodec: Codec<FailureRow> = {
   write(writer, row) {
     for (const value of row.flat()) writer.varint(value)
   },
@@ -125,7 +125,7 @@ const failureCodec: Codec<StoredFailures> = {
 export interface DestinationTables {
   readonly states: Table<DestinationState>
   readonly offsets: Table<StoredOffset>
-  readonly failures: Table<StoredFailures>
+  readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
   readonly deletedReaders: Table<number>
 }
