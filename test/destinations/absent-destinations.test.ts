@@ -88,6 +88,24 @@ describe.each([queue, stream])('an eviction keeps the messages that wait for %s'
   })
 })
 
+test.each([0, 100, 200, 300].flatMap((ms) => [['a', 'c', ms] as const, ['c', 'a', ms] as const]))(
+  'a message enters a queue once while %s evicts its node and %s publishes, after %i ms',
+  (operator, node, ms) => {
+    const cluster = withLostNode(queue, undefined)
+    cluster.run(ms)
+    const publisher = cluster.client(node, 'publisher')
+    cluster.node(operator).evict('b')
+    for (const text of numbers(0, 50)) {
+      publisher.publish('t/a', text)
+      cluster.run(10)
+    }
+    cluster.run(8000)
+    const accepted = publisher.acked.flatMap(({ id, reason }) => (reason < 0x80 ? [`${id - 1}`] : []))
+    expect(cluster.consume('c', queue).texts.sort()).toEqual(accepted.sort())
+    expect(accepted.length).toBeGreaterThan(0)
+  },
+)
+
 test.each(['a', 'b'].flatMap((node) => [0, 1, 2, 3, 4].map((ms) => [node, ms] as const)))(
   'kept messages arrive once if node %s crashes %i ms after they were sent',
   (node, ms) => {

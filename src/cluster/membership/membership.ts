@@ -334,6 +334,10 @@ export class Membership implements ClusterModule {
     // A few nodes probe the suspect themselves, which also informs it.
     if (member.suspicion && this.#isSampled()) this.#prober.prioritize(member)
     else this.#prober.deprioritize(member)
+    // The others must know of an eviction before its effects, such as a queue that is created again: they would send a message both to
+    // the new queue and to the old one, whose messages are kept.
+    if (member.status === 'evicted' && !wasRemoved)
+      for (const node of this.#linked) this.#send(node, FrameType.ping, 0, { subject: member })
     for (const listener of this.#listeners) {
       const { node, isAlive, isRemoved } = member
       if (!isRemoved && (wasRemoved || member.address !== address)) listener.discovered?.(node, member.address)
