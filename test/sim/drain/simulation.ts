@@ -1,0 +1,195 @@
+import assert from 'node:assert/strict'
+import type { Machine } from '../../cluster/support/machine.ts'
+import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { SimulationRandom } from '../random.ts'
+import { destinations, Workload } from './workload.ts'
+
+const hourMs = 3_600_000
+/** A step while a node is down counts as downtime, so the steps are much shorter than these limits. */
+const limits = { deduplicationSeconds: 7 * 86_400, transactionSeconds: 86_400 }
+/** The last one sets the clock to 1970. */
+const clockErrorsMs = [0, 5000, hourMs, -hourMs, -1_700_000_000_000]
+
+/** Three nodes with all kinds of state. They crash, are drained or evicted, and are replaced. */
+export class DrainSimulation {
+  readonly #random: SimulationRandom
+  readonly #cluster: TestCluster
+  readonly #workload: Workload
+  readonly #print: ((line: string) => void) | undefined
+  #draining: Machine | undefined = undefined
+  #drains = 0
+  readonly #names = 'defghijklmnopqrstuvwxyz'.split('')
+
+  constructor(seed: number, print?: (line: string) => void) {
+    const random = (this.#random = new SimulationRandom(seed).fork(9))
+    const options: TestClusterOptions = {
+      ...{ destinations, limits, joinsAll: true, skewMs: random.pick([0, 3000]) },
+      keeps: { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192 },
+      networkConditions: { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 },
+      logged: ({ level, message, fields }, { name }) =>
+        level !== 'debug' && print?.(`  ${name}: ${message} ${JSON.stringify(fields)}`),
+    }
+    this.#print = print
+    this.#cluster = new TestCluster(['a', 'b', 'c'], options, seed)
+    this.#workload = new Workload(this.#cluster, random)
+  }
+
+  /** @returns the number of acknowledged messages @throws when a guarantee is broken */
+  run(): number {
+    this.#cluster.run(5000)
+    for (let round = 0; round < 3; round++) {
+      this.#steps(15)
+      this.#drain(this.#random.pick(this.#machines))
+      this.#steps(10)
+      this.#quiet()
+      if (this.#random.chance(0.4)) this.#evict(this.#random.pick(this.#machines))
+    }
+    // Each seed has at least one complete drain.
+    this.#quiet()
+    this.#drain(this.#random.pick(this.#machines))
+    this.#quiet()
+    assert(this.#drains > 0, 'no drain has succeeded')
+    this.#check()
+    return this.#workload.accepted.size
+  }
+
+  get #machines(): Machine[] {
+    return [...this.#cluster.machines.values()]
+  }
+
+  get #serving(): Machine[] {
+    return this.#machines.filter(({ isUp, ready, cluster }) => isUp && ready && !cluster.draining)
+  }
+
+  #steps(count: number): void {
+    for (; count > 0; count--) {
+      this.#work()
+      this.#disturb(this.#random.pick(this.#machines))
+      this.#cluster.run(this.#random.below(this.#random.pick([10, 50, 200, 1000])))
+      this.#workload.checkSoFar()
+    }
+  }
+
+  #work(): void {
+    const serving = this.#serving
+    if (serving.length === 0) return
+    this.#workload.consume(this.#random.pick(serving))
+    this.#workload.produce(this.#random.pick(serving))
+    this.#cluster.run(this.#random.below(60))
+  }
+
+  #disturb({ name, isUp }: Machine): void {
+    const cluster = this.#cluster
+    const others = [...cluster.machines.keys()].filter((node) => node !== name)
+    const actions = {
+      nothing: [8, () => {}],
+      kill: [1, () => this.#crash(name, 'kill')],
+      power: [2, () => this.#crash(name, 'power')],
+      partition: [1, () => cluster.partition([name], others)],
+      unlink: [2, () => others.forEach((other) => cluster.breakLinks(name, other))],
+      heal: [3, () => cluster.heal()],
+      'step the clock': [2, () => (cluster.time.setMs = this.#random.pick(clockErrorsMs))],
+    } as const
+    const [what, act] = this.#random.weighted(
+      Object.entries(actions).map(([key, [weight, run]]) => [weight, [key, run]] as const),
+    )
+    this.#log(`${isUp ? what : 'restart'} ${name}`)
+    if (isUp) act()
+    else cluster.restart(name)
+  }
+
+  #crash(node: string, how: 'kill' | 'power'): void {
+    if (this.#draining?.name === node) this.#draining = undefined
+    this.#workload.crashed(node)
+    this.#cluster.crash(node, how)
+  }
+
+  #drain(machine: Machine): void {
+    const { name, cluster, isUp, ready } = machine
+    if (!isUp || !ready) return
+    this.#log(`drain ${name}`)
+    const isBegun = cluster.drain(1000, (report) => {
+      this.#log(`drained ${name}: ${JSON.stringify(report)}`)
+      if (report.done) cluster.leave()
+      this.#cluster.time.after(200, () => {
+        if (this.#draining !== machine || machine.cluster !== cluster) return
+        // A restart cancels a drain that has failed.
+        this.#crash(name, 'power')
+        if (!report.done) return
+        this.#drains++
+        if (
+          this.#random.chance(0.7) &&
+          this.#machines.every((one) => !one.isUp || !one.cluster.isMember(name) || one === machine)
+        )
+          this.#replace(name)
+      })
+    })
+    if (isBegun) this.#draining = machine
+  }
+
+  #replace(node: string): void {
+    const { machines } = this.#cluster
+    machines.delete(node)
+    const { name } = this.#cluster.add(this.#names.shift()!, [...machines.keys()])
+    this.#log(`${name} replaces ${node}`)
+  }
+
+  /** The node fails for good. The others go on accepting messages before and after its eviction. */
+  #evict(machine: Machine): void {
+    const { name } = machine
+    const cluster = this.#cluster
+    this.#log(`${name} fails for good`)
+    // A delayed message may have been published a moment ago.
+    cluster.until(() => [...machine.cluster.forwarding.nodes()].every(({ pending }) => pending === 0))
+    this.#workload.excuse(machine)
+    this.#crash(name, 'power')
+    cluster.machines.delete(name)
+    for (let count = 0; count < 3; count++) this.#work()
+    const operator = this.#random.pick(this.#machines).cluster
+    cluster.until(() => operator.membership.state(name) === 'dead', 60_000)
+    this.#log(`evict ${name}`)
+    operator.evict(name)
+    for (let count = 0; count < 3; count++) this.#work()
+    this.#replace(name)
+    this.#quiet()
+  }
+
+  /** Repairs everything, lets a drain end, and waits until nothing is in transit. */
+  #quiet(): void {
+    const cluster = this.#cluster
+    this.#log('repair')
+    cluster.heal()
+    const isWhole = ({ ready, cluster: node }: Machine): boolean =>
+      ready && [...node.reachable()].length === 2 && [...node.nodes.all()].every((one) => cluster.machines.has(one))
+    for (let ms = 0; this.#draining || !this.#machines.every((one) => one.isUp && isWhole(one)); ms += 500) {
+      assert(ms < 120_000, 'the cluster does not recover')
+      for (const { name, isUp } of this.#machines) if (!isUp) cluster.restart(name)
+      cluster.run(500)
+    }
+    // Acknowledgements that a fault has interrupted are repeated first.
+    this.#workload.consume(this.#machines[0]!)
+    cluster.run(4000)
+    this.#workload.quiet(this.#random.pick(this.#machines), () => cluster.run(2000))
+    this.#workload.checkSoFar()
+  }
+
+  #check(): void {
+    const cluster = this.#cluster
+    this.#log('check')
+    cluster.time.setMs = Math.max(...clockErrorsMs)
+    this.#workload.finish(this.#machines[0]!)
+    const isPending = (): boolean => this.#machines.some(({ broker }) => broker.parts.delayed.size > 0)
+    for (let seconds = 0; seconds < 3 || (seconds < 90 && (isPending() || this.#workload.problem())); seconds++) {
+      this.#workload.consume(this.#random.pick(this.#machines), true)
+      cluster.run(1000)
+    }
+    cluster.run(1000)
+    this.#workload.checkSoFar()
+    const problem = this.#workload.problem()
+    assert(problem === undefined, problem)
+  }
+
+  #log(line: string): void {
+    this.#print?.(`${Math.floor(this.#cluster.time.now())} ${line}`)
+  }
+}

@@ -1,0 +1,241 @@
+import assert from 'node:assert/strict'
+import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
+import { Message } from '../../../src/mqtt/message.ts'
+import { Reason } from '../../../src/mqtt/reason.ts'
+import { fingerprint } from '../../../src/platform/fingerprint.ts'
+import type { TransactionState } from '../../../src/publish/transactions/transaction.ts'
+import { jsonCodec } from '../../../src/store/tables/codecs.ts'
+import type { TestClient, UserProperties } from '../../cluster/support/client.ts'
+import type { Machine } from '../../cluster/support/machine.ts'
+import type { TestCluster } from '../../cluster/support/test-cluster.ts'
+import type { SimulationRandom } from '../random.ts'
+
+const common = { filter: 't/#', ackSeconds: 2, maxDeliveries: 1000, maxRetrySeconds: 1 }
+const earliest = { 'stream-offset': 'earliest' }
+
+/** All get each message. `$queue/kept` is read only at the end, so that each repetition in it is a fault. */
+export const destinations = new Map<string, Definition>([
+  ['$queue/work', { ...queueDefaults, ...common }],
+  ['$queue/kept', { ...queueDefaults, ...common }],
+  ['$stream/s', { ...streamDefaults, ...common }],
+])
+
+interface Reading {
+  readonly address: string
+  readonly filter: string
+  /** False: it begins at the end of the simulation, and may get no message twice. */
+  readonly isEarly: boolean
+  client: TestClient | undefined
+  readonly seen: Set<string>
+  /** Acknowledged before the cluster was quiet, so they must not come again. */
+  settled: ReadonlySet<string>
+}
+
+interface OpenTransaction {
+  readonly id: string
+  readonly texts: readonly string[]
+  state: 'open' | 'committed' | 'lost'
+}
+
+/** Producers and consumers of all kinds of state, and what the cluster has promised them. */
+export class Workload {
+  /** Messages that must reach all destinations. */
+  readonly accepted = new Set<string>()
+  readonly #cluster: TestCluster
+  readonly #random: SimulationRandom
+  readonly #clients: [node: string, client: TestClient][] = []
+  readonly #letters = new Set<string>()
+  readonly #transactions: OpenTransaction[] = []
+  /** Acknowledged messages with ids. */
+  readonly #withIds: string[] = []
+  /** `ADDRESS TEXT` or `TEXT`, of what was stored only on an evicted node. */
+  readonly #excused = new Set<string>()
+  readonly #faults: string[] = []
+  readonly #readings: Reading[] = [
+    { address: '$queue/work', filter: '$queue/work', isEarly: true },
+    { address: '$stream/s', filter: '$share/g/$stream/s', isEarly: true },
+    { address: '$queue/kept', filter: '$queue/kept', isEarly: false },
+    { address: '$stream/s', filter: '$stream/s', isEarly: false },
+  ].map((reading) => ({ ...reading, client: undefined, seen: new Set(), settled: new Set() }))
+  #number = 0
+
+  constructor(cluster: TestCluster, random: SimulationRandom) {
+    this.#cluster = cluster
+    this.#random = random
+  }
+
+  /** Creates some state through a node. */
+  produce(machine: Machine): void {
+    const random = this.#random
+    const client = this.#connect(machine)
+    const actions = [
+      () => this.#publish(client, 't/a', 'plain'),
+      () => this.#publish(client, `$delayed/${random.pick([1, 5, 20, 40])}/t/a`, 'delayed'),
+      () => this.#publishAt(client, Math.floor(machine.process.wall() / 1000) + random.below(40)),
+      () => this.#publishWithId(client),
+      () => this.#begin(client),
+      () => this.#transactions.length > 0 && this.#commit(client, random.pick(this.#transactions)),
+      () => this.#addDeadLetter(machine),
+    ]
+    for (let count = 1 + random.below(6); count > 0; count--) random.pick(actions)()
+  }
+
+  /** Connects the consumers that have no connection. */
+  consume(machine: Machine, isEnd = false): void {
+    for (const reading of this.#readings) {
+      if ((!isEnd && !reading.isEarly) || (reading.client && reading.client.state !== 'closed')) continue
+      const client = (reading.client = this.#cluster.dial(machine.name, `consumer-${this.#number++}`))
+      this.#clients.push([machine.name, client])
+      client.onPacket = (packet) => {
+        if (packet.cmd === 'connack' && !packet.reasonCode)
+          this.#cluster.time.after(0, () => client.subscribe(reading.filter, 1, earliest))
+        if (packet.cmd === 'suback' && (packet.granted[0] as number) >= 0x80) client.drop()
+        if (packet.cmd !== 'publish') return
+        const text = String(packet.payload).trim()
+        if ((reading.isEarly ? reading.settled : reading.seen).has(text))
+          this.#faults.push(`${reading.filter} has delivered ${text} again`)
+        reading.seen.add(text)
+      }
+    }
+  }
+
+  crashed(node: string): void {
+    for (const [at, client] of this.#clients) if (at === node) client.state = 'closed'
+  }
+
+  /** Repeats the messages with ids, and runs `wait`. All nodes have reached each other for some seconds, and none fails. */
+  quiet(machine: Machine, wait: () => void): void {
+    const seen = this.#readings.map(({ seen }) => new Set(seen))
+    const client = this.#connect(machine)
+    for (const text of this.#withIds) this.#send(client, 't/a', text, () => {}, idOf(text))
+    wait()
+    for (const [at, reading] of this.#readings.entries()) reading.settled = seen[at]!
+  }
+
+  /** The node fails for good, after a quiet time. */
+  excuse({ broker, store }: Machine): void {
+    const { delayed, deadLetters } = broker.parts
+    for (const stored of [delayed, deadLetters])
+      for (const seq of stored.numbers()) this.#excused.add(textOf(stored.message(seq)!))
+    for (const [address, { destination }] of broker.destinations.hosted) {
+      const log = destination.logs[0]!
+      for (let offset = log.seek(0); offset < log.end; offset = log.seek(offset + 1))
+        this.#excused.add(`${address} ${textOf(log.read(offset, true)!)}`)
+    }
+    const states = store.table('transactions', jsonCodec<TransactionState>())
+    const ids = [...states].map(([, { id }]) => id)
+    // The table is open already, so the codec is not used.
+    const outcomes = store.table('transaction-outcomes', jsonCodec())
+    for (const transaction of this.#transactions) {
+      const key = `+${fingerprint(`[null,null]\0${transaction.id}`)}`
+      if (ids.includes(transaction.id) || outcomes.has(key)) transaction.state = 'lost'
+    }
+  }
+
+  /** Commits all transactions, also those that are committed already. */
+  finish(machine: Machine): void {
+    const client = this.#connect(machine)
+    for (const transaction of this.#transactions) this.#commit(client, transaction)
+  }
+
+  /** The first broken promise; undefined: there is none. */
+  problem(): string | undefined {
+    const open = this.#transactions.find(({ state }) => state === 'open')
+    if (open) return `transaction ${open.id} cannot be committed`
+    for (const { address, filter, seen } of this.#readings)
+      for (const text of this.accepted)
+        if (!seen.has(text) && !this.#excused.has(text) && !this.#excused.has(`${address} ${text}`))
+          return `${text} is lost for ${filter}`
+    const letters = [...this.#cluster.machines.values()].flatMap(({ broker: { parts } }) =>
+      Array.from(parts.deadLetters.numbers(), (seq) => textOf(parts.deadLetters.message(seq)!)),
+    )
+    const wrong =
+      letters.find((text, at) => letters.indexOf(text) !== at) ??
+      [...this.#letters].find((text) => !letters.includes(text) && !this.#excused.has(text))
+    return wrong && `${wrong} is lost or doubled`
+  }
+
+  /** @throws if something was repeated or forgotten */
+  checkSoFar(): void {
+    assert(this.#faults.length === 0, this.#faults[0])
+  }
+
+  #connect({ name, process }: Machine): TestClient {
+    const client = this.#cluster.dial(name, `producer-${this.#number++}`)
+    this.#clients.push([name, client])
+    this.#cluster.time.after(15_000, () => process.enter(() => client.drop()))
+    return client
+  }
+
+  #send(
+    client: TestClient,
+    topic: string,
+    text: string,
+    then: (reason: number) => void,
+    userProperties?: UserProperties,
+  ): void {
+    const payload = topic.endsWith('$commit') ? text : text.padEnd(this.#random.pick([10, 1000]))
+    const id = client.publish(topic, payload, 1, userProperties && { userProperties })
+    const before = client.onPacket
+    client.onPacket = (packet) => {
+      before?.(packet)
+      if (packet.cmd === 'puback' && packet.messageId === id) then(packet.reasonCode ?? 0)
+    }
+  }
+
+  #publish(client: TestClient, topic: string, kind: string): void {
+    const text = `${kind}-${this.#number++}`
+    this.#send(client, topic, text, (reason) => reason < 0x80 && this.accepted.add(text))
+  }
+
+  #publishAt(client: TestClient, unixSeconds: number): void {
+    if (unixSeconds > 1e9) this.#publish(client, `$delayed/${unixSeconds}/t/a`, 'scheduled')
+  }
+
+  #publishWithId(client: TestClient): void {
+    const text = `id-${this.#number++}`
+    const accept = (reason: number): void => {
+      if (reason >= 0x80) return
+      this.accepted.add(text)
+      this.#withIds.push(text)
+    }
+    this.#send(client, 't/a', text, accept, idOf(text))
+  }
+
+  #begin(client: TestClient): void {
+    const id = `tx-${this.#number++}`
+    const texts = [`${id}-a`, `${id}-b`]
+    let stored = 0
+    for (const text of texts)
+      this.#send(client, `$tx/${id}/t/a`, text, (reason) => {
+        if (reason < 0x80 && ++stored === texts.length) this.#transactions.push({ id, texts, state: 'open' })
+      })
+  }
+
+  #commit(client: TestClient, transaction: OpenTransaction): void {
+    const { id, texts } = transaction
+    if (transaction.state === 'lost') return
+    this.#send(client, `$tx/${id}/$commit`, String(texts.length), (reason) => {
+      if (transaction.state === 'lost') return
+      if (reason === Reason.implementationError) this.#faults.push(`transaction ${id} is aborted or forgotten`)
+      if (reason >= 0x80) return
+      transaction.state = 'committed'
+      for (const text of texts) this.accepted.add(text)
+    })
+  }
+
+  #addDeadLetter({ broker, store }: Machine): void {
+    const { deadLetters, topics } = broker.parts
+    const text = `letter-${this.#number++}`
+    deadLetters.add('expired', '$queue/work', new Message(topics.named('t/a'), 1, false, Buffer.from(text)), 1)
+    store.whenDurable(store.sync(), () => this.#letters.add(text))
+  }
+}
+
+function idOf(text: string): UserProperties {
+  return { 'producer-id': 'p', 'message-id': text }
+}
+
+function textOf(message: Message): string {
+  return Buffer.from(message.payload()).toString().trim()
+}
