@@ -307,7 +307,6 @@ class BrokerNode implements RunningNode {
           cluster: cluster.node,
           clusterId: cluster.clusterId,
           sessions,
-          hasDestinations: () => broker.destinations.hosted.size > 0,
           afterAnswer: (leave) => this.#host.clock.endOfTurn(leave),
           left: () => this.#leave(),
         })

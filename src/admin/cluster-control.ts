@@ -10,8 +10,6 @@ export interface ClusterControlParts {
   readonly cluster: ClusterNode
   readonly clusterId: string
   readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
-  /** Whether this node stores queues or streams. Other nodes collect messages for them only while it is in the cluster. */
-  readonly hasDestinations?: () => boolean
   /** Delays the leave, which closes the links, until an answer to another node is sent. */
   readonly afterAnswer?: (leave: () => void) => void
   /** Called after the node has left the cluster. */
@@ -20,7 +18,7 @@ export interface ClusterControlParts {
 
 /** The cluster API of a node in a cluster. */
 export function clusterControl(parts: ClusterControlParts): ClusterControl {
-  const { cluster, clusterId, sessions, hasDestinations, afterAnswer = (leave) => leave(), left } = parts
+  const { cluster, clusterId, sessions, afterAnswer = (leave) => leave(), left } = parts
   let hasLeft = false
   let drained: Promise<DrainReport> | undefined
   const leave = (): Promise<void> => {
@@ -40,7 +38,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
     const started = cluster.drain(clientsPerSecond, ({ done, ...report }) => {
       drained = undefined
       resolveReport(report)
-      if (done && !hasDestinations?.()) void leave()
+      if (done) void leave()
     })
     if (!started) throw new ControlError('not-possible', 'there is no other node that can take over the sessions')
     return (drained = result)

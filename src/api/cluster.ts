@@ -86,7 +86,7 @@ export const clusterContract = contractOf(paths.cluster, () => ({
     answer: z.looseObject({ left: z.boolean(), lost: leftBehind, sources }),
   },
   drain: {
-    summary: 'Moves all clients and sessions to other nodes; answers at the end',
+    summary: 'Moves all clients, sessions and messages to other nodes; answers at the end',
     scope: 'admin',
     slow: true,
     body: z.strictObject({ clientsPerSecond: z.number().min(0.1).max(1_000_000).default(100) }),

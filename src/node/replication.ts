@@ -79,14 +79,17 @@ export class Replication {
     this.replicator.renewLease(leaseMs.serving)
     if (open?.tunnels === undefined) return
     const { node: cluster, address, tunnels, clusterId } = open
-    const startStandIn = (request: StandInRequest): void => {
-      const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start, host)
+    const startStandIn = (request: StandInRequest): (() => void) => {
+      let stop = (): void => {}
+      const stopped = new Promise<void>((resolve) => (stop = resolve))
+      const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start, host, stopped)
         .catch((error: unknown) => (error as Error).message)
         .then((why) => {
           this.#ends.delete(end)
           request.ended(why)
         })
       this.#ends.add(end)
+      return stop
     }
     const { database, replicator } = this
     this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database, replicator })
@@ -112,12 +115,12 @@ export class Replication {
   }
 
   /** @returns why it has ended */
-  async #runStandIn(standIn: StandIn, start: StartStandIn, { log }: Host): Promise<string> {
+  async #runStandIn(standIn: StandIn, start: StartStandIn, { log }: Host, stopped: Promise<void>): Promise<string> {
     const config = this.#configOf(standIn.node)
     try {
       const node = await start(config, standIn)
       this.#running.set(standIn.node, node)
-      const error = await Promise.race([node.failed, node.left, this.#stopped])
+      const error = await Promise.race([node.failed, node.left, stopped, this.#stopped])
       await node.close()
       if (error instanceof DivergedError) {
         const directory = keepStandInFolder(this.#config.data, standIn.node)

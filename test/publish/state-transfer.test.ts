@@ -73,7 +73,7 @@ test.each(['disk', 'memory'] as const)('a drain moves each kind of state, with s
   fill(cluster)
   remove(cluster, 'a')
   const { delayed } = partsOf(cluster, 'b')
-  expect(delayed.portable(delayed.head)!.publisher).toMatchObject({ username: 'user', verifiedBy: expect.any(String) })
+  expect(delayed.portable(delayed.head)!.publisher).toMatchObject({ username: 'user', verifiedBy: 'other' })
   expectAll(cluster, 'b', () => subscriber.texts)
 })
 

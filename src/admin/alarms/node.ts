@@ -73,6 +73,6 @@ function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<A
       ...{ alarm: 'stand-in', names: { node } },
       text: `node ${node} has failed, and this one runs its stand-in`,
       remedy:
-        'start or replace that node (not with an older release), or remove it with godwit cluster leave --node NODE',
+        'start or replace that node (not with an older release); the stand-in ends by itself when it has moved everything, and the log says what it cannot move',
     }
 }

@@ -58,15 +58,13 @@ const statusColumns: readonly Column<ClusterStatus['nodes'][number]>[] = [
 
 const drainHelp = `
 The node accepts no new clients, sends its clients to other nodes (MQTT 5: 0x9D with a server reference), moves their
-sessions, leaves the cluster and ends. If something cannot be moved, the command reports it, and the node stays in the
-cluster. The node continues even if this command is interrupted.
+sessions, and its queues, streams, delayed messages, dead letters and open transactions. Then it leaves the cluster and
+ends. If something cannot be moved, the command reports it, and the node stays in the cluster. The node continues even
+if this command is interrupted.`
 
-A node with queues or streams moves its sessions, and stays in the cluster to serve them. Give each another node
-(godwit queues add NAME --node OTHER, or streams add), and drain again when their messages on this node are gone.`
-
-/** `godwit cluster drain`: moves all sessions of a node, and removes it from the cluster. */
+/** `godwit cluster drain`: moves everything on a node, and removes it from the cluster. */
 export function drainCommand(io: Io): Command {
-  return adminCommand('drain', 'move all sessions to other nodes, then take the node out of the cluster')
+  return adminCommand('drain', 'move all sessions and messages to other nodes, then take the node out of the cluster')
     .option('--rate <clients>', 'clients to move per second (default: 100)', decimal(0.1, 1_000_000))
     .option('--json', 'print JSON')
     .addHelpText('after', drainHelp)
@@ -113,6 +111,7 @@ function failureText({ remaining, waiting, sources = [], unmoved = [] }: DrainRe
   return sources.length > 0 ? stayingText(sources) : undefined
 }
 
+/** For a node of an earlier release, which cannot move queues and streams. */
 function stayingText(sources: readonly string[]): string {
   const names = escapeControls(sources.slice(0, 10).join(', ')) + (sources.length > 10 ? ', …' : '')
   return (

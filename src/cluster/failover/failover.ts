@@ -26,8 +26,18 @@ export interface FailoverParts {
   readonly database: ReplicaDatabase
   /** Of this node. */
   readonly replicator: Pick<Replicator, 'renewLease'>
-  /** Claims the copy, restores it, and starts a broker without listeners on it. */
-  readonly startStandIn: (request: StandInRequest) => void
+  /** Claims the copy, restores it, and starts a broker without listeners on it. @returns a function that stops it */
+  readonly startStandIn: (request: StandInRequest) => () => void
+}
+
+interface RunningStandIn {
+  /** Undefined while it starts. */
+  cluster: ClusterNode | undefined
+  /** It is being drained, or has left the cluster. */
+  isBusy: boolean
+  /** When it may leave. Undefined: it has not been empty yet. */
+  leavesMs: number | undefined
+  stop: () => void
 }
 
 const tickMs = 250
@@ -37,17 +47,19 @@ const startMs = 30_000
 const retryMs = 2000
 /** All leases end during an outage of the database. The other nodes get this time to renew theirs afterwards. */
 const renewalMs = 5000
+/** An empty stand-in stays for this time, so that a node that only restarts does not leave the cluster. */
+const emptyMs = 30_000
 
 /**
  * Takes over nodes that have failed: no node reaches them, and their lease in the database has ended. The database decides
  * which node does it. That one runs a stand-in: the failed node, started from its copy. To the cluster this is a restart
  * followed by a drain, so sessions, wills and messages between nodes need no special handling.
  *
- * The stand-in keeps serving queues, streams and delayed messages until the node returns and claims its copy.
+ * The stand-in serves what it cannot move yet. When it is empty, it leaves the cluster and ends.
  */
 export class Failover {
   /** The nodes for which this one runs a stand-in. */
-  readonly standIns = new Map<NodeId, { cluster: ClusterNode | undefined; isDraining: boolean }>()
+  readonly standIns = new Map<NodeId, RunningStandIn>()
   readonly #parts: FailoverParts
   /** When each node may be taken over; for others `#unseenMs`. */
   readonly #earliestMs = new Map<NodeId, number>()
@@ -74,11 +86,33 @@ export class Failover {
   #tick(): void {
     const { cluster } = this.#parts
     for (const node of cluster.reachable()) this.#earliestMs.set(node, 0)
-    for (const standIn of this.standIns.values())
-      standIn.isDraining ||= standIn.cluster?.drain(1, ({ done }) => (standIn.isDraining = done)) === true
+    for (const standIn of this.standIns.values()) this.#drain(standIn)
     // Asking begins with the suspicion, to notice an outage that ends just before the node counts as dead.
     const suspects = [...cluster.membership.all()].some(({ state }) => state === 'suspect')
     if (!this.#isAsking && (suspects || this.#failed().length > 0)) this.#checkLeases()
+  }
+
+  #drain(standIn: RunningStandIn): void {
+    const { clock, log } = this.#parts.host
+    const { cluster, leavesMs } = standIn
+    if (cluster === undefined || standIn.isBusy) return
+    // An unreachable node may have messages for the failed one, which it would discard after the leave.
+    const mayLeave = (): boolean => leavesMs !== undefined && clock.now() >= leavesMs && reachesAll(cluster)
+    if (leavesMs !== undefined && !mayLeave()) return
+    standIn.isBusy = cluster.drain(1, ({ done, unmoved }) => {
+      if (done && mayLeave()) return clock.endOfTurn(() => this.#leave(standIn, cluster))
+      standIn.isBusy = false
+      standIn.leavesMs = done ? (leavesMs ?? clock.now() + emptyMs) : undefined
+      if (unmoved) log.warn({ node: cluster.node, unmoved }, 'a stand-in cannot move everything, and keeps trying')
+    })
+  }
+
+  #leave(standIn: RunningStandIn, cluster: ClusterNode): void {
+    const { node } = cluster
+    if (this.#isStopped || this.standIns.get(node) !== standIn) return
+    cluster.leave()
+    standIn.stop()
+    this.#parts.host.log.warn({ node }, 'all state of a failed node has moved: it has left the cluster')
   }
 
   #checkLeases(): void {
@@ -113,10 +147,10 @@ export class Failover {
 
   #takeOver({ node, address }: CopyState): void {
     const { host, tunnels, cluster, address: own } = this.#parts
-    const standIn = { cluster: undefined as ClusterNode | undefined, isDraining: false }
+    const standIn: RunningStandIn = { cluster: undefined, isBusy: false, leavesMs: undefined, stop() {} }
     this.standIns.set(node, standIn)
     this.#renewLease()
-    this.#parts.startStandIn({
+    standIn.stop = this.#parts.startStandIn({
       node,
       address: [...cluster.membership.all()].find((member) => member.node === node)?.address ?? address,
       join: [own],
@@ -140,4 +174,9 @@ export class Failover {
     const isStarting = [...this.standIns.values()].some(({ cluster }) => cluster === undefined)
     this.#parts.replicator.renewLease(isStarting ? leaseMs.starting : leaseMs.serving)
   }
+}
+
+function reachesAll(cluster: ClusterNode): boolean {
+  const reachable = new Set([cluster.node, ...cluster.reachable()])
+  return [...cluster.nodes.all()].every((node) => reachable.has(node))
 }

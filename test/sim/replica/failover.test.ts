@@ -1,6 +1,7 @@
 // @run slow
 import { expect, test } from 'vitest'
 import type { TestClient } from '../../cluster/support/client.ts'
+import { Producer } from '../../publish/producer.ts'
 import { Deployment } from './deployment.ts'
 
 const nodes = ['a', 'b', 'c']
@@ -46,7 +47,7 @@ test.each(['old', 'empty'])('takes over within 10 s, and the node returns with a
   site.audit()
 })
 
-test('a node that was cut off exits when it reaches the database, and takes over no other', () => {
+test.each([0, 35_000])('a node that was cut off for %i ms more exits when it reaches the database', (ms) => {
   const { site, home, name, others } = loaded()
   site.database.cut.add(name)
   site.partition([name], others)
@@ -54,6 +55,7 @@ test('a node that was cut off exits when it reaches the database, and takes over
   home.ready = false
   for (const device of site.devices) device.drop()
   expectService(site)
+  site.run(ms)
   site.heal()
   site.run(3000)
   expectService(site)
@@ -72,6 +74,43 @@ test('the last node takes over both when the node with the stand-in fails', () =
   site.load(3)
   site.destroy(standIn()!)
   site.deliver(15_000)
+  expectService(site)
+})
+
+test('a stand-in moves everything and ends, and the node can return later', () => {
+  const { site, name, others } = loaded()
+  const watcher = site.persistentSubscriber(others[0]!, 'watcher', 'u/#')
+  const producer = new Producer(site, name)
+  producer.send('$delayed/50/u/a', 'delayed')
+  producer.send('$tx/1/u/a', 'half')
+  site.destroy(name)
+  expectService(site)
+  site.until(() => others.every((node) => site.node(node).membership.state(name) === 'left'), 45_000)
+  site.run(1000)
+  const ends = others
+    .flatMap((node) => site.machine(node).log)
+    .filter(({ message }) => /does not stand in/.test(message))
+  expect(ends.map(({ fields }) => fields)).toContainEqual({ node: name, why: 'it was stopped' })
+  expect(new Producer(site, others[1]!).send('$tx/1/$commit')).toBe(0)
+  expectService(site)
+  site.boot(name)
+  site.run(20_000)
+  expect([watcher.texts, site.node(others[0]!).membership.state(name)]).toEqual([['half', 'delayed'], 'alive'])
+  expectService(site)
+  site.audit()
+})
+
+test('a stand-in stays while another node is unreachable', () => {
+  const { site, name, others, standIn } = loaded()
+  site.destroy(name)
+  expectService(site)
+  site.run(5000)
+  const third = others.find((node) => node !== standIn())!
+  site.partition([third], nodes)
+  site.run(40_000)
+  expect(site.node(standIn()!).membership.state(name)).toBe('alive')
+  site.heal()
+  site.until(() => site.node(third).membership.state(name) === 'left')
   expectService(site)
 })
 

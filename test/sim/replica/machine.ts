@@ -123,7 +123,7 @@ export class ReplicatedMachine extends Machine {
     this.folder = new Folder(this.disk, 1000 + this.deployment.starts)
   }
 
-  #startStandIn(request: StandInRequest): void {
+  #startStandIn(request: StandInRequest): () => void {
     const process = new Process(this.deployment.time, 0)
     const host = this.#host(process)
     const folder = new Folder(new SimDisk(host.random, this.later(process)), 1)
@@ -140,6 +140,8 @@ export class ReplicatedMachine extends Machine {
       cluster = this.#serve(instance, replicator, () => request.started(cluster!)).cluster
       this.#block([this.process, process], this.deployment.standInReadMs)
     })
+    // Its last frames are sent before it ends.
+    return () => void this.deployment.time.after(20, () => failed(new Error('it was stopped')))
   }
 
   #block(processes: readonly Process[], ms: number): void {
