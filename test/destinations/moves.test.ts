@@ -113,7 +113,7 @@ describe('a drain', () => {
         for (const qos of [0, 1, 2] as const) client.publish('t/a', `${client.id} ${qos} ${rounds}`, qos)
       cluster.run(3)
     }
-    expect(largest).toBeLessThan(300_000)
+    expect(largest).toBeLessThan(1_200_000)
     const { texts } = cluster.consume('b', stream, earliest)
     expect(texts.slice(0, 300)).toEqual(backlog)
     for (const prefix of ['b 0', 'b 1', 'b 2', 'c 0', 'c 1', 'c 2'])

@@ -157,7 +157,7 @@ export class DestinationArrival implements LogOwner {
     this.#requestNext()
   }
 
-  /** Only one batch is in memory, because the next one is requested when it is durable. */
+  /** Few batches are in memory, because a further one is requested when one is durable. */
   #requestNext(): void {
     this.#parts!.hosted.destination.whenRecorded(() => {
       if (this.#phase === 'copying') this.#send({ type: 'next' })

@@ -12,6 +12,8 @@ import { SerialMarks } from './serial-marks.ts'
 const settleMs = 5000
 /** An attempt ends when the other node does not answer for this time. */
 const answerMs = 30_000
+/** Batches that are sent and not durable on the other node. */
+const windowBatches = 4
 
 /** Gives a destination of this node to another one. See `protocol.ts`. */
 export class DestinationDeparture {
@@ -30,6 +32,8 @@ export class DestinationDeparture {
   #log = 0
   #offset = 0
   #copied = 0
+  /** Batches that may be sent. The first `next` opens the window. */
+  #credit = windowBatches - 1
 
   /** Continues a move that is decided, or prepares a new one. */
   constructor(
@@ -64,7 +68,7 @@ export class DestinationDeparture {
 
   receive(step: MoveStep): void {
     if (step.type === 'holding') this.#settle()
-    else if (step.type === 'next') this.#sendBatch()
+    else if (step.type === 'next' && this.#phase === 'copying') this.#sendBatches()
     else if (step.type === 'complete' && this.#phase === 'copying') this.#decide()
     else if (step.type === 'done') this.#finish()
     else if (step.type === 'refused') this.#fail(step.why)
@@ -127,11 +131,14 @@ export class DestinationDeparture {
     this.#send({ type: 'cut', marks: this.#marks.rows })
   }
 
-  #sendBatch(): void {
-    const { logs } = this.hosted.destination
-    const batch = new RecordWriter(4096)
+  #sendBatches(): void {
     this.#enter('copying')
-    for (; this.#log < logs.length; this.#log++, this.#offset = 0) {
+    for (this.#credit++; this.#credit > 0 && this.#log < this.#ends.length; this.#credit--) this.#sendBatch()
+  }
+
+  #sendBatch(): void {
+    const batch = new RecordWriter(4096)
+    for (; this.#log < this.#ends.length; this.#log++, this.#offset = 0) {
       this.#fill(batch)
       if (batch.at > 0) return this.#send({ type: 'batch', log: this.#log }, batch)
     }

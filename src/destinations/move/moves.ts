@@ -9,7 +9,7 @@ import { DestinationArrival } from './arrival.ts'
 import { DestinationDeparture } from './departure.ts'
 import { type MoveContext, type MoveFrame, type MoveStep, sendStep } from './protocol.ts'
 
-/** Moves from this node at the same time. Each has one batch in memory. */
+/** Moves from this node at the same time. Each has about 1 MiB in memory. */
 const maxDepartures = 32
 /** Pause after a failed attempt: in a drain, and for the setting `node`. */
 const retryMs = { drain: 500, named: 3000 } as const
