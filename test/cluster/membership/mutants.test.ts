@@ -53,13 +53,18 @@ function stoppedNodeSuspectsNoOther(): boolean {
   return simulation.deaths().every(({ about }) => about === 'n1')
 }
 
+/** Whether an eviction spreads from a node that had no links at that time, without an exchange of member lists. */
 function evictionSpreads(): boolean {
   const simulation = new MembershipSimulation(3).start(10)
   const node = simulation.nodes[2]!
   node.kill()
-  simulation.run(3000)
+  simulation.partition(simulation.nodes.slice(0, 1), simulation.nodes.slice(1))
+  simulation.run(30_000)
+  const undo = patch(MemberListSync.prototype, 'needsList', () => () => false)
   simulation.nodes[0]!.members.evict('n2')
-  simulation.run(2000)
+  simulation.heal()
+  simulation.run(10_000)
+  undo()
   return simulation.agree(node, [undefined])
 }
 
