@@ -93,7 +93,8 @@ export const clusterContract = contractOf(paths.cluster, () => ({
     answer: drained,
   },
   evict: {
-    summary: 'Removes a lost node from the cluster, and drops the messages queued for it',
+    summary:
+      'Removes a lost node from the cluster, and drops the messages queued for it, except those for configured queues and streams',
     scope: 'admin',
     body: z.strictObject({ node: z.string().min(1).max(255) }),
     answer: z.object({ node: z.string(), lost: evicted }),

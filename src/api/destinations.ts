@@ -23,7 +23,11 @@ const destinationSummary = z.object({
   name: z.string(),
   node: z.string(),
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
-  state: z.enum(['active', 'full', 'moved']).describe('`full` refuses messages. `moved`: another node takes them.'),
+  state: z
+    .enum(['active', 'full', 'moved'])
+    .describe(
+      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages.',
+    ),
   filter: z.string().optional(),
   messages: int.describe('Including those in flight.'),
   bytes: int.describe('Of topics, properties and payloads, before compression.'),

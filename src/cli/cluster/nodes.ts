@@ -156,7 +156,8 @@ export function leaveCommand(io: Io): Command {
 }
 
 const evictHelp = `
-Run it on every node that has messages for the lost node: each has its own queue.`
+Run it on every node that has messages for the lost node: each has its own queue.
+Messages for configured queues and streams are kept until a node has the queue or stream again.`
 
 /** `godwit cluster evict NODE`: removes a lost node, and drops the messages queued for it. */
 export function evictCommand(io: Io): Command {
@@ -173,7 +174,7 @@ export function evictCommand(io: Io): Command {
       if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
       const { queueMessages, queueBytes, state } = found
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
-      const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here?`
+      const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here, except those for configured queues and streams?`
       await confirm(io, question, flags.yes)
       const answer = await client.call(api.cluster.evict, { node })
       if (flags.json) return printJson(io, answer)
