@@ -59,8 +59,15 @@ export interface Attachment {
   close(hasCrashed?: boolean): void
 }
 
+export interface StartTime {
+  /** Unix time. */
+  readonly atMs: number
+  /** How long ago that is by a monotonic clock, if the time is from the clock of a node. Earlier releases ignore it. */
+  readonly agoMs?: number
+}
+
 /** A place in a stream. */
-export type StreamStart = 'earliest' | 'latest' | { readonly offset: number } | { readonly atMs: number }
+export type StreamStart = 'earliest' | 'latest' | { readonly offset: number } | StartTime
 
 /** What a consumer wants. Other nodes get it as JSON. */
 export interface AttachRequest {

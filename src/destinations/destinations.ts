@@ -9,6 +9,7 @@ import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Moves } from './move/moves.ts'
 import { placeReader, withRestartNotice } from './stream/identity.ts'
+import { KnownReaders } from './stream/known-readers.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { convertSession } from './format-4.ts'
 import {
@@ -70,10 +71,14 @@ export class Destinations {
     const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
       frame: (from, reader) => {
         const type = reader.u8()
-        if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader)
+        if (type === Frame.readers) this.#context.knownReaders.frame(reader)
+        else if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader)
         else this.#remote.frame(type, reader.varint(), reader)
       },
-      linked: () => void this.directory.version++,
+      linked: (node) => {
+        this.directory.version++
+        this.#context.knownReaders.linked(node)
+      },
       unlinked: (node) => {
         consumers.unlinked(node)
         this.#remote.unlinked(node)
@@ -83,9 +88,11 @@ export class Destinations {
     const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now)
     this.self = channel.self
     this.directory = new Directory(channel, parts.fullQueues)
+    const destinations = destinationContext(parts)
     this.#context = {
       parts,
-      destinations: destinationContext(parts),
+      destinations,
+      knownReaders: new KnownReaders(destinations.tables.knownReaders, channel),
       directory: this.directory,
       space: spaceQuota(parts),
       clientDestinations: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
@@ -163,6 +170,11 @@ export class Destinations {
     return this.#parts.clock.wall()
   }
 
+  /** Monotonic milliseconds. */
+  now(): number {
+    return this.#parts.clock.now()
+  }
+
   tick(nowMs: number): void {
     this.#createConfigured()
     this.moves.tick(nowMs)
@@ -201,8 +213,12 @@ export class Destinations {
     const known = this.hosted.get(request.address)
     if (known?.isLeaving ?? this.moves.has(request.address)) return this.#postpone(consumer)
     const hosted = known ?? this.#createFor(request)
-    const id = hosted.destination instanceof MessageStream ? hosted.state.id : undefined
-    const [attachment, offset] = hosted.destination.attach(...this.#placed(consumer, request, id))
+    const { destination } = hosted
+    const stream = destination instanceof MessageStream ? destination : undefined
+    const id = stream && hosted.state.id
+    const [attachment, offset] = stream
+      ? this.#attachReader(stream, id!, consumer, request)
+      : destination.attach(consumer, request)
     hosted.markUsed()
     // Consumers must be able to empty a full disk.
     if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset, id))
@@ -217,15 +233,28 @@ export class Destinations {
   }
 
   /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
-  #placed(consumer: Consumer, asked: AttachRequest, streamId: string | undefined): [Consumer, AttachRequest] {
-    if (streamId === undefined) return [consumer, asked]
-    const { request, isNew } = placeReader(asked, streamId, this.#context.destinations.tables.deletedReaders)
-    const { address, client, group } = request
-    if (!isNew || this.directory.partsOf(address) > 1) return [consumer, request]
-    const why = 'the stream was deleted and created again: reading begins with its oldest message'
+  #attachReader(
+    stream: MessageStream,
+    id: string,
+    consumer: Consumer,
+    asked: AttachRequest,
+  ): readonly [Attachment, number] {
+    const { address, client, group, resets } = asked
+    const isWhole = this.directory.partsOf(address) <= 1
+    const key = stream.offsetKeyOf(asked)
+    const known = stream.storedReader(key)
+    const hasLostOffset = isWhole && key !== undefined && !known && this.#context.knownReaders.hasReadOther(key, id)
+    const { request, isNew } = placeReader(asked, id, hasLostOffset)
+    const isRestarted = isNew && isWhole
+    const isUntold = known !== undefined && known.offset === known.restartOffset && (group !== undefined || !resets)
+    const attached = stream.attach(isRestarted || isUntold ? withRestartNotice(consumer) : consumer, request)
+    if (!isRestarted) return attached
+    const created = known ? undefined : stream.storedReader(key)
+    if (created) created.restartOffset = created.offset
+    const why = 'the stream was deleted or lost, and created again: reading begins with its oldest message'
     this.#parts.host.log.warn({ address, client: clientIdOf(client), group }, why)
     this.#parts.events.subscriptionWarning(client, address, why)
-    return [withRestartNotice(consumer), request]
+    return attached
   }
 
   #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedDestination {

@@ -4,7 +4,7 @@ import type { FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
 import { OpenAttachments } from './move/attachments.ts'
-import { forgetReaders, rememberReaders } from './stream/identity.ts'
+import type { KnownReaders } from './stream/known-readers.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { destinationKey, topicOfAddress } from './address.ts'
 import { InternalSubscriber } from '../sessions/local-subscriber.ts'
@@ -30,6 +30,7 @@ export interface HostContext {
   /** The number of destinations that clients have created. */
   readonly clientDestinations: Quota
   readonly directory: Directory
+  readonly knownReaders: KnownReaders
 }
 
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -71,6 +72,9 @@ export class HostedDestination extends InternalSubscriber {
         : new MessageStream(address, definition, destinations, sessions)
     for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? 0)
     if (this.destination instanceof WorkQueue) this.destination.sizeChanged = () => this.checkFull()
+    if (this.destination instanceof MessageStream)
+      this.destination.storedChanged = (key, isStored) =>
+        context.knownReaders.record(key, isStored ? this.state.id : undefined)
     this.update({})
   }
 
@@ -136,10 +140,9 @@ export class HostedDestination extends InternalSubscriber {
     this.#subscribeTo([])
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)
-    if (this.destination instanceof MessageStream) {
-      if (this.state.arrival ?? this.state.departure) forgetReaders(this.destination)
-      else rememberReaders(this.destination)
-    }
+    // Newer rows may have replaced those of its readers.
+    if (this.destination instanceof MessageStream && !(this.state.arrival ?? this.state.departure))
+      for (const { key } of this.destination.readers) if (key !== undefined) this.destination.storedChanged(key, true)
     this.destination.delete()
     this.#countBytes()
     this.#releaseShares()

@@ -11,7 +11,7 @@ import type { Definition } from './definition.ts'
 //   ADDRESS/log/N/tail                        many messages             the newest messages of priority N
 //   ADDRESS/log/N/OFFSET     segments         one message: the content  a segment
 //   ADDRESS/held/…                                                      a log of what is published during a move to this node
-//   ADDRESS/HASH             deleted-readers                            a group or reader whose stream was deleted
+//   ADDRESS/HASH             known-readers                              the stream that a group or reader has read
 //   ADDRESS/group/NAME       stream-offsets                             the offset of a consumer group
 //   ADDRESS/log/N            delivery-counts                            the failures of the messages of a queue
 //   ADDRESS/group/NAME       delivery-counts                            the failures of the messages of a consumer group
@@ -127,7 +127,7 @@ export interface DestinationTables {
   readonly offsets: Table<StoredOffset>
   readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
-  readonly deletedReaders: Table<number>
+  readonly knownReaders: Table<number>
 }
 
 export function openDestinationTables(store: Store): DestinationTables {
@@ -136,6 +136,6 @@ export function openDestinationTables(store: Store): DestinationTables {
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
     failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),
-    deletedReaders: store.table('deleted-readers', numberCodec),
+    knownReaders: store.table('known-readers', numberCodec),
   }
 }

@@ -1,5 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
+import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'
 import { numbers } from './kit.ts'
@@ -174,6 +175,21 @@ test.each([
   expect(cluster.consume(left, queue).texts).toEqual(['before', 'during'])
 })
 
+test('a queue that moves has the state "moved", and a change is refused with 409', async () => {
+  const cluster = new DestinationCluster('ab').configure(queue, { node: 'a' })
+  cluster.send('a', ['kept'])
+  const { broker } = cluster.machine('a')
+  const admin = new DestinationAdmin('queue', broker, 'a')
+  cluster.configure(queue, { node: 'b' }, 0).until(() => broker.destinations.hosted.get(queue)!.isLeaving)
+  expect(admin.show('q').state).toBe('moved')
+  await expect(admin.change('q', () => broker.destinations.delete(queue))).rejects.toMatchObject({
+    status: 409,
+    code: 'moving',
+  })
+  cluster.run(3000)
+  expect(cluster.consume('b', queue).texts).toEqual(['kept'])
+})
+
 describe('a stream that is created again', () => {
   const recreate = (cluster: DestinationCluster) => {
     const { process, broker } = cluster.machine('a')
@@ -219,4 +235,72 @@ describe('a stream that is created again', () => {
     cluster.run(500)
     expectTold(cluster, reader, properties)
   })
+})
+
+describe.each([stream, group])('%s, which was offline while the node of the stream was lost,', (filter) => {
+  const lose = () => {
+    const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
+    cluster.consume('b', filter, { id: 'reader', ...(filter === stream && persistent) }).disconnect()
+    cluster.send('a', ['old'])
+    cluster.powerCycle('b')
+    cluster.crash('a')
+    cluster.run(20_000)
+    return cluster
+  }
+  /** The texts and notices that a client gets. */
+  const read = (cluster: DestinationCluster, node: string, id: string, subscription: string) => {
+    const client = cluster.dial(node, id, filter === stream ? persistent : {})
+    const properties = propertiesOf(client)
+    cluster.run(500)
+    cluster.subscribe(client, subscription, 1)
+    cluster.run(1000)
+    client.disconnect()
+    return client.texts.map((text, at) => [text, properties[at]!['stream-restarted']])
+  }
+
+  test.each([
+    ['an eviction', 'b'],
+    ['a wipe', 'a'],
+  ])('is told once after %s, and a new one begins at the end', (_, node) => {
+    const cluster = lose()
+    if (node === 'a') {
+      cluster.machine('a').replaceDisk()
+      cluster.restart('a')
+    } else cluster.machine('b').process.enter(() => cluster.node('b').evict('a'))
+    cluster.configure(stream, { node }).send('b', ['0', '1'])
+    expect(read(cluster, node, 'other', filter.replace('/g/', '/other/'))).toEqual([])
+    expect(read(cluster, node, 'reader', filter)).toEqual([
+      ['0', '1'],
+      ['1', undefined],
+    ])
+    cluster.send('b', ['2'])
+    expect(read(cluster, node, 'reader', filter)).toEqual([['2', undefined]])
+  })
+
+  test('is told on its next connection if the new stream was empty', () => {
+    const cluster = lose()
+    cluster.machine('b').process.enter(() => cluster.node('b').evict('a'))
+    cluster.configure(stream, { node: 'b' })
+    expect(read(cluster, 'b', 'reader', filter)).toEqual([])
+    cluster.send('b', ['0'])
+    expect(read(cluster, 'b', 'reader', filter)).toEqual([['0', '1']])
+  })
+})
+
+test.each([
+  ['b', 3_600_000],
+  ['a', -3_600_000],
+])('a subscription to an unreachable stream skips nothing if the clock of %s is set by %d ms', (node, ms) => {
+  const cluster = new DestinationCluster('ab').configure(stream, { node: 'a' })
+  cluster.send('a', ['before'])
+  cluster.partition(['a'], ['b'])
+  cluster.breakLinks('a', 'b')
+  cluster.machine(node).stepClock(ms)
+  cluster.run(20_000)
+  const reader = cluster.consume('b', stream)
+  cluster.send('a', ['after'])
+  cluster.run(5000)
+  cluster.heal()
+  cluster.run(15_000)
+  expect(reader.texts).toEqual(['after'])
 })

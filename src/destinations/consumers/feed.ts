@@ -92,7 +92,10 @@ export class Feed {
     for (const { streamId, next } of links)
       if (streamId !== undefined) this.#positions[streamId] = Math.max(next, this.#positions[streamId] ?? 0)
     // All messages of a new destination were published after the subscription.
-    return { ...(same?.resumption() ?? { ...this.#request, start: 'earliest' }), positions: { ...this.#positions } }
+    return {
+      ...(same?.resumption(this.#destinations.now()) ?? { ...this.#request, start: 'earliest' }),
+      positions: { ...this.#positions },
+    }
   }
 
   #linkTo(node: string, request: AttachRequest): void {
@@ -131,6 +134,7 @@ export class FeedLink implements Consumer {
   #next = -1
   /** Unix time. */
   #requestedMs = 0
+  #requestedMonotonicMs = 0
   #unsettled = 0
   #isCancelled = false
   #isBehind = false
@@ -156,6 +160,7 @@ export class FeedLink implements Consumer {
 
   attach(destinations: Destinations): void {
     this.#requestedMs = Math.floor(destinations.wall())
+    this.#requestedMonotonicMs = destinations.now()
     try {
       this.attachment = destinations.attach(this.node, this, this.request, (...answer) => this.#attached(...answer))
     } catch (error) {
@@ -165,10 +170,13 @@ export class FeedLink implements Consumer {
   }
 
   /** The request that continues where this link has ended. */
-  resumption(): AttachRequest {
+  resumption(nowMs: number): AttachRequest {
     const { request } = this
     if (this.#next >= 0) return { ...request, start: { offset: this.#next }, resets: false }
-    return (request.start ?? 'latest') === 'latest' ? { ...request, start: { atMs: this.#requestedMs } } : request
+    const { start = 'latest' } = request
+    const since = start === 'latest' ? { atMs: this.#requestedMs, agoMs: 0 } : start
+    if (typeof since === 'string' || 'offset' in since || since.agoMs === undefined) return request
+    return { ...request, start: { atMs: since.atMs, agoMs: since.agoMs + nowMs - this.#requestedMonotonicMs } }
   }
 
   take(message: Message, ticket: Ticket): Outcome | undefined {

@@ -170,7 +170,6 @@ export class DestinationArrival implements LogOwner {
     const { tables } = destination.context
     for (const [at, end] of ends.entries()) destination.logs[at]!.skipTo(end)
     for (const [key, row] of rows.failures) tables.failures.set(key, row)
-    for (const [key, row] of rows.deletedReaders) tables.deletedReaders.set(key, row)
     if (destination instanceof MessageStream) {
       destination.arrivals.adopt(periods!)
       for (const [key, row] of rows.offsets) destination.restoreReader(key, row)

@@ -163,11 +163,11 @@ export class DestinationDeparture {
 
   #sendEnd(): void {
     const { destination } = this.hosted
-    const { offsets, failures, deletedReaders } = destination.context.tables
+    const { offsets, failures } = destination.context.tables
     const prefix = `${destination.address}/`
     const rowsOf = <T>(table: Table<T>): [string, T][] => [...table].filter(([key]) => key.startsWith(prefix))
     destination.flush()
-    const rows = { offsets: rowsOf(offsets), failures: rowsOf(failures), deletedReaders: rowsOf(deletedReaders) }
+    const rows = { offsets: rowsOf(offsets), failures: rowsOf(failures) }
     const periods = destination instanceof MessageStream ? destination.arrivals.exported() : undefined
     this.#send({ type: 'end', ends: this.#ends, rows, periods })
   }

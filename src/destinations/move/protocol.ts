@@ -47,7 +47,6 @@ export type MoveStep =
 interface MovedRows {
   readonly offsets: readonly (readonly [string, StoredOffset])[]
   readonly failures: readonly (readonly [string, FailureRow])[]
-  readonly deletedReaders: readonly (readonly [string, number])[]
 }
 
 /** A frame begins with this as JSON. */

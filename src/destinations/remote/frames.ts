@@ -21,6 +21,8 @@ export const Frame = {
   extend: 5,
   /** the client has an earlier message of another subscription u8 */
   behind: 6,
+  /** To all nodes, for no attachment; earlier releases ignore it. It is a change u8 · (row text · mark varint)… of `KnownReaders` */
+  readers: 7,
   // To the consumer.
   /** first offset varint · [identity of the stream text] */
   attached: 16,

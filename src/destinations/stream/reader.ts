@@ -23,6 +23,8 @@ export class StreamReader implements DispatchPolicy {
   end = Infinity
   /** Messages that retention has removed before they were delivered. In a compacted stream there can be fewer. */
   missed = 0
+  /** Where it began because its stream was created again. Consumers are told until it has gone on. */
+  restartOffset: number | undefined = undefined
   readonly #stream: MessageStream
   readonly #lane: Lane
   /** Consumers from which a later one of the same client has taken the position. */

@@ -1,4 +1,4 @@
-import type { StreamStart } from '../consumer.ts'
+import type { StartTime, StreamStart } from '../consumer.ts'
 
 export const startRule =
   'earliest, latest, an offset, a Unix time in milliseconds or microseconds, or a time like 2030-01-31T14:00:00Z'
@@ -19,4 +19,12 @@ export function parseStart(given: string): StreamStart | undefined {
   }
   const atMs = isoTime.test(text.toUpperCase()) ? Date.parse(text.toUpperCase()) : NaN
   return Number.isNaN(atMs) ? undefined : { atMs }
+}
+
+/** Allows for the time in which a request travels between nodes. */
+const transitMs = 1000
+
+/** The Unix time by the clock of this node. A time that is later than its age allows is from a clock that is ahead of this one. */
+export function timeOf({ atMs, agoMs }: StartTime, wallMs: number): number {
+  return agoMs === undefined || atMs <= Math.ceil(wallMs - agoMs) ? atMs : Math.floor(wallMs - agoMs) - transitMs
 }

@@ -16,6 +16,7 @@ import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { StreamReader } from './reader.ts'
+import { timeOf } from './start.ts'
 
 const offsetName = propertyName('stream-offset')
 /** In microseconds, as in EMQX. */
@@ -39,6 +40,8 @@ export class MessageStream extends Destination<StreamDefinition> {
   readonly arrivals: ArrivalTimes
   readonly readers = new Set<StreamReader>()
   keyOf!: KeyOf
+  /** Called when a stored offset is added or removed, but not when the stream is deleted. */
+  storedChanged = (_key: string, _isStored: boolean): void => {}
   /** Readers whose offset is stored, by the key of the row. */
   readonly #stored = new Map<string, StreamReader>()
   readonly #groupPrefix = `${this.address}/group/`
@@ -105,7 +108,17 @@ export class MessageStream extends Destination<StreamDefinition> {
   offsetOf(start: StreamStart): number {
     const { log } = this
     if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
-    return 'offset' in start ? log.seek(start.offset) : this.arrivals.offsetAt(start.atMs)
+    return 'offset' in start ? log.seek(start.offset) : this.arrivals.offsetAt(timeOf(start, this.context.clock.wall()))
+  }
+
+  /** The key under which the offset of a consumer is stored. Undefined: it ends with the consumer. */
+  offsetKeyOf({ group, client, keepSeconds }: AttachRequest): string | undefined {
+    if (group !== undefined) return this.#groupPrefix + group
+    return keepSeconds === undefined ? undefined : `${this.address}/client/${client}`
+  }
+
+  storedReader(key: string | undefined): StreamReader | undefined {
+    return key === undefined ? undefined : this.#stored.get(key)
   }
 
   group(name: string): StreamReader | undefined {
@@ -131,6 +144,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     const { key, owner = this.address } = reader
     if (key === undefined) return
     this.#stored.delete(key)
+    if (why !== Detached.deleted) this.storedChanged(key, false)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
@@ -181,16 +195,10 @@ export class MessageStream extends Destination<StreamDefinition> {
     return owner === undefined ? Infinity : this.#context.limits.unusedSeconds || Infinity
   }
 
-  #readerOf({
-    client,
-    owner = anonymous,
-    start = 'latest',
-    resets,
-    keepSeconds,
-    isFinite,
-  }: AttachRequest): StreamReader {
-    const key = keepSeconds === undefined ? undefined : `${this.address}/client/${client}`
-    const known = key === undefined ? undefined : this.#stored.get(key)
+  #readerOf(request: AttachRequest): StreamReader {
+    const { owner = anonymous, start = 'latest', resets, keepSeconds, isFinite } = request
+    const key = this.offsetKeyOf(request)
+    const known = this.storedReader(key)
     const offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
     const reader = known ?? this.#newReader(key, offset, owner)
     reader.seek(offset)
@@ -220,6 +228,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.key = key
     reader.owner = owner
     this.#stored.set(key, reader)
+    this.storedChanged(key, true)
     this.#offsets.take(owner ?? this.address, 1)
     this.#context.sessionQuota.take(owner ?? this.address, offsetSize + key.length)
     return reader

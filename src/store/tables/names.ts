@@ -41,8 +41,8 @@ export const tableNumbers = {
   /** State that a drain has sent to another node, until it confirms; and the last batch from each node. */
   'transfer-batches': 40,
   'transfer-receipts': 41,
-  /** Groups and readers whose stream was deleted. */
-  'deleted-readers': 35,
+  /** Which stream each group and persistent reader of the cluster has read. */
+  'known-readers': 35,
 } as const
 
 export type TableName = keyof typeof tableNumbers

@@ -1,0 +1,87 @@
+import type { Channel } from '../../services/channel.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { hashOf } from '../hash.ts'
+import { Frame, frameSender } from '../remote/frames.ts'
+import { addressOfKey } from '../tables.ts'
+
+/** Then the oldest rows are dropped. */
+const maxRows = 10_000
+const rowsPerFrame = 500
+/** Instead of the mark of a stream: the offset was removed on purpose. */
+const removed = 0
+
+type ReaderRow = readonly [row: string, mark: number]
+
+/**
+ * In which stream each group and persistent reader has stored its offset. Every node has a copy, so that this is still known when
+ * the stream is deleted, or lost with its node. A change goes to all linked nodes, and a new link fills in missing rows.
+ */
+export class KnownReaders {
+  readonly #rows: Table<number>
+  readonly #channel: Channel
+
+  constructor(rows: Table<number>, channel: Channel) {
+    this.#rows = rows
+    this.#channel = channel
+  }
+
+  /** @param key of a stored offset */
+  hasReadOther(key: string, streamId: string): boolean {
+    const mark = this.#rows.get(rowOf(key))
+    return mark !== undefined && mark !== markOf(streamId)
+  }
+
+  /** @param streamId undefined: the offset was removed from a stream that stays */
+  record(key: string, streamId: string | undefined): void {
+    const row: ReaderRow = [rowOf(key), streamId === undefined ? removed : markOf(streamId)]
+    if (this.#set(...row)) for (const node of this.#channel.nodes()) this.#send(node, [row], true)
+  }
+
+  linked(node: string): void {
+    const rows = [...this.#rows]
+    for (let at = 0; at < rows.length; at += rowsPerFrame) this.#send(node, rows.slice(at, at + rowsPerFrame), false)
+  }
+
+  frame(reader: RecordReader): void {
+    reader.varint()
+    const isChange = reader.u8() === 1
+    while (reader.left > 0) {
+      const [row, mark] = [reader.text(), reader.varint()]
+      if (isChange || (!this.#rows.has(row) && this.#rows.size < maxRows)) this.#set(row, mark)
+    }
+  }
+
+  /** False: nothing has changed. */
+  #set(row: string, mark: number): boolean {
+    const rows = this.#rows
+    if ((rows.get(row) ?? removed) === mark) return false
+    if (mark === removed) rows.delete(row)
+    else rows.set(row, mark)
+    for (const oldest of rows.keys()) {
+      if (rows.size <= maxRows) break
+      rows.delete(oldest)
+    }
+    return true
+  }
+
+  #send(node: string, rows: readonly ReaderRow[], isChange: boolean): void {
+    const send = frameSender(this.#channel, node, 0)
+    send(Frame.readers, (writer) => {
+      writer.u8(isChange ? 1 : 0)
+      for (const [row, mark] of rows) {
+        writer.text(row)
+        writer.varint(mark)
+      }
+    })
+  }
+}
+
+/** A hash, because client ids can be long. */
+function rowOf(key: string): string {
+  return `${addressOfKey(key)}/${hashOf(key)}`
+}
+
+function markOf(streamId: string): number {
+  return hashOf(streamId) || 1
+}
