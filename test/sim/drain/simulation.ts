@@ -162,8 +162,12 @@ export class DrainSimulation {
     const isWhole = ({ ready, cluster: node }: Machine): boolean =>
       ready && [...node.reachable()].length === 2 && [...node.nodes.all()].every((one) => cluster.machines.has(one))
     for (let ms = 0; this.#draining || !this.#machines.every((one) => one.isUp && isWhole(one)); ms += 500) {
-      assert(ms < 120_000, 'the cluster does not recover')
+      assert(ms < 120_000, `the cluster does not recover: ${this.#machines.map(viewOf).join('; ')}`)
       for (const { name, isUp } of this.#machines) if (!isUp) cluster.restart(name)
+      // Nodes that crash just after a leave may forget it.
+      for (const { cluster: node } of this.#machines)
+        for (const gone of [...node.nodes.all()])
+          if (!cluster.machines.has(gone) && !node.membership.isAlive(gone)) node.evict(gone)
       cluster.run(500)
     }
     // Acknowledgements that a fault has interrupted are repeated first.
@@ -192,4 +196,8 @@ export class DrainSimulation {
   #log(line: string): void {
     this.#print?.(`${Math.floor(this.#cluster.time.now())} ${line}`)
   }
+}
+
+function viewOf({ name, cluster }: Machine): string {
+  return `${name} knows ${[...cluster.nodes.all()].join()} and reaches ${[...cluster.reachable()].join()}`
 }
