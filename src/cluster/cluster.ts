@@ -104,9 +104,20 @@ export class ClusterNode implements Cluster {
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
     this.incarnation = Math.max(Math.floor(host.clock.wall()), (tables.node.get('incarnation') ?? 0) + 1)
+    const isRestart = tables.node.has('incarnation')
     tables.node.set('incarnation', this.incarnation)
     const { incarnation } = this
-    this.links = new Links({ ...options, self: node, incarnation, wire: wireVersions, modules: this.#modules })
+    const lsn = isRestart ? store.sync() : 0
+    // Otherwise a crash and a clock that is set back could give the next start a lower incarnation, which the peers refuse.
+    const whenStored = (then: () => void): void => (store.full ? then() : store.whenDurable(lsn, then, 'fsync'))
+    this.links = new Links({
+      ...options,
+      self: node,
+      incarnation,
+      whenStored,
+      wire: wireVersions,
+      modules: this.#modules,
+    })
     const { clock, random, log } = host
     this.#shared = { clock, random, log, self: node, incarnation, peers: this.links, store, topics: options.topics }
     this.membership = new Membership({ ...this.#shared, address: options.address })

@@ -37,6 +37,8 @@ export const defaultLinkLimits: LinkLimits = {
 export interface LinksOptions {
   readonly self: NodeId
   readonly incarnation: number
+  /** Calls `then` when the incarnation is on disk. No link is opened before. */
+  readonly whenStored?: (then: () => void) => void
   /** Where other nodes dial this one. */
   readonly address: string
   readonly clusterId: string
@@ -99,9 +101,10 @@ export class Links implements Peers, LinkOwner {
   /** The link of the frame that is being written. */
   #writing: Link | undefined = undefined
   #isStopped = false
+  #isStored = false
 
   constructor(options: LinksOptions) {
-    const { self, incarnation, address, clusterId, wire, host, net } = options
+    const { self, incarnation, address, clusterId, wire, host, net, whenStored = (then) => then() } = options
     const limits = { ...defaultLinkLimits, ...options.limits }
     const { creditBytes, frameBytes } = limits
     this.#options = options
@@ -112,10 +115,17 @@ export class Links implements Peers, LinkOwner {
     this.creditBytes = creditBytes
     this.frameBytes = frameBytes
     this.hello = writeHello({ clusterId, ...wire, node: self, incarnation, address, creditBytes })
-    this.#dialer = new Dialer(limits, host, net, {
-      opened: (target, stream, node) => this.#opened(target, stream, node),
-      refused: (node) => this.#refusedListeners.forEach((listener) => listener(node)),
-    })
+    whenStored(() => (this.#isStored = true))
+    const dial: Net['dial'] = (...call) => whenStored(() => (this.#isStopped ? undefined : net.dial(...call)))
+    this.#dialer = new Dialer(
+      limits,
+      host,
+      { dial },
+      {
+        opened: (target, stream, node) => this.#opened(target, stream, node),
+        refused: (node) => this.#refusedListeners.forEach((listener) => listener(node)),
+      },
+    )
     this.#stopTicking = host.clock.every(tickMs, () => this.#tick())
   }
 
@@ -142,7 +152,7 @@ export class Links implements Peers, LinkOwner {
 
   /** Takes a stream that a peer has opened. Its certificate has proven that it is `node`. */
   accept(stream: ByteStream, node: NodeId): StreamEvents {
-    if (this.#isStopped) return destroyed(stream)
+    if (this.#isStopped || !this.#isStored) return destroyed(stream)
     // The peer has given up an earlier attempt that it did not complete.
     for (const link of this.#openLinksTo(node))
       if (link.target === undefined && link.state === 'hello') link.abort('duplicate', 'the peer has connected again')
