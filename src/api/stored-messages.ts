@@ -12,7 +12,7 @@ const seconds = int.min(0).optional()
 const bulkFields = {
   all: z.boolean().default(false).describe('Selects all messages. Otherwise a message must match all given filters.'),
   dryRun: z.boolean().default(false).describe('Only count the messages.'),
-  filter: plainFilter.optional().describe('Topic filter.'),
+  filter: plainFilter.optional().describe('Topic filter. For the messages of a tenant, add `tenant`.'),
   tenant: tenantName.optional().describe('Messages of this tenant, with topics as its clients see them.'),
 }
 

@@ -52,7 +52,11 @@ interface CancelFlags extends BulkFlags {
 function removeCommand(io: Io): Command {
   const command = adminCommand('rm', 'cancel delayed messages')
     .argument('[id]', 'id of a message, as `delayed ls` shows it', integer(0, Number.MAX_SAFE_INTEGER))
-    .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
+    .option(
+      '-t, --topic <filter>',
+      'only messages that match this topic filter; for those of a tenant, add --tenant',
+      topicFilter,
+    )
     .option('--client <id>', 'only messages that this client has published')
     .option('--user <name>', 'only messages that this user has published')
     .option('--tenant <name>', 'only messages of this tenant')

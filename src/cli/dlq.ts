@@ -107,7 +107,11 @@ export function dlqCommand(io: Io): Command {
 function letterCommand(name: string, description: string): Command {
   const command = adminCommand(name, description)
     .argument('[id...]', 'ids, as `dlq ls` shows them', letterIds)
-    .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
+    .option(
+      '-t, --topic <filter>',
+      'only messages that match this topic filter; for those of a tenant, add --tenant',
+      topicFilter,
+    )
     .option('--reason <reason>', 'only messages with this reason, such as too-many-attempts')
     .option('--client <client>', 'only messages for this client, queue or consumer group, as `dlq ls` shows it')
     .option('--tenant <name>', 'only messages of this tenant')

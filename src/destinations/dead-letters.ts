@@ -42,6 +42,13 @@ export interface DeadLetter {
   readonly message: Message
 }
 
+/** What is stored with a letter, and not published. */
+export interface LetterNote {
+  readonly owner: string
+  /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
+  readonly seconds: number | undefined
+}
+
 type OwnedLetter = readonly [letter: Message, owner: string]
 
 export interface DeadLetterContext extends StoredContext {
@@ -108,7 +115,7 @@ export class DeadLetters extends StoredMessages {
 
   override restore(session: RecoveredSession): void {
     super.restore(session)
-    for (const seq of super.numbers()) this.#charge(seq, this.copyOf(seq, true)?.note ?? anonymous)
+    for (const seq of super.numbers()) this.#charge(seq, parseLetterNote(this.copyOf(seq, true)?.note).owner)
   }
 
   override remove(seq: number): boolean {
@@ -151,9 +158,9 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Stores a dead letter of another node, without making room for it or publishing it. */
-  adopt(letter: Message, owner: string): void {
+  adopt(letter: Message, note: LetterNote): void {
     letter.persistent = this.context.store.hasDisk
-    this.#append(letter, owner)
+    this.#append(letter, note)
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -190,6 +197,16 @@ export class DeadLetters extends StoredMessages {
     }
   }
 
+  /** The time since the loss, which setting the wall clock does not change. Undefined: the letter is gone or damaged. */
+  ageSeconds(seq: number): number | undefined {
+    const { clock } = this.#context
+    const copy = this.copyOf(seq, true)
+    if (copy === undefined) return undefined
+    const { seconds } = parseLetterNote(copy.note)
+    if (seconds === undefined) return (clock.wall() - Date.parse(this.letter(seq)!.at)) / 1000
+    return Math.max(0, seconds - (copy.message.expiresAtMs - clock.now()) / 1000)
+  }
+
   /** @param failures undefined for the loss of a session */
   #letter(loss: string, client: string, message: Message, failures: number | undefined): Message {
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
@@ -223,6 +240,7 @@ export class DeadLetters extends StoredMessages {
 
   #keep(letters: readonly OwnedLetter[], publishes: boolean): void {
     const { store } = this.context
+    const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
     for (const [letter, owner] of letters) {
       this.#makeRoom(this.countQuota, owner, 1)
@@ -230,15 +248,16 @@ export class DeadLetters extends StoredMessages {
       // The limit was lowered.
       while (this.size >= this.countQuota.limit) this.remove(this.head)
       letter.persistent = store.hasDisk && !store.full
-      this.#append(letter, owner)
+      this.#append(letter, { owner, seconds })
       if (publishes) this.publish(letter)
     }
   }
 
-  #append(letter: Message, owner: string): void {
+  #append(letter: Message, { owner, seconds }: LetterNote): void {
     const { store } = this.context
     const seq = this.next
-    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), owner)) store.endMessage(letter)
+    const note = seconds === undefined ? owner : `\0${seconds}\0${owner}`
+    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), note)) store.endMessage(letter)
     this.#charge(seq, owner)
   }
 
@@ -275,6 +294,13 @@ export class DeadLetters extends StoredMessages {
   #isExpired(seq: number): boolean {
     return (this.expiryOf(seq) || Infinity) <= (this.#context.clock.now() + this.context.store.offsetMs) / 1000
   }
+}
+
+/** @param note `OWNER`, or `NUL SECONDS NUL OWNER` */
+export function parseLetterNote(note: string = anonymous): LetterNote {
+  if (!note.startsWith('\0')) return { owner: note, seconds: undefined }
+  const end = note.indexOf('\0', 1)
+  return { owner: note.slice(end + 1), seconds: Number(note.slice(1, end)) }
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

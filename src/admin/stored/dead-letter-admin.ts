@@ -88,13 +88,14 @@ export class DeadLetterAdmin {
   /** A damaged letter matches no filter. */
   #selector({ all, filter, reason, client, tenant, olderSeconds, newerSeconds }: LetterSelection): StoredSelector {
     if (all) return () => true
-    const nowMs = this.#broker.parts.clock.wall()
     return (id) => {
       const letter = this.#letters.letter(id)
       if (letter === undefined) return false
-      const ageSeconds = (nowMs - Date.parse(letter.at)) / 1000
+      const ageSeconds = this.#letters.ageSeconds(id)!
+      // Without `tenant`, the topics of tenants have their prefix, so that a filter does not select them by accident.
+      const topic = tenant === undefined ? letter.message.topic.name : letter.topic
       return (
-        (filter === undefined || topicMatches(filter, letter.topic)) &&
+        (filter === undefined || topicMatches(filter, topic)) &&
         (reason === undefined || reason === letter.reason) &&
         (client === undefined || client === letter.client) &&
         (tenant === undefined || tenant === letter.tenant) &&

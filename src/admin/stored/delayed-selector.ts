@@ -11,7 +11,6 @@ export function delayedSelector({ parts: { delayed, clock } }: Broker, selection
   const { all, filter, tenant, client, user, dueWithinSeconds = Infinity, dueAfterSeconds = -Infinity } = selection
   if (all) return () => true
   const prefix = tenant === undefined ? '' : new TenantTopicPrefix(tenant).text
-  const nowSeconds = clock.wall() / 1000
   const isOfPublisher = (id: number): boolean => {
     if (client === undefined && user === undefined) return true
     const publisher = parsePublisher(delayed.copyOf(id, true)?.note)
@@ -24,7 +23,7 @@ export function delayedSelector({ parts: { delayed, clock } }: Broker, selection
   return (id) => {
     const message = delayed.describe(id)
     if (message === undefined || !message.topic.startsWith(prefix)) return false
-    const leftSeconds = message.dueSeconds - nowSeconds
+    const leftSeconds = (delayed.dueMsOf(id) - clock.now()) / 1000
     return (
       (filter === undefined || topicMatches(filter, message.topic.slice(prefix.length))) &&
       leftSeconds <= dueWithinSeconds &&

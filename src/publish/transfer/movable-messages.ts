@@ -1,7 +1,6 @@
-import type { DeadLetters } from '../../destinations/dead-letters.ts'
+import { type DeadLetters, parseLetterNote } from '../../destinations/dead-letters.ts'
 import type { BrokerServices } from '../../services/services.ts'
 import { ownerOfPublisher, parsePublisher } from '../../services/stored/stored-publisher.ts'
-import { anonymous } from '../../store/quotas.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { DelayedMessages } from '../delayed/delayed.ts'
 import {
@@ -107,11 +106,11 @@ export class MovableDeadLetters implements MovableState {
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
     const { deadLetters, store, topics } = this.#parts
     const items = readToEnd(reader, () => {
-      const { message, note = anonymous } = readNoted(reader, topics, store.offsetMs - shiftMs)
-      return { message, owner: note, bytes: message.bytes }
+      const { message, note } = readNoted(reader, topics, store.offsetMs - shiftMs)
+      return { message, ...parseLetterNote(note), bytes: message.bytes }
     })
     const add = (): void => {
-      for (const { message, owner } of items) deadLetters.adopt(message, owner)
+      for (const item of items) deadLetters.adopt(item.message, item)
     }
     return { fit: () => fitQuotas(deadLetters, items), add }
   }
