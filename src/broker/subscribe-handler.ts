@@ -2,7 +2,12 @@ import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersio
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { maxTopicBytes, parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
-import { type DestinationFilter, parseDestinationFilter, shownAddress } from '../destinations/address.ts'
+import {
+  type DestinationFilter,
+  parseDestinationFilter,
+  shownAddress,
+  whyNoDestination,
+} from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
@@ -181,6 +186,8 @@ export class SubscribeHandler {
     observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (destination) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
+    const why = whyNoDestination(parsed)
+    if (why !== undefined) this.#parts.warnings.notDestination(session, entry.filter, why)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
     if (parsed.group === undefined && (entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)))
       this.#sendRetained(session, request, subscriptionId)

@@ -54,6 +54,15 @@ export function parseDestinationFilter({ filter, group }: ParsedFilter): Destina
   return { ...named, group, filter: match[3] && prefix + match[3], routesByFilter: false }
 }
 
+/** For an ordinary filter that looks like a subscription to a queue or stream: why it is none. */
+export function whyNoDestination({ filter }: ParsedFilter): string | undefined {
+  if (!filter.startsWith('$')) return undefined
+  const kind = /^\$(queue|stream)\/[^+#]/.exec(filter.slice(hiddenPrefixLength(filter)))?.[1]
+  return (
+    kind && `this is an ordinary subscription: a ${kind} is $${kind}/NAME[/FILTER], and NAME has ${destinationNameRule}`
+  )
+}
+
 function namesOf(kind: Definition['kind'], own: string, prefix: string) {
   const tenant = prefix === '' ? '' : `@${TenantTopicPrefix.tenantOf(prefix)}`
   return { kind, name: own, address: `$${kind}/${own}${tenant}` }

@@ -119,6 +119,23 @@ test.each([
   expect(broker.log.filter(({ fields }) => fields['reason'] === reason)).toHaveLength(count)
 })
 
+test.each([
+  ['$queue/my:jobs/job/#', 1],
+  ['$queue/größe', 1],
+  ['$share/g/$stream/a:b/x/#', 1],
+  ['$queue/jobs@north', 1],
+  ['$queue/#', 0],
+  ['$stream/+/x', 0],
+  ['$queues/a:b', 0],
+])('%s is an ordinary subscription with %i warnings', (filter, count) => {
+  const broker = DestinationBroker.queue()
+  expect(broker.consumer('c', { filter }).suback.granted).toEqual([1])
+  const reason = expect.stringContaining('NAME has 1 to 128 letters') as string
+  expect(warnings(broker)).toMatchObject(Array(count).fill({ client: 'c', topic: filter, reason }))
+  const lines = broker.log.filter(({ message }) => message.includes('does not name a queue'))
+  expect(lines).toMatchObject(Array(count).fill({ fields: { filter, reason } }))
+})
+
 test('"#" alone gives a warning for users of Node-RED', () => {
   const broker = DestinationBroker.queue()
   broker.consumer('c', { filter: '$share/$queue:q/#' })

@@ -13,7 +13,7 @@ import type { Tenants } from '../tenants.ts'
 export interface LimitWarningParts {
   readonly log: Log
   readonly clock: Pick<Clock, 'now'>
-  readonly events: Pick<EventLog, 'limitReached'>
+  readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning'>
   readonly sessions: Pick<Sessions, 'get'>
   readonly retained: Pick<RetainedStore, 'refusal'>
   readonly tenants: Pick<Tenants, 'keyOf'>
@@ -71,6 +71,14 @@ export class LimitWarnings {
     this.#consumers.log(`qos 0 ${clientId}`, (more) => {
       const text = 'a consumer has subscribed with QoS 0: messages that it gets and does not handle are lost; use QoS 1'
       this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text)
+    })
+  }
+
+  notDestination({ clientId }: Session, filter: string, reason: string): void {
+    this.#parts.events.subscriptionWarning(clientId, filter, reason)
+    this.#consumers.log(`name ${clientId}`, (more) => {
+      const fields = { client: clientIdOf(clientId), filter, reason, ...more }
+      this.#parts.log.warn(fields, 'a subscription does not name a queue or stream')
     })
   }
 
