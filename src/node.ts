@@ -306,6 +306,7 @@ class BrokerNode implements RunningNode {
       ? clusterControl({
           cluster: cluster.node,
           clusterId: cluster.clusterId,
+          log: this.#host.log,
           sessions,
           afterAnswer: (leave) => this.#host.clock.endOfTurn(leave),
           left: () => this.#leave(),

@@ -1,6 +1,7 @@
 import type { ClusterStatus, Difference, DrainReport, Evicted, LeftBehind, Verified } from '../api/cluster.ts'
 import type { ClusterNode, NodeStatus } from '../cluster/cluster.ts'
 import type { TableComparison } from '../cluster/gossip/verification.ts'
+import type { Log } from '../host.ts'
 import type { Session } from '../sessions/session.ts'
 import { withoutZeros } from './accounting.ts'
 import type { OtherNodes } from './across-nodes.ts'
@@ -9,6 +10,7 @@ import { type ClusterControl, ControlError } from './control.ts'
 export interface ClusterControlParts {
   readonly cluster: ClusterNode
   readonly clusterId: string
+  readonly log?: Log
   readonly sessions: { readonly online: number; readonly size: number; values(): Iterable<Session> }
   /** Delays the leave, which closes the links, until an answer to another node is sent. */
   readonly afterAnswer?: (leave: () => void) => void
@@ -39,6 +41,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       drained = undefined
       resolveReport(report)
       if (done) void leave()
+      else parts.log?.warn(report, 'the drain has failed: the node stays in the cluster, and accepts no clients')
     })
     if (!started) throw new ControlError('not-possible', 'there is no other node that can take over the sessions')
     return (drained = result)
@@ -59,6 +62,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       lost: withoutZeros(cluster.forwarding.ledger.lost),
       merged: { sessions: cluster.handover.counts.merged, messages: cluster.handover.counts.mergedMessages },
       nodes: cluster.status(),
+      ...(cluster.draining && { unmoved: cluster.unmoved() }),
     }),
     leftBehind: () => leftBehind(sessions.values(), cluster.status()),
     leave,

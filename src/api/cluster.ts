@@ -30,6 +30,7 @@ const status = z.object({
   lost: z.record(z.string(), int),
   merged: volume,
   nodes: z.array(nodeStatus).describe('This node first, the others by name.'),
+  unmoved: z.array(z.string()).optional().describe('In a drain: what is still to be moved, besides sessions.'),
 })
 const table = z.object({
   node: z.string(),

@@ -47,6 +47,8 @@ export class Progress {
 
   #write(text: string): void {
     this.#isLineOpen = this.#stderr.isTTY === true
-    this.#stderr.write(this.#isLineOpen ? eraseLine + text : `${text}\n`)
+    // A line that wraps could not be erased.
+    const width = (this.#stderr.columns || Infinity) - 1
+    this.#stderr.write(this.#isLineOpen ? eraseLine + text.slice(0, width) : `${text}\n`)
   }
 }

@@ -9,6 +9,7 @@ export const alone: Cluster = {
   ready: true,
   draining: false,
   isMember: () => false,
+  isDraining: () => false,
   onDrain() {},
   setBroker() {},
   whenReady: (then) => then(),

@@ -201,6 +201,11 @@ export class ClusterNode implements Cluster {
     return true
   }
 
+  /** What a drain still has to move, besides sessions. */
+  unmoved(): string[] {
+    return this.#drain?.unmoved() ?? []
+  }
+
   stop(): void {
     this.#drain?.end()
     this.#stopTicking()
@@ -254,6 +259,10 @@ export class ClusterNode implements Cluster {
 
   isMember(node: NodeId): boolean {
     return [...this.nodes.all()].includes(node)
+  }
+
+  isDraining(node: NodeId): boolean {
+    return this.nodes.isDraining(node)
   }
 
   onDrain(state: Drainable): void {

@@ -114,13 +114,18 @@ export class Drain {
     else this.#settle()
   }
 
+  /** Descriptions of the other state that is still here. */
+  unmoved(): string[] {
+    return this.#parts.drainables.flatMap((state) => (state.left() > 0 ? state.describe() : []))
+  }
+
   /** Ends the drain, and reports what is left. */
   end(done = false): void {
     if (this.#isOver) return
     this.#isOver = true
-    const { transfers, sessions, backlogs, drainables } = this.#parts
+    const { transfers, sessions, backlogs } = this.#parts
     const waiting = backlogs().flatMap(({ node, messages }) => (messages > 0 ? [{ node, messages }] : []))
-    const unmoved = drainables.flatMap((state) => (state.left() > 0 ? state.describe() : []))
+    const unmoved = this.unmoved()
     const moved = transfers().left - this.#movedBefore
     this.#then({ done, moved, remaining: sessions.size, waiting, ...(unmoved.length > 0 && { unmoved }) })
   }

@@ -141,6 +141,8 @@ export interface Cluster {
   readonly draining: boolean
   /** Whether a node belongs to the cluster, reachable or not. False after it has left or was evicted. */
   isMember(node: string): boolean
+  /** Whether another node is being drained. That includes the stand-in of a failed node. */
+  isDraining(node: string): boolean
   onDrain(state: Drainable): void
   setBroker(broker: BrokerSide): void
   /** Call it before `restore`. */

@@ -166,6 +166,11 @@ describe('commands that may lose data ask first', () => {
   })
 })
 
+test('evict says when it keeps messages', async () => {
+  expect((await cluster(['evict', 'b', '--yes'])).err).toContain('queues and streams are kept')
+  expect((await cluster(['evict', 'c', '--yes'])).err).not.toContain('are kept')
+})
+
 test('evict of an unknown node exits with 4', async () => {
   expect(await cluster(['evict', 'nobody', '--yes'])).toEqual({
     code: 4,
@@ -203,6 +208,9 @@ describe('drain', () => {
     control.drain = () => new Promise(() => {})
     const command = new Godwit(['cluster', 'drain', '--data', data], { terminal: true })
     await command.err.until('draining: 2 clients, 3 sessions remaining')
+    const status = control.status()
+    control.status = () => ({ ...status, unmoved: ['1 dead letter', '2 delayed messages'] })
+    await command.err.until('remaining; 2 other items, such as 1 dead letter')
     command.signal('SIGINT')
     expect([await command.code, command.listening]).toEqual([130, 0])
   })

@@ -1,5 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { clusterControl } from '../../src/admin/cluster-control.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'
@@ -139,6 +140,39 @@ describe('a drain', () => {
     consumer.subscribe(queue)
     cluster.run(1000)
     expect([cluster.hostsOf(queue), consumer.texts]).toEqual([['a'], ['kept']])
+  })
+
+  test('that is blocked fails and logs why, while a consumer works on the queue', async () => {
+    const cluster = new DestinationCluster('abc').configure(queue, { node: 'a' })
+    cluster.send('b', numbers(0, 60))
+    const { destination } = cluster.machine('a').broker.destinations.hosted.get(queue)!
+    cluster.crash('c')
+    cluster.run(12_000)
+    const slow = cluster.client('b', 'slow', { acks: false })
+    slow.onPacket = (packet) => {
+      if (packet.cmd === 'publish') cluster.time.after(1000, () => slow.answer(packet))
+    }
+    slow.subscribe(queue)
+    const warn = vi.fn()
+    const { cluster: node, broker, process } = cluster.machine('a')
+    const log = { debug() {}, info() {}, warn, error() {} }
+    const control = clusterControl({ cluster: node, clusterId: 'id', sessions: broker.parts.sessions, log, left() {} })
+    let report: unknown
+    process.enter(() => void (report = control.drain(100)))
+    cluster.run(14_000)
+    const unmoved = [expect.stringContaining('a move needs all nodes')]
+    expect([warn.mock.calls, control.status().unmoved]).toEqual([[], unmoved])
+    cluster.run(2000)
+    expect(destination.messages).toBeLessThan(50)
+    expect(warn.mock.calls).toMatchObject([[{ unmoved }, expect.stringContaining('the drain has failed')]])
+    expect(await report).toMatchObject({ unmoved })
+  })
+
+  test('is not followed by attempts to move the queue back', () => {
+    const cluster = new DestinationCluster('ab').configure(queue, { node: 'a' })
+    expect(drained(cluster, 'a').done).toBe(true)
+    cluster.run(7000)
+    expect(cluster.machine('b').log.filter(({ message }) => message.includes('was not moved'))).toEqual([])
   })
 
   test('is undone when the named node returns, which creates no empty copy', () => {

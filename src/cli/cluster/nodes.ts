@@ -91,7 +91,11 @@ async function drain(flags: DrainFlags, io: Io): Promise<void> {
 /** Ignores errors: the node may stop at any moment, and the drain request returns the result. */
 async function statusText(client: AdminClient): Promise<string | undefined> {
   const status = await client.call(api.cluster.status, {}).catch(() => undefined)
-  return status && `draining: ${plural(status.clients, 'client')}, ${plural(status.sessions, 'session')} remaining`
+  if (status === undefined) return undefined
+  const { clients, sessions, unmoved: [first, ...others] = [] } = status
+  const text = `draining: ${plural(clients, 'client')}, ${plural(sessions, 'session')} remaining`
+  if (first === undefined) return text
+  return `${text}; ${others.length > 0 ? `${others.length + 1} other items, such as ` : ''}${escapeControls(first)}`
 }
 
 /** Why the node has not left the cluster; undefined if it has. */
@@ -180,6 +184,7 @@ export function evictCommand(io: Io): Command {
       if (flags.json) return printJson(io, answer)
       const { messages, bytes } = answer.lost
       note(io, `${name} was evicted; ${plural(messages, 'message')} (${bytesText(bytes)}) dropped`)
+      if (messages < queueMessages) note(io, 'messages for configured queues and streams are kept')
       note(io, 'if it is still running, restart it: it may not know that it was evicted')
     })
 }

@@ -52,8 +52,9 @@ export class DestinationDeparture {
     if (hosted.state.departure !== undefined) this.#decide()
   }
 
-  /** Messages that are not copied yet. */
+  /** Messages that are not copied yet. Before the copy begins it is 0, as what consumers take is no progress of the move. */
   get left(): number {
+    if (this.#phase !== 'copying') return 0
     return Math.max(0, this.hosted.destination.messages - this.#copied)
   }
 

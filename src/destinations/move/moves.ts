@@ -13,11 +13,15 @@ import { type MoveContext, type MoveFrame, type MoveStep, sendStep } from './pro
 const maxDepartures = 32
 /** Pause after a failed attempt: in a drain, and for the setting `node`. */
 const retryMs = { drain: 500, named: 3000 } as const
+/** The usual answer of a node that has just started, so it is logged only when it is repeated. */
+const notLinked = 'the node does not reach all others'
 
 interface MoveFailure {
   readonly node: string
   readonly why: string
   readonly atMs: number
+  /** Attempts directly before it that have failed for the same reason. */
+  readonly repeats: number
 }
 
 /** Moves whole queues and streams between nodes: for a drain, and to the node that the setting `node` names. */
@@ -80,7 +84,7 @@ export class Moves {
     const { channel, services } = this.#context
     const { definition, isRetired } = hosted.state
     const { node = channel.self } = definition
-    if (node === channel.self || isRetired || services.cluster.draining) return
+    if (node === channel.self || isRetired || services.cluster.draining || services.cluster.isDraining(node)) return
     if (this.reaches(node) && this.#mayBegin(hosted, retryMs.named)) this.#begin(hosted, node, false)
   }
 
@@ -98,8 +102,7 @@ export class Moves {
 
   #left(): number {
     let left = this.#arrivals.size + this.#unrecorded
-    for (const [address, { destination }] of this.#context.hosted)
-      left += 2 + (this.#departures.get(address)?.left ?? destination.messages)
+    for (const address of this.#context.hosted.keys()) left += 2 + (this.#departures.get(address)?.left ?? 0)
     return left
   }
 
@@ -177,9 +180,11 @@ export class Moves {
   #failed(hosted: HostedDestination, node: string, why: string): void {
     const { parts, services } = this.#context
     const fields = { address: hosted.destination.address, node, why }
-    if (this.#failures.get(hosted)?.why !== why)
+    const last = this.#failures.get(hosted)
+    const repeats = last?.why === why ? last.repeats + 1 : 0
+    if (repeats === (why === notLinked ? 1 : 0))
       services.host.log.warn(fields, 'a queue or stream was not moved, and stays on this node')
-    this.#failures.set(hosted, { node, why, atMs: parts.now() })
+    this.#failures.set(hosted, { node, why, atMs: parts.now(), repeats })
   }
 
   // ── frames and arrivals ────────────────────────────────────────────────────────────────────────────────────────
@@ -208,7 +213,7 @@ export class Moves {
     if (services.cluster.draining) return 'the node is being drained'
     if (hosted.has(address) || this.has(address)) return 'the node has a part of it already'
     if (!isDrain && node !== channel.self) return `the configuration there names node ${node}`
-    if (!services.cluster.ready || !channel.reachesAll()) return 'the node does not reach all others'
+    if (!services.cluster.ready || !channel.reachesAll()) return notLinked
     if (needsDisk && !store.hasDisk) return 'the node stores nothing on disk'
     if (store.full) return whyFull(store)
     return space.used + bytes > space.limit ? `it does not fit into ${space.key}` : undefined

@@ -232,6 +232,7 @@ export class Node implements Peers {
       alone: false,
       ready: true,
       draining: false,
+      isDraining: () => false,
       isMember: () => false,
       onDrain: () => undefined,
       whenReady: (then) => then(),
