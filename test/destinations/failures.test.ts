@@ -154,3 +154,14 @@ test('a consumer that runs jobs concurrently keeps the others when one misses it
   cluster.run(2000)
   expect([cluster.consume('a', queue).texts, deadLettersOf(cluster, 'a')]).toEqual([[], ['0 too-many-attempts 1']])
 })
+
+test('a power cut repeats no message that was acknowledged more than 200 ms before it', () => {
+  const cluster = new DestinationCluster('a').configure(queue)
+  // A power cut keeps some unsynced writes by chance.
+  for (const text of numbers(0, 8)) {
+    cluster.send('a', [text])
+    expect(cluster.consume('a', queue).texts).toEqual([text])
+    cluster.run(200)
+    cluster.powerCycle('a')
+  }
+})

@@ -32,6 +32,8 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   /** No waiting message expires before this monotonic time. A start does not know it. */
   #nextExpiryMs = 0
   #nextSearchMs = 0
+  /** `Dispatcher.acknowledged` at the last tick. */
+  #syncedAcks = 0
   #expirySearch: Generator<boolean, void> | undefined = undefined
 
   constructor(
@@ -78,6 +80,9 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
 
   tick(nowMs: number): void {
     this.dispatcher.tick(nowMs)
+    // Removals are not synced by themselves, so a power failure would repeat all jobs since the last message.
+    if (this.#syncedAcks !== this.dispatcher.acknowledged) this.whenRecorded(() => {})
+    this.#syncedAcks = this.dispatcher.acknowledged
     if (this.#expirySearch !== undefined || nowMs < Math.max(this.#nextExpiryMs, this.#nextSearchMs)) return
     this.#expirySearch = this.#removeExpired(nowMs)
     this.dispatcher.wake()
