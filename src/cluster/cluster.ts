@@ -48,6 +48,8 @@ export { type ClusterOptions, type ClusterSettings, defaultClusterSettings } fro
 export type { NodeStatus } from './status.ts'
 
 const tickMs = 100
+/** A later time is a wrong clock. As an incarnation, it would give serials of more than 53 bits, which the store cannot read. */
+const latestStartMs = Date.UTC(2200, 0)
 /** Longest time that the other nodes have to confirm our table for a new session, and at the end of a drain. */
 const confirmMs = 5000
 
@@ -103,7 +105,10 @@ export class ClusterNode implements Cluster {
     this.node = node
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
-    this.incarnation = Math.max(Math.floor(host.clock.wall()), (tables.node.get('incarnation') ?? 0) + 1)
+    this.incarnation = Math.max(
+      Math.min(Math.floor(host.clock.wall()), latestStartMs),
+      (tables.node.get('incarnation') ?? 0) + 1,
+    )
     const isRestart = tables.node.has('incarnation')
     tables.node.set('incarnation', this.incarnation)
     const { incarnation } = this

@@ -25,3 +25,17 @@ test.each(['a', 'b'])('node %s returns after a power cut at its first link and a
   cluster.run(10_000)
   expect(isLinked()).toBe(true)
 })
+
+test('a node that starts with its clock centuries ahead stores messages that it can read', () => {
+  const cluster = new TestCluster(['a', 'b'])
+  cluster.persistentSubscriber('a', 'sleeper', 't').disconnect()
+  cluster.crash('a')
+  cluster.machine('a').stepClock(400 * 365 * 86_400_000)
+  cluster.restart('a')
+  cluster.run(5000)
+  cluster.client('a', 'sender').publish('t', 'kept', 1)
+  cluster.run(500)
+  const reader = cluster.client('a', 'sleeper', { clean: false, expirySeconds: 1000 })
+  cluster.run(500)
+  expect(reader.texts).toEqual(['kept'])
+})

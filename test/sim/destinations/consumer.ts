@@ -15,6 +15,7 @@ export interface Role {
 export class SimulatedConsumer {
   client: TestClient | undefined = undefined
   #hasSubscribed = false
+  #awaitsConnack = false
   /** For a single reader: the offset after the highest one that it has received. */
   #next = 0
 
@@ -27,6 +28,9 @@ export class SimulatedConsumer {
   /** An earlier connection stays open until the broker closes it. */
   connect(node: string): void {
     const { role, simulation } = this
+    // The CONNACK that it has missed may have said that its session is new.
+    if (this.#awaitsConnack) this.#hasSubscribed = false
+    this.#awaitsConnack = true
     const client = (this.client = simulation.dial(node, this.id, {
       acks: false,
       receiveMaximum: simulation.random.pick([1, 4, 50]),
@@ -52,6 +56,7 @@ export class SimulatedConsumer {
 
   #subscribe(client: TestClient, isPresent: boolean): void {
     const { filter, qos } = this.role
+    if (client === this.client) this.#awaitsConnack = false
     this.#hasSubscribed &&= isPresent
     if (!this.#hasSubscribed) client.subscribe(filter, qos, { 'stream-offset': `${this.#next}` })
     else if (this.simulation.random.chance(0.3)) client.subscribe(filter, qos)
