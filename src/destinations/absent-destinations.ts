@@ -28,7 +28,11 @@ interface AbsenceContext extends StoredContext {
 interface DestinationLocations {
   readonly self: string
   readonly configured: Definitions
-  readonly directory: { readonly version: number; nodesOf(address: string): string[]; isCopied(address: string): boolean }
+  readonly directory: {
+    readonly version: number
+    nodesOf(address: string): string[]
+    isCopied(address: string): boolean
+  }
 }
 
 /** A configured destination that takes no new messages. */

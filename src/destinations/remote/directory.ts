@@ -9,7 +9,14 @@ import type { DestinationState } from '../tables.ts'
 //   ADDRESS FILTER    1: the destination is full and rejects messages
 //
 // If several nodes have a destination, the one with the lowest rank takes the new messages.
-const Rank = { named: 1, firstCreated: 2, undated: 0xffff_fffc, arriving: 0xffff_fffd, departed: 0xffff_fffe, retired: 0xffff_ffff } as const
+const Rank = {
+  named: 1,
+  firstCreated: 2,
+  undated: 0xffff_fffc,
+  arriving: 0xffff_fffd,
+  departed: 0xffff_fffe,
+  retired: 0xffff_ffff,
+} as const
 
 const isOfMove = (rank: number): boolean => rank === Rank.arriving || rank === Rank.departed
 

@@ -51,7 +51,9 @@ class MoveSimulation {
     for (const node of nodes) if (!cluster.machine(node).isUp) cluster.restart(node)
     this.#load(15)
     cluster.until(() => [queue, stream].every((address) => this.#isSettled(address)), 60_000)
-    this.#print?.(`${cluster.destination(queue).messages} in the queue, ${cluster.destination(stream).messages} in the stream`)
+    this.#print?.(
+      `${cluster.destination(queue).messages} in the queue, ${cluster.destination(stream).messages} in the stream`,
+    )
   }
 
   #isSettled(address: string): boolean {
