@@ -62,6 +62,8 @@ export class Destinations {
   readonly #remote: RemoteDestinations
   /** Since when a configured destination is missing, or a hosted one is outranked. */
   readonly #conditionSinceMs = new Map<string, number>()
+  /** When another node last had each configured destination. */
+  readonly #seenElsewhereMs = new Map<string, number>()
   #ids = 0
   #rotation = this.hosted.values()
 
@@ -260,8 +262,10 @@ export class Destinations {
   #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedDestination {
     const { limits, store } = this.#parts
     const configured = this.configured.get(address)
-    if (configured !== undefined && this.directory.nodesOf(address).length === 0)
-      return this.declare(address, configured, 'configuration')
+    if (configured !== undefined && this.directory.nodesOf(address).length === 0) {
+      if (!this.#wasSeenElsewhere(address)) return this.declare(address, configured, 'configuration')
+      throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
+    }
     if (filter === undefined) throw noSuchDestination(address)
     if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(store))
     const { clientDestinations } = this.#context
@@ -303,11 +307,20 @@ export class Destinations {
       if (this.hosted.has(address) || this.moves.has(address)) continue
       const { node } = definition
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
-      const isMissing = ready && (node ?? this.self) === this.self && this.directory.nodesOf(address).length === 0
+      if (this.directory.nodesOf(address).length > 0) this.#seenElsewhereMs.set(address, this.#parts.now())
+      const isMissing = ready && (node ?? this.self) === this.self && !this.#wasSeenElsewhere(address)
       // The nodes before this one may not have the destination in their configuration.
       const waitMs = isMissing && node === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
       if (this.#hasHeldFor(address, isMissing, waitMs) || alone) this.declare(address, definition, 'configuration')
     }
+  }
+
+  /**
+   * Another node has the destination, or had it a moment ago. Nodes that have not heard of its eviction still store
+   * messages for it, so a new destination would get those both directly and when they are passed on.
+   */
+  #wasSeenElsewhere(address: string): boolean {
+    return this.#parts.now() - (this.#seenElsewhereMs.get(address) ?? -Infinity) < announceMs
   }
 
   /** Two nodes have a destination after it was created on both sides of a partition, or by an earlier release for the setting `node`. */

@@ -122,3 +122,12 @@ test.each(['a', 'b'].flatMap((node) => [0, 1, 2, 3, 4].map((ms) => [node, ms] as
     expect(cluster.consume('c', queue).texts).toEqual(numbers(0, 3))
   },
 )
+
+test('no node creates a destination again before all have heard of the eviction', () => {
+  const cluster = withLostNode(stream, undefined)
+  cluster.node('a').evict('b')
+  cluster.run(1500)
+  expect(['a', 'c'].filter((node) => cluster.machine(node).broker.destinations.hosted.has(stream))).toEqual([])
+  cluster.run(5000)
+  expect(cluster.send('a', ['m'])).toEqual([0])
+})
