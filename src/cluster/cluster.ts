@@ -405,9 +405,10 @@ export class ClusterNode implements Cluster {
     this.membership.on({
       discovered: (node, address) => this.links.connect(node, address),
       alive: (node) => this.forwarding.setAlive(node, true),
-      dead: (node, left) => {
+      dead: (node, left, incarnation) => {
         this.forwarding.setAlive(node, false)
-        if (left) this.#forget(node)
+        // The store may know a later start of the node than the one that has left.
+        if (left && this.persistedTables.versionOf(node).incarnation <= incarnation) this.#forget(node)
       },
       evicted: (node, incarnation) => this.#evicted(node, incarnation),
     })

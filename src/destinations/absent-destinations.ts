@@ -32,6 +32,7 @@ interface DestinationLocations {
     readonly version: number
     nodesOf(address: string): string[]
     isCopied(address: string): boolean
+    takesMessages(address: string): boolean
   }
 }
 
@@ -193,7 +194,7 @@ export class AbsentDestinations implements DestinationBacklog {
     this.#version = directory.version
     this.#configured = configured
     this.#absences = [...configured].flatMap(([address, definition]) => {
-      const exists = directory.nodesOf(address).length > 0
+      const exists = directory.takesMessages(address)
       const backlog = this.#backlogs.get(address)
       if (exists && (backlog === undefined || backlog.head >= backlog.orderedEnd)) return []
       const why = exists
@@ -238,7 +239,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const { store } = queues
     for (const [address, backlog] of this.#backlogs) {
       if (store.full || store.behind || clock.now() < backlog.retryMs) continue
-      if (this.destinations.directory.nodesOf(address).length === 0) continue
+      if (!this.destinations.directory.takesMessages(address)) continue
       // After a crash, each message is in one of the two places.
       if (!store.atomically(() => this.#sendOldest(address, backlog))) continue
       this.#version = -1

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { explainPublish } from '../../src/admin/why.ts'
+import { queueDefaults } from '../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
 import { numbers } from './kit.ts'
 
@@ -130,4 +131,46 @@ test('no node creates a destination again before all have heard of the eviction'
   expect(['a', 'c'].filter((node) => cluster.machine(node).broker.destinations.hosted.has(stream))).toEqual([])
   cluster.run(5000)
   expect(cluster.send('a', ['m'])).toEqual([0])
+})
+
+test.each(['a', 'b', 'c'])(
+  'a part of a queue that takes no new messages does not replace an evicted one: %s',
+  (node) => {
+    const cluster = new DestinationCluster('abcd')
+    cluster.partition(['d'], ['a', 'b', 'c'])
+    cluster.run(30_000)
+    cluster
+      .configure(queue, { node: 'd' }, 0)
+      .machine('a')
+      .broker.destinations.declare(queue, { ...queueDefaults, filter: 't/#' }, 'configuration')
+    cluster.run(1000)
+    cluster.send('a', ['old'])
+    cluster.heal()
+    cluster.until(() => cluster.machine('a').broker.destinations.hosted.get(queue)!.state.isRetired, 60_000)
+    cluster.run(1000)
+    cluster.crash('d')
+    cluster.run(3000)
+    const publisher = cluster.client(node, 'publisher')
+    cluster.node('b').evict('d')
+    for (const text of numbers(0, 50)) {
+      publisher.publish('t/a', text)
+      cluster.run(30)
+    }
+    cluster.run(8000)
+    const accepted = publisher.acked.flatMap(({ id, reason }) => (reason < 0x80 ? [`${id - 1}`] : []))
+    expect(cluster.consume('c', queue).texts.sort()).toEqual(['old', ...accepted].sort())
+  },
+)
+
+test('a node that was down when another one left stores no more messages for that one', () => {
+  const cluster = new DestinationCluster('abc')
+  cluster.persistentSubscriber('c', 'device', 't/#').disconnect()
+  cluster.run(1000)
+  cluster.crash('b')
+  cluster.node('c').leave()
+  cluster.run(1000)
+  cluster.crash('c')
+  cluster.restart('b')
+  cluster.run(8000)
+  expect(cluster.send('b', ['m'])).toEqual([0x10])
 })

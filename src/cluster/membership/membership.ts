@@ -72,7 +72,7 @@ export interface MembershipListener {
   /** The node is new, or has returned. */
   alive?(node: NodeId): void
   /** @param left the node has left the cluster, and does not return with this incarnation */
-  dead?(node: NodeId, left: boolean): void
+  dead?(node: NodeId, left: boolean, incarnation: number): void
   /** There is a new node or a new address to dial. */
   discovered?(node: NodeId, address: string): void
   /** A node was evicted. It may be this one: then it must be restarted. */
@@ -308,6 +308,9 @@ export class Membership implements ClusterModule {
     if (update.address === '' || update.removedSecondsAgo >= forgetSeconds || this.#table.size >= maxMembers) return
     const member = this.#table.add(update.node)
     this.#update(member, update)
+    // It has left while this node was down, and the store may still have its subscriptions.
+    if (member.status === 'left')
+      for (const listener of this.#listeners) listener.dead?.(member.node, true, member.incarnation)
     // A few nodes that broadcast it are enough then.
     if (isWidelyKnown && update.status === 'alive' && !this.#isSampled()) this.#broadcasts.delete(member)
     this.#prober.add(member)
@@ -343,7 +346,8 @@ export class Membership implements ClusterModule {
       if (!isRemoved && (wasRemoved || member.address !== address)) listener.discovered?.(node, member.address)
       if (isAlive && !wasAlive) listener.alive?.(node)
       if (member.status === 'evicted') listener.evicted?.(node, member.incarnation)
-      else if (!isAlive && (wasAlive || (isRemoved && !wasRemoved))) listener.dead?.(node, member.status === 'left')
+      else if (!isAlive && (wasAlive || (isRemoved && !wasRemoved)))
+        listener.dead?.(node, member.status === 'left', member.incarnation)
     }
   }
 

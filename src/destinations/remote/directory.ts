@@ -45,6 +45,11 @@ export class Directory {
     return ranks.sort(([a, aRank], [b, bRank]) => aRank - bRank || (a < b ? -1 : 1)).map(([node]) => node)
   }
 
+  /** False if no node has it, or only parts that have given way to another one: those subscribe again a moment later. */
+  takesMessages(address: string): boolean {
+    return [...(this.#ranks.get(address)?.values() ?? [])].some((rank) => rank !== Rank.retired)
+  }
+
   /** Whether a move is near its end: two nodes have all messages, and get the new ones. */
   isCopied(address: string): boolean {
     return [...(this.#ranks.get(address)?.values() ?? [])].some(isOfMove)
