@@ -40,6 +40,7 @@ export class Channels implements ClusterModule {
       self: this.#peers.self,
       nodes: () => [...this.#nodes.reachable()].filter((node) => capable.has(node)),
       reachesAll: () => this.#reachesAll(),
+      knowsAll: () => this.#nodes.knowsAllTables(),
       whenForwarded: (then) => this.#whenForwarded(then),
       whenKnown: (then) => this.#gossip.whenConfirmed(this.#nodes.reachable(), confirmMs, then),
       announce: (key, value) => this.#gossip.own.set(prefix + key, value),

@@ -152,6 +152,12 @@ export class ClusterNode implements Cluster {
   start(): void {
     const { host, join } = this.#options
     this.#readiness.start()
+    this.#readiness.whenReady(() => {
+      for (const node of this.persistedTables.nodes()) {
+        const address = this.#storedTables.addresses.get(node)
+        if (address) this.membership.remember(node, address, this.persistedTables.versionOf(node).incarnation)
+      }
+    })
     this.retained.start()
     for (const address of join) this.links.join(address)
     this.#stopTicking = host.clock.every(tickMs, () => this.#tick())

@@ -79,6 +79,12 @@ export class KnownNodes {
     return true
   }
 
+  /** Like `hasAllTables`, but a table from the store is enough. */
+  knowsAllTables(): boolean {
+    const stored = new Set(this.#persistedTables.nodes())
+    return [...this.all()].every((node) => stored.has(node) || this.hasTable(node))
+  }
+
   tick(): void {
     for (const node of this.reachable()) this.#reachableTicks.set(node, (this.#reachableTicks.get(node) ?? 0) + 1)
   }

@@ -293,6 +293,6 @@ function takes(address: string, { filter }: Definition, { name }: Topic): boolea
 
 function whyAbsent(address: string, { node }: Definition): string {
   return node === undefined
-    ? `${address} does not exist yet: no node has created it`
+    ? `${address} does not exist yet: no node has created it, or its node has been down since this one joined`
     : `${address} does not exist yet: its node ${node} has not joined the cluster, was removed, or has another configuration`
 }

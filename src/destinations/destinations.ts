@@ -262,6 +262,8 @@ export class Destinations {
   #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedDestination {
     const { limits, store } = this.#parts
     const configured = this.configured.get(address)
+    if (this.#mayBeOnUnknownNode(configured))
+      throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} may be on a node that is down`)
     if (configured !== undefined && this.directory.nodesOf(address).length === 0) {
       if (!this.#wasSeenElsewhere(address)) return this.declare(address, configured, 'configuration')
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
@@ -308,7 +310,8 @@ export class Destinations {
       const { node } = definition
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
       if (this.directory.nodesOf(address).length > 0) this.#seenElsewhereMs.set(address, this.#parts.now())
-      const isMissing = ready && (node ?? this.self) === this.self && !this.#wasSeenElsewhere(address)
+      const isOwn = ready && (node ?? this.self) === this.self
+      const isMissing = isOwn && !this.#wasSeenElsewhere(address) && !this.#mayBeOnUnknownNode(definition)
       // The nodes before this one may not have the destination in their configuration.
       const waitMs = isMissing && node === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
       if (this.#hasHeldFor(address, isMissing, waitMs) || alone) this.declare(address, definition, 'configuration')
@@ -321,6 +324,11 @@ export class Destinations {
    */
   #wasSeenElsewhere(address: string): boolean {
     return this.#parts.now() - (this.#seenElsewhereMs.get(address) ?? -Infinity) < announceMs
+  }
+
+  /** A second part would get the messages that other nodes also store for the first one. */
+  #mayBeOnUnknownNode(definition: Definition | undefined): boolean {
+    return definition?.node !== this.self && !this.#channel.knowsAll()
   }
 
   /** Two nodes have a destination after it was created on both sides of a partition, or by an earlier release for the setting `node`. */

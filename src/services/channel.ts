@@ -12,6 +12,8 @@ export interface Channel {
   nodes(): readonly string[]
   /** Whether all nodes of the cluster are reachable. */
   reachesAll(): boolean
+  /** False: a node has been down since this one joined, so what it has announced is not known here. */
+  knowsAll(): boolean
   /** Calls `then` when the messages that the other nodes have queued for this one are here. Never if a link ends before. */
   whenForwarded(then: () => void): void
   /** Calls `then` when the reachable nodes know the subscriptions and values of this one, or after some seconds with false. */
@@ -42,6 +44,7 @@ export const noChannel: Channel = {
   self: '',
   nodes: () => [],
   reachesAll: () => true,
+  knowsAll: () => true,
   whenForwarded: (then) => then(),
   whenKnown: (then) => then(true),
   send: () => false,

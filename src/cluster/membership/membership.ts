@@ -209,6 +209,12 @@ export class Membership implements ClusterModule {
     this.stop()
   }
 
+  /** Adds a node that only the store knows, as dead. Otherwise nodes that join would not know that it exists. */
+  remember(node: NodeId, address: string, incarnation: number): void {
+    if (this.#table.get(node)) return
+    this.#add({ node, address, incarnation, refutation: 0, status: 'dead', accusers: [], removedSecondsAgo: 0 }, false)
+  }
+
   /** Removes a node from the lists of all nodes, until it returns with a higher incarnation. */
   evict(node: NodeId): void {
     const member = this.#table.get(node)

@@ -111,7 +111,7 @@ export class ClusterTransactions {
   #askNodes(request: TransactionRequest, then: (status: ClusterTransactionStatus) => void, attempt = 0): void {
     const { wheel, clock } = this.#context
     const nodes = this.#calls.channel.nodes()
-    const asksAll = [...this.#members].every((node) => nodes.includes(node))
+    const asksAll = this.#calls.channel.knowsAll() && [...this.#members].every((node) => nodes.includes(node))
     this.#calls.callAll(nodes, statusMs, this.#writer({ ...request, action: Action.status }), (codes) => {
       const others = nodes.map((node, at) => ({ node, status: codes[at] ?? TransactionOutcome.unknown }))
       const all = [{ node: this.#self, status: this.#local.status(request) }, ...others]
