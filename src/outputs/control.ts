@@ -1,0 +1,77 @@
+import type { StreamStart } from '../destinations/consumer.ts'
+import type { Expression } from './expression.ts'
+import type { OutputRecord, Sink } from './sink.ts'
+
+// What the admin API, metrics and alarms use of outputs and bridges.
+
+/** `removed`: it is no longer in the configuration, and its buffer still has messages. */
+export const outputStates = ['running', 'connecting', 'retrying', 'blocked', 'paused', 'removed'] as const
+
+export interface OutputStats {
+  readonly name: string
+  /** `postgres`, `webhook`, `influxdb`, `topic` or `bridge`. Empty for a removed one, like `to`. */
+  readonly kind: string
+  /** The destination, without secrets. */
+  readonly to: string
+  /** With the prefix of the tenant. Empty with `stream`. */
+  readonly filters: readonly string[]
+  /** The name of the stream that it reads instead of a buffer of its own. */
+  readonly stream: string | undefined
+  readonly state: (typeof outputStates)[number]
+  /** Why the last attempt has failed, until one succeeds. */
+  readonly problem: string | undefined
+  /** Time since the first of the attempts that have failed in a row; 0 without a `problem`. */
+  readonly failingMs: number
+  /** Of the oldest message that is not confirmed. */
+  readonly offset: number
+  readonly lagMessages: number
+  readonly lagBytes: number
+  /** Age of the oldest message that is not confirmed; 0 without one. */
+  readonly lagMs: number
+  /** The limit of `lagBytes`. Undefined: it has no buffer of its own. */
+  readonly maxBytes: number | undefined
+  /** The buffer refuses messages. */
+  readonly isFull: boolean
+
+  // Messages or attempts since the output has started on this node.
+  readonly sent: number
+  /** They did not meet `when`. */
+  readonly skipped: number
+  readonly retries: number
+  readonly deadLetters: number
+  /** Removed before they were sent, by `overflow: drop-oldest` or by the retention of the stream. */
+  readonly dropped: number
+}
+
+/** An output whose stream is on this node. Changes are durable when the store has synced. */
+export interface HostedOutput {
+  stats(): OutputStats
+  pause(): void
+  /** Also ends the wait before the next attempt. */
+  resume(): void
+  /** Continues at another position, before or after the current one. */
+  rewind(to: StreamStart): void
+  /** Calls `each` for stored messages, until it returns false. @param from undefined: the oldest one that is not confirmed */
+  read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void
+  /** Deletes the buffer. Only in the state `removed`. */
+  delete(): void
+}
+
+/** An output of the configuration, on whichever node it runs. */
+export interface ConfiguredOutput {
+  readonly name: string
+  readonly tenant: string | undefined
+  /** As in `OutputStats`. */
+  readonly filters: readonly string[]
+  readonly stream: string | undefined
+  readonly when: Expression | undefined
+}
+
+export interface OutputControl {
+  readonly configured: ReadonlyMap<string, ConfiguredOutput>
+  readonly hosted: ReadonlyMap<string, HostedOutput>
+  /** The address of the stream that a configured or removed output reads, for `Destinations.directory`. */
+  addressOf(name: string): string
+  /** A new sink of a configured output, which is never opened: for `Batch.preview`. */
+  previewSink(name: string): Promise<Sink>
+}
