@@ -208,8 +208,21 @@ export interface DigestFunctions {
   same(a: Bytes, b: Bytes): boolean
 }
 
+export interface HttpAnswer {
+  readonly status: number
+  readonly body: Bytes
+  /** From `Retry-After`; at most 10 minutes. */
+  readonly retryAfterMs?: number | undefined
+}
+
+/** Posts to a receiver whose status decides, such as a webhook. */
+export interface HttpSender {
+  /** Rejects when no status arrives in time. Of a large, slow or incomplete body it gives the start. */
+  send(body: Bytes, headers: Readonly<Record<string, string>>): Promise<HttpAnswer>
+}
+
 /** An HTTP service, such as the one for log-ins. */
 export interface HttpService {
   /** Posts JSON. Rejects when the answer is late or too large. */
-  post(json: string): Promise<{ readonly status: number; readonly body: Bytes }>
+  post(json: string): Promise<HttpAnswer>
 }
