@@ -9,7 +9,7 @@ const layers = [
   ['destinations'],
   ['publish'],
   ['broker'],
-  ['cluster'],
+  ['cluster', 'outputs'],
   ['api'],
   ['admin', 'config'],
   ['node'],

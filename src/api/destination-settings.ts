@@ -15,7 +15,7 @@ const flag = z.boolean('must be true or false')
 
 const maxSize = 2 ** 50
 const sizeRule = 'must be a number of bytes or a size like 500M or 2G, from 1 to 1024T'
-const size = z
+export const size = z
   .union([z.int(sizeRule).meta({ minimum: 1, maximum: maxSize }), z.string()], sizeRule)
   .transform((given) => (typeof given === 'string' ? parseSize(given) : given))
   .refine((bytes) => bytes >= 1 && bytes <= maxSize, sizeRule)

@@ -18,6 +18,8 @@ import type { Listener } from './listener.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
 import { checkTogether, openListener, requestedListeners } from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
+import type { OutputDefinition } from '../outputs/definition.ts'
+import { outputsOf } from './outputs.ts'
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
@@ -71,6 +73,8 @@ export interface Config {
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
+  /** Outputs and bridges. */
+  readonly outputs?: readonly OutputDefinition[] | undefined
   /** Connection limits for each client address. */
   readonly connectionRates: ConnectionRateLimits
   /** The configuration file as it was read, if there is one. */
@@ -143,6 +147,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const auth = yield* authOf({ file, readFile, readPieces, asksForCertificates }, problems)
   const permissions = permissionsOf(file)
   const tracing = tracingOf(file, readFile, problems)
+  const outputs = outputsOf(file, readFile, problems)
   if (running && problems.length === 0) checkReload(running, { file, auth, permissions }, problems)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits)) }
@@ -173,6 +178,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     tracing,
     deadLetters: file?.values.deadLetters,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
+    outputs: outputs.length > 0 ? outputs : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },
     connectionRates: connectionRatesOf(values?.rates?.connections),
     file: read && file && { ...read, written: file.written },

@@ -12,6 +12,7 @@ import { address, durability, listenerSchema } from './listener-schema.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
+import { outputsSchema } from './outputs.ts'
 import { ratesSchema } from './rates.ts'
 import { replicaSchema } from './replica.ts'
 import { destinationsSchema } from './destinations.ts'
@@ -335,6 +336,9 @@ export const fileSchema = object(
     streams: destinationsSchema('stream')
       .optional()
       .describe('Streams by name. A stream keeps messages, so that they can be read later and more than once.'),
+    outputs: outputsSchema
+      .optional()
+      .describe('Outputs by name. An output sends messages to a database, a webhook or another topic.'),
     deadLetters: deadLettersSchema
       .optional()
       .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),

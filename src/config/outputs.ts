@@ -1,0 +1,103 @@
+import { z } from 'zod'
+import { wholeNumber } from '../api/fields.ts'
+import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
+import type { OutputDefinition } from '../outputs/definition.ts'
+import type { ParsedFile } from './file.ts'
+import type { ReadFile } from './files.ts'
+import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
+import type { OutputKind } from './outputs/kind.ts'
+import { outputKinds } from './outputs/kinds.ts'
+import type { Problem } from './problem.ts'
+import { object } from './schema-parts.ts'
+
+const toRule = `must be one of ${outputKinds.map(({ example }) => example).join(', ')}`
+const streamRule = `must be a name of ${destinationNameRule}`
+const kindOf = (to: string): OutputKind | undefined => outputKinds.find((kind) => kind.accepts(to))
+
+const commonShape = {
+  filter: z
+    .preprocess(
+      (given) => (typeof given === 'string' ? [given] : given),
+      z.array(outputFilter, 'must be a topic filter, or a list of them').min(1, 'must have a topic filter'),
+    )
+    .optional()
+    .meta({ type: ['string', 'array'], description: 'Topic filter of the messages to send, or a list of filters.' }),
+  stream: z
+    .string(streamRule)
+    .refine((name) => isDestinationName(name) && !name.includes('@'), streamRule)
+    .optional()
+    .describe('Stream whose messages are sent, in place of `filter`. The output then has no buffer of its own.'),
+  to: z.string(toRule).describe(`The destination: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
+  batch: wholeNumber(1, 100_000)
+    .optional()
+    .describe('Most messages that are sent together. The default depends on `to`.'),
+  ...bufferShape,
+}
+
+/** The keys of all kinds, for editors, suggestions and the reference. `to` decides which of them are checked, and how. */
+function keysOfKinds(): Record<string, z.ZodType> {
+  const keys = new Map<string, Record<string, unknown> & { description: string }>()
+  for (const { name, shape } of outputKinds)
+    for (const [key, schema] of Object.entries(shape)) {
+      const { $schema: _, ...json } = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any', target: 'draft-7' })
+      const description = `${name}: ${json.description}`
+      const known = keys.get(key)
+      keys.set(
+        key,
+        known ? { type: json.type, description: `${known.description} ${description}` } : { ...json, description },
+      )
+    }
+  return Object.fromEntries([...keys].map(([key, json]) => [key, z.unknown().optional().meta(json)]))
+}
+
+const outputSchema = object(
+  { ...commonShape, ...keysOfKinds() } as typeof commonShape,
+  'a map with filter and to',
+).transform((values, context) => {
+  const wrong = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })
+  const kind = kindOf(values.to)
+  if (kind === undefined) return (wrong('to', toRule), z.NEVER)
+  for (const key of Object.keys(values))
+    if (!(key in commonShape || key in kind.shape)) wrong(key, `is no setting of an output of the kind ${kind.name}`)
+  if (values.filter === undefined && values.stream === undefined) wrong('filter', 'give filter or stream')
+  if (values.filter !== undefined && values.stream !== undefined)
+    wrong('stream', 'is not possible together with filter')
+  const own = z.object(kind.shape).safeParse(values)
+  for (const issue of own.error?.issues ?? []) context.addIssue({ ...issue })
+  return { ...values, kind, own: { ...own.data, to: values.to } }
+})
+
+export const outputsSchema = sectionSchema('outputs', outputSchema)
+
+/** The outputs and bridges. Reads the files that they name, and adds mistakes to `problems`. */
+export function outputsOf(file: ParsedFile | undefined, readFile: ReadFile, problems: Problem[]): OutputDefinition[] {
+  if (file === undefined) return []
+  const sources = { file, readFile, problems }
+  return Object.entries(file.values.outputs ?? {}).flatMap(([name, values]) => outputOf(name, values, sources) ?? [])
+}
+
+function outputOf(
+  name: string,
+  values: z.output<typeof outputSchema>,
+  sources: EntrySources,
+): OutputDefinition | undefined {
+  const { kind, own, filter = [], tenant } = values
+  const entry = new Entry('outputs', name, values, sources)
+  const stream = values.stream && (tenant === undefined ? values.stream : `${values.stream}@${tenant}`)
+  if (stream !== undefined) {
+    const written = (sources.file.written as { outputs: Record<string, object> }).outputs[name]!
+    for (const key of ['maxBytes', 'overflow', 'keep', 'node'])
+      if (key in written) entry.wrong(key, 'is not possible together with stream, whose own settings apply')
+  }
+  const destination = kind.destination(own, entry)
+  return (
+    destination && {
+      ...entry.buffer('filter', filter, stream),
+      ...destination,
+      kind: kind.name,
+      when: undefined,
+      batch: values.batch ?? destination.batch,
+      fingerprint: entry.fingerprint,
+    }
+  )
+}

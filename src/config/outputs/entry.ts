@@ -1,0 +1,115 @@
+import { z } from 'zod'
+import { size } from '../../api/destination-settings.ts'
+import { nodeName, plainFilter } from '../../api/fields.ts'
+import { parseDuration } from '../../api/units.ts'
+import { destinationNameRule, isDestinationName } from '../../destinations/address.ts'
+import { isTenantName, isTenantTopic, tenantNameRule } from '../../mqtt/tenant-name.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import type { BufferDefinition } from '../../outputs/definition.ts'
+import type { ParsedFile } from '../file.ts'
+import { besideFile, type ReadFile, tryRead } from '../files.ts'
+import type { Problem } from '../problem.ts'
+import type { EntryContext } from './kind.ts'
+
+// What the entries of `outputs` and `bridges` have in common.
+
+const keepRule = 'must be a time like 0s, 10m, 1h or 7d, up to 36500d'
+const tenantRule = `must be a name of ${tenantNameRule}`
+
+export const outputFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
+
+export const bufferShape = {
+  tenant: z
+    .string(tenantRule)
+    .refine(isTenantName, tenantRule)
+    .optional()
+    .describe('Tenant whose topics and streams are meant. Default: those outside of tenants.'),
+  maxBytes: size.prefault('1G').describe('Largest size of the messages that wait, like `500M` or `2G`.'),
+  overflow: z
+    .enum(['reject', 'drop-oldest'], 'must be reject, drop-oldest')
+    .default('reject')
+    .describe('At `maxBytes`, `reject` refuses new messages and `drop-oldest` removes the oldest ones.'),
+  keep: z
+    .string(keepRule)
+    .transform(parseDuration)
+    .refine((seconds) => seconds <= 36_500 * 86_400, keepRule)
+    .prefault('1h')
+    .describe('Time for which confirmed messages stay available for a rewind, while there is room.'),
+  node: nodeName.optional().describe('Node that runs it. Default: the cluster selects one.'),
+}
+
+export type BufferValues = z.output<z.ZodObject<typeof bufferShape>>
+
+/** A map of entries by name. */
+export function sectionSchema<Entry extends z.ZodType>(section: string, entry: Entry) {
+  const error: z.core.$ZodErrorMap = ({ code }) => {
+    if (code === 'invalid_key') return `must be a name of ${destinationNameRule}`
+    return code === 'invalid_type' ? `must be a map of ${section} by name` : undefined
+  }
+  const name = z.string().refine((text) => isDestinationName(text) && !text.includes('@'))
+  return z.record(name, entry, { error })
+}
+
+export interface EntrySources {
+  readonly file: ParsedFile
+  readonly readFile: ReadFile
+  readonly problems: Problem[]
+}
+
+/** One entry of `outputs` or `bridges`, while it is checked. */
+export class Entry implements EntryContext {
+  readonly name: string
+  readonly tenant: string | undefined
+  readonly #path: readonly string[]
+  readonly #values: BufferValues
+  readonly #sources: EntrySources
+  readonly #texts: string[] = []
+
+  constructor(section: 'outputs' | 'bridges', name: string, values: BufferValues, sources: EntrySources) {
+    this.name = name
+    this.tenant = values.tenant
+    this.#path = [section, name]
+    this.#values = values
+    this.#sources = sources
+  }
+
+  /** The entry as written, and the files that were read for it so far. */
+  get fingerprint(): string {
+    const written = this.#path.reduce((map, key) => (map as Record<string, unknown>)[key], this.#sources.file.written)
+    return JSON.stringify([written, this.#texts])
+  }
+
+  // Kinds may take these functions from the object, so they are fields.
+
+  readonly wrong: EntryContext['wrong'] = (key, message) => {
+    const { file, problems } = this.#sources
+    problems.push({ ...file.where([...this.#path, ...[key].flat()]), message })
+  }
+
+  readonly file: EntryContext['file'] = (key, name, isSecret) => {
+    const { file, readFile } = this.#sources
+    const text = tryRead(readFile, besideFile(file.source, name), isSecret, (message) => this.wrong(key, message))
+    this.#texts.push(text ?? '')
+    return text
+  }
+
+  readonly secret: EntryContext['secret'] = (key, name) => {
+    const lines = this.file(key, name, true)
+      ?.split(/[\r\n]/)
+      .filter((line) => line.trim() !== '')
+    if (lines === undefined || lines.length === 1) return lines?.[0]
+    return void this.wrong(key, `${besideFile(this.#sources.file.source, name)} must have one line, with the secret`)
+  }
+
+  /** @param key of the filters, which have no prefix of a tenant */
+  buffer(key: string, filters: readonly string[], stream?: string): BufferDefinition {
+    const { name, tenant } = this
+    const { maxBytes, overflow, keep: keepSeconds, node } = this.#values
+    try {
+      if (tenant !== undefined) filters = filters.map((filter) => new TenantTopicPrefix(tenant).filter(filter))
+    } catch (error) {
+      this.wrong(key, (error as Error).message)
+    }
+    return { name, tenant, filters: [...new Set(filters)], stream, maxBytes, overflow, keepSeconds, node }
+  }
+}

@@ -1,0 +1,38 @@
+import type { z } from 'zod'
+import type { OutputDefinition } from '../../outputs/definition.ts'
+
+/** What a kind needs to check one entry of `outputs` or `bridges`. */
+export interface EntryContext {
+  readonly name: string
+  readonly tenant: string | undefined
+  /** Reports a mistake at a key of the entry, such as `to` or `['columns', 'time']`. The message must not quote a secret. */
+  wrong(key: string | readonly PropertyKey[], message: string): void
+  /** Reads the file that `key` names, relative to the configuration. Undefined: the failure is reported. */
+  file(key: string | readonly PropertyKey[], name: string, isSecret: boolean): string | undefined
+  /** As `file`, for a secret on one line. */
+  secret(key: string | readonly PropertyKey[], name: string): string | undefined
+}
+
+export interface Destination extends Pick<OutputDefinition, 'to' | 'loadSink'> {
+  /** The default of the key `batch`. */
+  readonly batch: number
+}
+
+/** A kind of destination in the section `outputs`. */
+export interface OutputKind<Shape extends z.ZodRawShape = z.ZodRawShape> {
+  readonly name: string
+  /** The form of `to` for messages, such as `postgres://…`. */
+  readonly example: string
+  /** Its keys besides the common ones. Several kinds may have the same key. */
+  readonly shape: Shape
+  /** The first kind that accepts `to` is used. */
+  accepts(to: string): boolean
+  /** Undefined: a mistake is reported. */
+  destination(
+    values: z.output<z.ZodObject<Shape>> & { readonly to: string },
+    entry: EntryContext,
+  ): Destination | undefined
+}
+
+/** Infers the type of the values. */
+export const outputKind = <Shape extends z.ZodRawShape>(kind: OutputKind<Shape>): OutputKind<Shape> => kind

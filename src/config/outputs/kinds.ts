@@ -1,0 +1,3 @@
+import type { OutputKind } from './kind.ts'
+
+export const outputKinds: readonly OutputKind[] = []

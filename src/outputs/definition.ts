@@ -1,0 +1,51 @@
+import type { Broker } from '../broker/broker.ts'
+import type { Host } from '../host.ts'
+import type { Expression } from './expression.ts'
+import type { Sink } from './sink.ts'
+
+/** Which messages an output gets, and where they wait. */
+export interface BufferDefinition {
+  readonly name: string
+  readonly tenant: string | undefined
+  /** With the prefix of the tenant. Empty with `stream`, and for a bridge that sends nothing. */
+  readonly filters: readonly string[]
+  /** `NAME` or `NAME@TENANT` of the stream that it reads. Undefined: it has a stream of its own, to which the other fields apply. */
+  readonly stream: string | undefined
+  readonly maxBytes: number
+  readonly overflow: 'reject' | 'drop-oldest'
+  /** How long confirmed messages stay, for a rewind. */
+  readonly keepSeconds: number
+  readonly node: string | undefined
+}
+
+export interface SinkContext {
+  /** Its log adds the name of the output to each line. */
+  readonly host: Host
+  /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
+  readonly broker: Broker | undefined
+}
+
+export type CreateSink = (context: SinkContext) => Sink
+
+/** An output or a bridge of the configuration. */
+export interface OutputDefinition extends BufferDefinition {
+  /** `postgres`, `webhook`, `influxdb`, `topic` or `bridge`. */
+  readonly kind: string
+  /** The destination, without secrets. */
+  readonly to: string
+  readonly when: Expression | undefined
+  /** Most messages in a batch. */
+  readonly batch: number
+  /** A reload restarts the output if this differs. It contains secrets. */
+  readonly fingerprint: string
+  /** Imports the code of the kind. */
+  readonly loadSink: () => Promise<CreateSink>
+}
+
+export interface LoadedOutput extends Omit<OutputDefinition, 'loadSink'> {
+  readonly createSink: CreateSink
+}
+
+export function loadOutputs(definitions: readonly OutputDefinition[] = []): Promise<LoadedOutput[]> {
+  return Promise.all(definitions.map(async ({ loadSink, ...rest }) => ({ ...rest, createSink: await loadSink() })))
+}
