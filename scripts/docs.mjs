@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
 import { nodeMetrics } from '../dist/admin/metrics/node-metrics.js'
+import { outputMetrics } from '../dist/admin/metrics/output-metrics.js'
 import { replicaMetrics } from '../dist/admin/metrics/replica-metrics.js'
 import { destinationMetrics } from '../dist/admin/metrics/destination-metrics.js'
 import { storeMetrics } from '../dist/admin/metrics/store-metrics.js'
@@ -279,6 +280,7 @@ function metricsPage() {
     'Nodes that store data': storeMetrics,
     'Nodes with a replica': replicaMetrics,
     'Nodes with queues or streams': destinationMetrics,
+    'Nodes with outputs or bridges': outputMetrics,
     'Nodes of a cluster': clusterMetrics,
   }
   const tables = Object.entries(groups).map(([name, metrics]) => `### ${name}\n\n${metricsTable(metrics)}`)

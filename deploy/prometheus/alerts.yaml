@@ -159,6 +159,51 @@ groups:
             godwit status names the stream and the reader. Start the reader or make it faster, raise the limits of the
             stream, or remove a group that nobody uses.
 
+      - alert: GodwitOutputFull
+        expr: godwit_alarms{kind="output-full"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'The buffer of an output of {{ $labels.instance }} is full'
+          description: >-
+            Messages for it are refused. godwit outputs ls shows the output and its last error. Repair or resume it, or
+            raise its maxBytes and reload.
+
+      - alert: GodwitOutputBlocked
+        expr: godwit_alarms{kind="output-blocked"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'An output of {{ $labels.instance }} is blocked'
+          description: >-
+            Its messages wait on disk. godwit outputs show NAME has the error, such as a wrong password or a missing
+            column. Correct the destination, or the configuration and reload.
+
+      - alert: GodwitOutputFailing
+        expr: godwit_alarms{kind="output-failing"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'The destination of an output of {{ $labels.instance }} keeps failing'
+          description: >-
+            Its messages wait on disk. godwit outputs show NAME has the last error. Start the destination, or check the
+            network; the output continues by itself.
+
+      - alert: GodwitOutputFilling
+        expr: godwit_alarms{kind="output-filling"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'The buffer of an output of {{ $labels.instance }} is nearly full'
+          description: >-
+            godwit_output_lag_bytes shows which one. Repair or resume the output, make its destination faster, or raise
+            its maxBytes and reload.
+
+      - alert: GodwitOutputRemoved
+        expr: godwit_alarms{kind="output-removed"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has unsent messages of an output that is no longer configured'
+          description: >-
+            godwit outputs ls shows it. Configure it again to send the messages, or delete them with godwit outputs rm
+            NAME.
+
       - alert: GodwitDeadLetters
         expr: godwit_alarms{kind="dead-letters"} > 0
         labels: { severity: warning }

@@ -9,6 +9,7 @@ import { MqttError } from '../mqtt/reason.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import { timeText } from '../platform/host.ts'
+import type { Limits } from '../services/limits.ts'
 import { AdminProblem, malformed, parseField } from './problem.ts'
 
 /** The payload and the properties, which only tokens with the scope `operate` may see. */
@@ -64,12 +65,9 @@ export class RequestMessageReader {
   message(topic: Topic, retain: boolean, content: MessageContent): Message | undefined {
     const { clock, limits } = this.#broker.parts
     const { qos, properties = {}, expiresAt } = content
-    const { correlationData, messageExpiryInterval = Infinity, ...rest } = properties
-    // One too many is enough for the error, so the others are not encoded.
-    rest.userProperties &&= rest.userProperties.slice(0, limits.userProperties + 1)
+    const { messageExpiryInterval = Infinity } = properties
     const payload = payloadOf(content)
-    const correlation = correlationData === undefined ? {} : { correlationData: Buffer.from(correlationData, 'base64') }
-    const block = parseField('properties', () => encodeMessageProperties({ ...rest, ...correlation }, limits))
+    const block = propertiesOf(content, limits)
     const bytes = topic.wire.length + payload.length + (block?.length ?? 0)
     if (bytes > limits.packetBytes)
       throw new AdminProblem(
@@ -98,7 +96,17 @@ function withoutPadding(base64: string): string {
   return base64.slice(0, end)
 }
 
-function payloadOf({ payload, encoding }: MessageContent): Buffer {
+/** The encoded properties, without the expiry. @throws AdminProblem */
+export function propertiesOf({ properties = {} }: MessageContent, limits: Limits): Uint8Array | undefined {
+  const { correlationData, messageExpiryInterval: _, ...rest } = properties
+  // One too many is enough for the error, so the others are not encoded.
+  rest.userProperties &&= rest.userProperties.slice(0, limits.userProperties + 1)
+  const correlation = correlationData === undefined ? {} : { correlationData: Buffer.from(correlationData, 'base64') }
+  return parseField('properties', () => encodeMessageProperties({ ...rest, ...correlation }, limits))
+}
+
+/** @throws AdminProblem */
+export function payloadOf({ payload, encoding }: MessageContent): Buffer {
   const bytes = Buffer.from(payload, encoding)
   // Node ignores characters that are not base64.
   if (encoding === 'base64' && withoutPadding(bytes.toString('base64')) !== withoutPadding(payload))

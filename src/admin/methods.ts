@@ -11,6 +11,7 @@ import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../mqtt/reason.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
+import { type OutputMethods, outputMethods } from './outputs/methods.ts'
 import { type DeadLetterMethods, deadLetterMethods, type DelayedMethods, delayedMethods } from './stored/methods.ts'
 import type { PossibleMessage } from './why.ts'
 
@@ -112,6 +113,8 @@ export interface AdminMethods {
   /** Named queues: `$queue/NAME`. */
   readonly queues: WorkQueueMethods
   readonly streams: StreamMethods
+  /** Outputs and bridges. */
+  readonly outputs: OutputMethods
   readonly deadLetters: DeadLetterMethods
   /** Messages that were published to `$delayed/SECONDS/TOPIC`. */
   readonly delayed: DelayedMethods
@@ -160,6 +163,7 @@ export function adminMethods(server: Api): AdminMethods {
     }),
     queues: workQueueMethods(call),
     streams: streamMethods(call),
+    outputs: outputMethods(call),
     deadLetters: deadLetterMethods(call),
     delayed: delayedMethods(call),
     async why(client, topic, options = {}) {

@@ -1,5 +1,6 @@
 import type { NodeOverview } from '../api/status.ts'
 import type { Broker } from '../broker/broker.ts'
+import type { OutputControl } from '../outputs/control.ts'
 import { accountOfNode } from './accounting.ts'
 import type { Alarms } from './alarms/alarms.ts'
 import type { ReplicaControl } from './routes/replica.ts'
@@ -9,10 +10,11 @@ export interface OverviewParts {
   readonly version: string
   readonly sockets?: { readonly engines: NonNullable<NodeOverview['listeners']>; readonly threads: number }
   readonly replica?: ReplicaControl | undefined
+  readonly outputs?: OutputControl | undefined
   readonly alarms: Pick<Alarms, 'read'>
 }
 
-export function overviewOf({ broker, version, sockets, replica, alarms }: OverviewParts): NodeOverview {
+export function overviewOf({ broker, version, sockets, replica, outputs, alarms }: OverviewParts): NodeOverview {
   const { sessions, retained, ledger } = broker
   return {
     version,
@@ -25,6 +27,18 @@ export function overviewOf({ broker, version, sockets, replica, alarms }: Overvi
     messages: accountOfNode(ledger),
     ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),
     ...(replica && { replica: replica.replicator.stats.state }),
+    ...(outputs && outputs.hosted.size > 0 && { outputs: outputTotals(outputs) }),
     alarms: alarms.read(),
   }
+}
+
+function outputTotals({ hosted }: OutputControl): NodeOverview['outputs'] {
+  const states: Record<string, number> = {}
+  let lagMessages = 0
+  for (const output of hosted.values()) {
+    const stats = output.stats()
+    states[stats.state] = (states[stats.state] ?? 0) + 1
+    lagMessages += stats.lagMessages
+  }
+  return { states, lagMessages }
 }

@@ -11,6 +11,11 @@ export const alarmKinds = {
   'no-node': { severity: 'critical', summary: 'a configured queue or stream has no node' },
   dropped: { severity: 'critical', summary: 'acknowledged messages were dropped' },
   overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },
+  'output-full': { severity: 'critical', summary: 'the buffer of an output is full, and refuses messages' },
+  'output-blocked': { severity: 'critical', summary: 'an output has an error that only an operator can remove' },
+  'output-failing': { severity: 'warning', summary: 'the destination of an output keeps failing' },
+  'output-filling': { severity: 'warning', summary: 'the buffer of an output is nearly full' },
+  'output-removed': { severity: 'warning', summary: 'an output that is no longer configured has unsent messages' },
   'dead-letters': { severity: 'warning', summary: 'there are new dead letters' },
   stalled: { severity: 'warning', summary: 'a consumer does not acknowledge its messages' },
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
@@ -31,7 +36,8 @@ interface Reported {
   readonly text: string
   readonly severity?: Severity | undefined
   readonly reason?: string | undefined
-  readonly names?: { readonly [Name in 'client' | 'tenant' | 'source' | 'node']?: string | undefined } | undefined
+  readonly names?:
+    { readonly [Name in 'client' | 'tenant' | 'source' | 'node' | 'output']?: string | undefined } | undefined
   readonly remedy?: string | undefined
   readonly since?: string | undefined
 }

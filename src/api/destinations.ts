@@ -94,7 +94,7 @@ const removed = z.object({ messages: int.describe('Messages that were deleted.')
 
 export type Removed = z.output<typeof removed>
 
-const position = z
+export const position = z
   .union([z.string(), int], `must be ${startRule}`)
   .transform((given, context) => {
     const start = parseStart(String(given))

@@ -35,7 +35,7 @@ const busiestParts = z.object({
 export type Busiest = z.infer<typeof busiestParts>
 
 const isTopicName = (text: string): boolean => attempt(() => parseTopicName(text)) === text
-const topicName = z.string().refine(isTopicName, 'must be the name of a topic, without wildcards')
+export const topicName = z.string().refine(isTopicName, 'must be the name of a topic, without wildcards')
 
 /** A message that might be published. */
 const possibleMessage = {

@@ -98,6 +98,17 @@ export const paths = {
   },
   subscriptions: { list: get('/v1/subscriptions'), match: get('/v1/subscriptions/match') },
   traces: { start: post('/v1/trace'), read: get('/v1/trace') },
+  outputs: {
+    list: get('/v1/outputs'),
+    show: get('/v1/outputs/:name'),
+    pause: post('/v1/outputs/:name/pause'),
+    resume: post('/v1/outputs/:name/resume'),
+    rewind: post('/v1/outputs/:name/rewind'),
+    delete: remove('/v1/outputs/:name'),
+    test: post('/v1/outputs/:name/test'),
+    preview: get('/v1/outputs/:name/preview'),
+    why: post('/v1/why/outputs'),
+  },
   queues: { ...destinationPaths('/v1/queues'), purge: remove('/v1/queues/:name/messages') },
   streams: {
     ...destinationPaths('/v1/streams'),

@@ -54,6 +54,7 @@ const names = z.object({
   source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
   group: z.string().optional().describe('A consumer group of the stream.'),
   node: z.string().optional(),
+  output: z.string().optional().describe('An output or bridge.'),
   owner: z.string().optional().describe('Whose share of a limit it is.'),
 })
 export type AlarmNames = z.infer<typeof names>
@@ -93,6 +94,10 @@ export const nodeOverview = z.object({
   listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),
   threads: int.optional().describe('I/O threads that run. Absent for nodes of earlier releases.'),
   replica: replicaState.optional(),
+  outputs: z
+    .object({ states: z.record(z.string(), int).describe('Their number in each state.'), lagMessages: int })
+    .optional()
+    .describe('Outputs and bridges. Absent if none runs on the node.'),
   alarms: z.array(alarm),
 })
 export type NodeOverview = z.infer<typeof nodeOverview>

@@ -36,6 +36,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     queue: async (io) => (await import('./queue.ts')).queueCommand(io),
     queues: async (io) => (await import('./queues.ts')).queuesCommand(io),
     streams: async (io) => (await import('./streams.ts')).streamsCommand(io),
+    outputs: async (io) => (await import('./outputs.ts')).outputsCommand(io),
     retained: async (io) => (await import('./retained.ts')).retainedCommand(io),
     dlq: async (io) => (await import('./dlq.ts')).dlqCommand(io),
     delayed: async (io) => (await import('./delayed.ts')).delayedCommand(io),

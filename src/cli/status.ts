@@ -5,7 +5,7 @@ import type { BrokerStatus } from '../api/status.ts'
 import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
-import { bytesText, countText, durationText } from './text.ts'
+import { bytesText, countText, durationText, plural } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 type Overview = BrokerStatus['nodes'][number]
@@ -44,7 +44,7 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
   })
   const parts = [
     rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io) + nodes.map(enginesLine).join(''),
-    rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join(''),
+    rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join('') + nodes.map(outputsLine).join(''),
     alarmLines(status) || 'no alarms\n',
   ]
   return parts.join('\n')
@@ -54,6 +54,12 @@ function enginesLine({ node, listeners = [], threads = 0 }: Overview): string {
   const engines = listeners.map(({ url, engine }) => `${url} by ${engine}`)
   if (threads > 0) engines.push(`${threads} I/O ${threads === 1 ? 'thread' : 'threads'}`)
   return engines.length === 0 ? '' : `${escapeControls(`sockets on ${node}: ${engines.join(', ')}`)}\n`
+}
+
+function outputsLine({ node, outputs }: Overview): string {
+  if (outputs === undefined) return ''
+  const states = Object.entries(outputs.states).map(([state, count]) => `${count} ${state}`)
+  return `${escapeControls(`outputs on ${node}: ${states.join(', ')}; lag ${plural(outputs.lagMessages, 'message')}`)}\n`
 }
 
 function alarmLines(status: BrokerStatus): string {

@@ -2,14 +2,18 @@ import type { Command } from 'commander'
 import type { Explanation } from '../admin/methods.ts'
 import { api } from '../api/index.ts'
 import { type Verdict, verdictOf } from '../api/verdict.ts'
+import type { QoS } from '../mqtt/topic.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from './admin/client.ts'
 import { integer, qos, topicName } from './flags.ts'
-import { CliError, Exit, type Io } from './io.ts'
+import { CliError, Exit, type Io, usageError } from './io.ts'
+import { sampleFlags, type SampleFlags, sampleOf } from './outputs/sample.ts'
+import { explainOutputs } from './outputs/why.ts'
 import { clockText, table } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
-interface WhyFlags extends AdminFlags {
-  readonly qos: number
+interface WhyFlags extends AdminFlags, SampleFlags {
+  readonly outputs?: string
+  readonly qos: QoS
   readonly retain?: true
   readonly size: number
   readonly from?: string
@@ -24,24 +28,38 @@ The checks are those of a real delivery, in the same order. The last line is the
   no: …               it does not get the message, and what to change
 Nothing is published. The exit code is 0 for every answer, and 4 if the client or the publisher has no session.
 
+With --outputs, it prints such an answer for each output and bridge instead. Only then do the payload, the properties
+and the user count.
+
 Examples:
   godwit why lamp-7 plant/hall-2/light
-  godwit why lamp-7 plant/hall-2/light --from switch-3 --qos 0 --size 20000`
+  godwit why lamp-7 plant/hall-2/light --from switch-3 --qos 0 --size 20000
+  godwit why --outputs plant/7/telemetry --payload '{"temp":21.5}'`
 
 /** `godwit why`: explains whether a client gets the messages on a topic. */
 export function whyCommand(io: Io): Command {
-  return adminCommand('why', 'explain whether a client gets the messages on a topic, and what happened to recent ones')
-    .argument('<client>', 'client id of the subscriber')
-    .argument('<topic>', 'topic of the message, as clients write it', topicName)
+  const command = adminCommand('why', 'explain whether a client or an output gets the messages on a topic')
+    .argument('[client]', 'client id of the subscriber')
+    .argument('[topic]', 'topic of the message, as clients write it', topicName)
     .option('--qos <level>', 'QoS of the message', qos, 1)
     .option('--retain', 'the message has the retain flag')
     .option('--size <bytes>', 'size of its payload', integer(0, 268_435_455), 0)
     .option('--from <client>', 'client id of the publisher, to check what it may publish')
     .option('--tenant <name>', 'tenant of the clients')
+    .option('--outputs <topic>', 'explain which outputs and bridges take a message on this topic', topicName)
+  return sampleFlags(command)
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (client: string, topic: string, flags: WhyFlags) => {
-      const { from, tenant, retain = false, size } = flags
+    .action(async (client: string | undefined, topic: string | undefined, flags: WhyFlags) => {
+      const { from, tenant, retain = false, size, outputs } = flags
+      if (outputs !== undefined && client === undefined)
+        return explainOutputs(
+          { ...sampleOf(flags), topic: outputs, tenant, qos: flags.qos, retain, client: from },
+          flags,
+          io,
+        )
+      if (outputs !== undefined || client === undefined || topic === undefined)
+        throw usageError('give a client and a topic, or --outputs with a topic')
       const message = { topic, tenant, qos: flags.qos, retain, size, from }
       const admin = await AdminClient.of(flags, io.env)
       const publisher =

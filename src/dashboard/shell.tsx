@@ -15,6 +15,7 @@ import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
 import { Configuration } from './pages/configuration.tsx'
 import { Diagnostics } from './pages/diagnostics.tsx'
+import { Output, Outputs } from './pages/outputs.tsx'
 import { Overview } from './pages/overview.tsx'
 import { Queues } from './pages/queues.tsx'
 import { DestinationPage } from './pages/destination.tsx'
@@ -43,6 +44,8 @@ const pages: readonly Page[] = [
   { path: 'queues', title: 'Queues and streams', View: Queues },
   { path: 'queue', title: 'Queue', View: (props) => <DestinationPage kind="queue" {...props} />, parent: 'queues' },
   { path: 'stream', title: 'Stream', View: (props) => <DestinationPage kind="stream" {...props} />, parent: 'queues' },
+  { path: 'outputs', title: 'Outputs', View: Outputs },
+  { path: 'output', title: 'Output', View: Output, parent: 'outputs' },
   { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
   { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
   { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },

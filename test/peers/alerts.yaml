@@ -72,6 +72,16 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="takeover-loop"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="slow-clients"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="slow-clients"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-full"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-full"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-blocked"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-blocked"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-failing"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-failing"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-filling"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-filling"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-removed"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-removed"}', values: '1x90' }
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 90m
@@ -91,6 +101,11 @@ tests:
           - { labels: '{instance="b", alertname="GodwitQueueWithoutNode"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitMessagesDropped"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReaderOvertaken"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputFull"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputBlocked"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputFailing"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputFilling"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputRemoved"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDeadLetters"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitConsumerStalled"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitQueuesFillDisk"}', value: 1 }

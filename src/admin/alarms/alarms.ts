@@ -4,6 +4,7 @@ import type { Broker } from '../../broker/broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Log } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import type { OutputControl } from '../../outputs/control.ts'
 import { timeText } from '../../platform/host.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
@@ -13,6 +14,7 @@ import { ClientAlarms } from './clients.ts'
 import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
 import { NodeAlarms } from './node.ts'
+import { OutputAlarms } from './outputs.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
@@ -21,6 +23,7 @@ export interface WatchedNode {
   /** Undefined: nothing is stored. */
   readonly store: (() => StoreStats) | undefined
   readonly replica: ReplicaControl | undefined
+  readonly outputs?: OutputControl | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
     | undefined
@@ -49,6 +52,7 @@ export class Alarms {
       new NodeAlarms(node),
       new LossAlarms(node),
       new DestinationAlarms(broker.destinations),
+      ...(node.outputs ? [new OutputAlarms(node.outputs)] : []),
       new ClientAlarms(broker.parts),
       new LimitAlarms(broker),
     ]

@@ -6,7 +6,7 @@ import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../requests.ts'
 
 /** `earliest`, `latest`, an offset, a Unix time in milliseconds, or a time in ISO 8601. */
-type Position = string | number
+export type Position = string | number
 
 type RemovalResult = Promise<{ readonly messages: number }>
 

@@ -1,6 +1,7 @@
 import type { Refusals } from '../../api/stats.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { busiestTenants } from '../../broker/monitoring/tenant-stats.ts'
+import type { OutputControl } from '../../outputs/control.ts'
 import type { ProcessStats } from '../../platform/process-stats.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
 import type { Alarms } from '../alarms/alarms.ts'
@@ -9,6 +10,7 @@ import type { ReplicaControl } from '../routes/replica.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
 import type { ClusterStats, NodeStats } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
+import { outputMetrics } from './output-metrics.ts'
 import { replicaMetrics } from './replica-metrics.ts'
 import { destinationStats, destinationMetrics } from './destination-metrics.ts'
 import { storeMetrics } from './store-metrics.ts'
@@ -29,6 +31,7 @@ export interface ScrapedNode {
   readonly refusals: () => Refusals
   readonly measured: MetricSources
   readonly alarms: Pick<Alarms, 'read'>
+  readonly outputs?: OutputControl | undefined
   readonly replica?: ReplicaControl | undefined
 }
 
@@ -36,7 +39,8 @@ export interface ScrapedNode {
 export const maxTenants = 100
 
 /** The metrics of this node in the text format of Prometheus. */
-export async function scrape({ broker, control, refusals, measured, alarms, replica }: ScrapedNode): Promise<string> {
+export async function scrape(node: ScrapedNode): Promise<string> {
+  const { broker, control, refusals, measured, alarms, replica, outputs } = node
   // Loaded here, because a broker that nobody scrapes does not need it.
   const { MetricsText } = await import('./registry.ts')
   const answer = new MetricsText()
@@ -53,6 +57,8 @@ export async function scrape({ broker, control, refusals, measured, alarms, repl
   })
   const { hosted } = broker.destinations
   if (hosted.size > 0) answer.add(destinationMetrics, destinationStats(hosted.values()))
+  const running = Array.from(outputs?.hosted.values() ?? [], (output) => output.stats())
+  if (running.length > 0) answer.add(outputMetrics, running)
   if (measured.store) answer.add(storeMetrics, measured.store())
   if (replica) answer.add(replicaMetrics, { ...replica.replicator.stats, standIns: replica.standIns.length })
   if (measured.handovers) answer.add(clusterMetrics, { ...control.status(), handovers: measured.handovers() })

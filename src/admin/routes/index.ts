@@ -2,11 +2,13 @@ import { messageContract } from '../../api/messages.ts'
 import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
 import { topicContract } from '../../api/topics.ts'
+import type { OutputControl } from '../../outputs/control.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
 import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../openapi.ts'
+import { OutputAdmin } from '../outputs/output-admin.ts'
 import { AdminPublishing } from '../publishing.ts'
 import { QueueAdmin } from '../queue.ts'
 import { RetainedAdmin } from '../retained.ts'
@@ -22,6 +24,7 @@ import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
 import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
 import { liveRoutes, logInRoutes } from './dashboard.ts'
+import { outputRoutes } from './outputs.ts'
 import { queueRoutes, sessionRoutes } from './sessions.ts'
 import { replicaRoutes } from './replica.ts'
 import { workQueueRoutes } from './destinations.ts'
@@ -40,6 +43,8 @@ export interface AdminParts extends ScrapedNode, OverviewParts {
   /** The name of this node. */
   readonly name: string
 }
+
+const noOutputs = { configured: new Map(), hosted: new Map() } as unknown as OutputControl
 
 /** All routes of the admin API. */
 export function adminRoutes(node: AdminParts): readonly Route[] {
@@ -71,6 +76,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     }),
     ...workQueueRoutes(new DestinationAdmin('queue', broker, node.name)),
     ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
+    ...outputRoutes(new OutputAdmin(broker, node.outputs ?? noOutputs, node.name)),
     ...bind(topicContract, {
       list: {
         handle: ({ query }) => topics.list(query),

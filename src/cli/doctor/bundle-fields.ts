@@ -9,7 +9,7 @@ import type { Finding } from './checks.ts'
 export type Hash = (text: string) => string
 
 const subjects =
-  /^(configuration|permissions|certificate|open files|memory|disk|clock|port|node|sessions|cluster|replica|alarms?( [a-z-]+)?)$/
+  /^(configuration|permissions|certificate|open files|memory|disk|clock|port|node|sessions|cluster|replica|outputs|alarms?( [a-z-]+)?)$/
 
 /** Messages in which only numbers and times vary. */
 const plainMessages = [

@@ -250,7 +250,25 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
   const status = await client.call(api.diagnostics.status, {})
   const database = warningsOf(await client.call(api.replica.status, {}))
   const replica = database.map(({ message, advice }) => warning('replica', message, advice))
-  return [running, orphaned, ...(nodes.length > 1 ? links(nodes) : []), ...replica, ...alarms(status)]
+  const cluster = nodes.length > 1 ? links(nodes) : []
+  const hasOutputs = status.nodes.some((node) => node.outputs)
+  return [running, orphaned, ...cluster, ...replica, ...(hasOutputs ? await outputs(client) : []), ...alarms(status)]
+}
+
+/** The states that raise no alarm, or none yet. */
+async function outputs(client: AdminClient): Promise<readonly Finding[]> {
+  const { items } = await client.call(api.outputs.list, { limit: 1000 })
+  const finding = (text: string, name: string, level: Finding['level'], advice?: string): Finding => ({
+    ...{ level, subject: 'outputs', message: `${name} ${text}`, redacted: text.split(':', 1)[0]! },
+    ...(advice !== undefined && { advice }),
+  })
+  return items.flatMap(({ name, state, lagMessages, lastError = 'no answer yet' }) => {
+    const text = `is ${state}, with a lag of ${plural(lagMessages, 'message')}`
+    if (state === 'running') return finding(text, name, 'ok')
+    if (state === 'paused') return finding(text, name, 'warning', `godwit outputs resume ${name}`)
+    if (state === 'blocked' || state === 'removed') return []
+    return finding(`${text}: ${lastError}`, name, 'warning', 'start its destination, or check the network')
+  })
 }
 
 function alarms(status: BrokerStatus): readonly Finding[] {

@@ -41,9 +41,9 @@ export function Facts({ of, large }: { of: Readonly<Record<string, ComponentChil
 }
 
 const tones = {
-  good: 'online ok yes alive serving active connected allow allowed replicating accepted'.split(' '),
-  warn: 'waits queued suspect draining copying taken-over limit'.split(' '),
-  bad: 'no dead evicted full refused dropped deny denied unreachable fenced'.split(' '),
+  good: 'online ok yes alive serving active connected allow allowed replicating accepted running'.split(' '),
+  warn: 'waits queued suspect draining copying taken-over limit connecting retrying paused removed'.split(' '),
+  bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked'.split(' '),
 }
 
 export function Badge({ state }: { state: string }): VNode {

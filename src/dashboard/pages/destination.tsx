@@ -27,7 +27,7 @@ const messageColumns: Column<DestinationItem>[] = [
   { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
 ]
 
-const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
+export const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
 
 /** One queue or stream. */
 export function DestinationPage({ kind, query: { name = '' } }: PageProps & { kind: DestinationKind }): VNode {

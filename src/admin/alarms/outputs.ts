@@ -1,0 +1,72 @@
+import type { OutputControl, OutputStats } from '../../outputs/control.ts'
+import { type AlarmCause, counted } from './alarm.ts'
+import { Increases, RecentEvents } from './recent.ts'
+
+/** A restart of the destination usually takes less. */
+const failingMs = 60_000
+const nearlyFull = 0.8
+
+const roomRemedy = 'repair or resume the output (godwit outputs show NAME), or raise its maxBytes and reload'
+
+/** Alarms for the outputs and bridges that run on this node. */
+export class OutputAlarms {
+  readonly #outputs: OutputControl
+  readonly #increases = new Increases()
+  readonly #dropped = new RecentEvents((count) => ({
+    ...{ alarm: 'overtaken', remedy: roomRemedy },
+    text: `${counted(count, 'message')} removed that other outputs had not sent`,
+  }))
+
+  constructor(outputs: OutputControl) {
+    this.#outputs = outputs
+  }
+
+  *problems(nowMs: number): Generator<AlarmCause> {
+    for (const [name, output] of this.#outputs.hosted) {
+      const stats = output.stats()
+      const names = { output: name }
+      for (const cause of causesOf(stats)) yield { ...cause, names }
+      this.#dropped.add(name, this.#increases.of(output, stats.dropped), (count) => ({
+        ...{ alarm: 'overtaken', names, remedy: roomRemedy },
+        text: `${counted(count, 'message')} removed that output ${name} had not sent`,
+      }))
+    }
+    yield* this.#dropped.problems(nowMs)
+  }
+}
+
+function* causesOf(stats: OutputStats): Generator<AlarmCause> {
+  const { name, state, problem = 'no answer', lagBytes, maxBytes = Infinity } = stats
+  const waiting = counted(stats.lagMessages, 'message')
+  if (state === 'removed')
+    return yield {
+      alarm: 'output-removed',
+      text: `output ${name} is no longer configured, and has ${waiting} that it has not sent`,
+      remedy: 'configure it again to send them, or delete them with godwit outputs rm NAME',
+    }
+  if (state === 'blocked')
+    yield {
+      alarm: 'output-blocked',
+      text: `output ${name} is blocked, with ${waiting} waiting: ${problem}`,
+      remedy:
+        'correct the destination, or the configuration and reload; godwit outputs resume NAME tries again at once',
+    }
+  else if (state !== 'paused' && stats.failingMs >= failingMs)
+    yield {
+      alarm: 'output-failing',
+      text: `output ${name} has failed for ${Math.floor(stats.failingMs / 1000)} s, with ${waiting} waiting: ${problem}`,
+      remedy: 'start the destination, or check the network; the output continues by itself',
+    }
+  if (stats.isFull)
+    yield {
+      alarm: 'output-full',
+      text: `the buffer of output ${name} is full, and refuses messages`,
+      remedy: roomRemedy,
+    }
+  else if (lagBytes >= nearlyFull * maxBytes)
+    yield {
+      alarm: 'output-filling',
+      text: `the buffer of output ${name} is ${Math.min(100, Math.floor((100 * lagBytes) / maxBytes))} % full`,
+      remedy: roomRemedy,
+    }
+}

@@ -1,0 +1,34 @@
+import type { OutputStats } from '../../outputs/control.ts'
+import { type Metric, metricsFrom } from './metric.ts'
+
+const { counter, gauge } = metricsFrom<readonly OutputStats[]>()
+
+const isIn =
+  (wanted: OutputStats['state']) =>
+  ({ state }: OutputStats): number =>
+    Number(state === wanted)
+
+const byOutput: readonly (readonly [typeof gauge, string, (stats: OutputStats) => number | undefined, string])[] = [
+  [gauge, 'up', isIn('running'), '1 while an output or bridge runs without errors.'],
+  [gauge, 'paused', isIn('paused'), '1 while an operator has paused it.'],
+  [gauge, 'blocked', isIn('blocked'), '1 while it has an error that only an operator can remove.'],
+  [gauge, 'lag_messages', (one) => one.lagMessages, 'Messages that the destination has not confirmed.'],
+  [gauge, 'lag_bytes', (one) => one.lagBytes, 'Size of the messages that the destination has not confirmed.'],
+  [gauge, 'lag_seconds', (one) => one.lagMs / 1000, 'Age of the oldest message that is not confirmed.'],
+  [gauge, 'limit_bytes', (one) => one.maxBytes, '`maxBytes` of its buffer.'],
+  [counter, 'sent_total', (one) => one.sent, 'Messages that the destination has confirmed.'],
+  [counter, 'skipped_total', (one) => one.skipped, 'Messages that did not meet `when`.'],
+  [counter, 'retries_total', (one) => one.retries, 'Attempts that have failed.'],
+  [counter, 'dead_letters_total', (one) => one.deadLetters, 'Messages that can never be sent.'],
+  [counter, 'dropped_total', (one) => one.dropped, 'Messages that were removed before they were sent.'],
+]
+
+/** Metrics of a node that runs outputs or bridges. Only the configuration creates them, so their labels need no limit. */
+export const outputMetrics: readonly Metric<readonly OutputStats[]>[] = byOutput.map(([define, name, read, help]) =>
+  define(
+    `godwit_output_${name}`,
+    help,
+    (outputs) => outputs.flatMap((one) => (read(one) === undefined ? [] : [[one.name, read(one)!] as const])),
+    'output',
+  ),
+)

@@ -1,0 +1,41 @@
+import { api, type ApiCall, type InputOf } from '../../api/index.ts'
+import type { OutputExplanation, OutputPreview, OutputSummary } from '../../api/outputs.ts'
+import type { ListPage } from '../../api/pages.ts'
+import type { Position } from '../destinations/methods.ts'
+import type { PageOptions } from '../methods.ts'
+import { unlessMissing } from '../requests.ts'
+
+export interface OutputMethods {
+  list(options?: PageOptions): Promise<ListPage<OutputSummary>>
+  /** Undefined: there is none. */
+  get(name: string): Promise<OutputSummary | undefined>
+  /** Stops sending, also after a restart. Messages are buffered. */
+  pause(name: string): Promise<OutputSummary>
+  /** Continues after a pause, or tries again at once after a failure. */
+  resume(name: string): Promise<OutputSummary>
+  /** Continues at another position: messages are sent again, or skipped. */
+  rewind(name: string, to: Position): Promise<OutputSummary>
+  /** Deletes the buffer of an output that is no longer configured. */
+  delete(name: string): Promise<{ readonly messages: number }>
+  /** The rows or requests for a sample message. Nothing is sent. */
+  test(name: string, sample: Omit<InputOf<typeof api.outputs.test>, 'name'>): Promise<OutputPreview>
+  /** The same for stored messages. Default: the next ten. */
+  preview(name: string, options?: { readonly from?: Position; readonly limit?: number }): Promise<OutputPreview>
+  /** For each output, whether it takes the message, or why not. */
+  why(sample: InputOf<typeof api.outputs.why>): Promise<readonly OutputExplanation[]>
+}
+
+export function outputMethods(call: ApiCall): OutputMethods {
+  const { outputs } = api
+  return {
+    list: (options = {}) => call(outputs.list, options),
+    get: (name) => unlessMissing(call(outputs.show, { name })),
+    pause: (name) => call(outputs.pause, { name }),
+    resume: (name) => call(outputs.resume, { name }),
+    rewind: (name, to) => call(outputs.rewind, { name, to }),
+    delete: (name) => call(outputs.delete, { name }),
+    test: (name, sample) => call(outputs.test, { ...sample, name }),
+    preview: (name, options) => call(outputs.preview, { ...options, name }),
+    why: async (sample) => (await call(outputs.why, sample)).outputs,
+  }
+}

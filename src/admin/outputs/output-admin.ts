@@ -1,0 +1,128 @@
+import type { OutputExplanation, OutputPreview, OutputSummary, Sample } from '../../api/outputs.ts'
+import type { Page, PageRequest } from '../../api/pages.ts'
+import type { Broker } from '../../broker/broker.ts'
+import type { StreamStart } from '../../destinations/consumer.ts'
+import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
+import { selectPage } from '../pages.ts'
+import { AdminProblem, missing } from '../problem.ts'
+import { Preview, sampleRecord, streamFilters } from './preview.ts'
+import { explainOutput } from './why.ts'
+
+/** A preview ends when messages of this size were read. */
+const previewBytes = 512 * 1024
+
+/** Shows and changes the outputs and bridges of this node. Methods throw an `AdminProblem`. */
+export class OutputAdmin {
+  readonly #broker: Broker
+  readonly #outputs: OutputControl
+  readonly #node: string
+
+  constructor(broker: Broker, outputs: OutputControl, node: string) {
+    this.#broker = broker
+    this.#outputs = outputs
+    this.#node = node
+  }
+
+  list(request: PageRequest): Page<OutputSummary> {
+    const order = { value: (name: string) => name, id: (name: string) => `${name} ${this.#node}` }
+    return selectPage(this.#outputs.hosted.keys(), request, order, (name) => this.show(name))
+  }
+
+  show(name: string): OutputSummary {
+    return summaryOf(this.#hosted(name).stats(), this.#node)
+  }
+
+  /** Resolves when what `apply` has changed is on disk. */
+  async change(name: string, apply: (output: HostedOutput) => void): Promise<OutputSummary> {
+    const output = this.#hosted(name)
+    this.#configured(name)
+    await this.#durably(name, () => apply(output))
+    return summaryOf(output.stats(), this.#node)
+  }
+
+  /** @returns the number of messages that were not sent */
+  async delete(name: string): Promise<number> {
+    const output = this.#hosted(name)
+    const { state, lagMessages } = output.stats()
+    if (state !== 'removed') {
+      const advice = 'remove it there and reload first'
+      throw new AdminProblem(409, 'configured', `the output ${name} is defined in the configuration: ${advice}`)
+    }
+    await this.#durably(name, () => output.delete())
+    return lagMessages
+  }
+
+  /** Any node that has the output in its configuration can answer. */
+  async test(name: string, sample: Sample): Promise<OutputPreview> {
+    const output = this.#configured(name)
+    const { limits, clock } = this.#broker.parts
+    const preview = new Preview(output, await this.#outputs.previewSink(name))
+    preview.addSample(sampleRecord(sample, output.tenant, limits, clock.wall()), this.#filtersOf(output))
+    return preview.read()
+  }
+
+  async preview(name: string, from: StreamStart | undefined, limit: number): Promise<OutputPreview> {
+    const preview = new Preview(this.#configured(name), await this.#outputs.previewSink(name))
+    let bytes = 0
+    this.#hosted(name).read(from, (record) => {
+      preview.addStored(record)
+      bytes += record.message.bytes
+      return preview.size < limit && bytes < previewBytes
+    })
+    return preview.read()
+  }
+
+  /** @param hasPayload false: `when` is not evaluated */
+  why(sample: Sample, tenant: string | undefined, hasPayload: boolean): OutputExplanation[] {
+    const { limits, clock } = this.#broker.parts
+    const record = sampleRecord(sample, tenant, limits, clock.wall())
+    return [...this.#outputs.configured.values()].map((output) => {
+      const stats = this.#outputs.hosted.get(output.name)?.stats()
+      const verdict = explainOutput({ output, filters: this.#filtersOf(output), stats }, record, hasPayload)
+      return { name: output.name, ...(stats && { node: this.#node }), ...verdict }
+    })
+  }
+
+  /** Undefined: it reads a stream whose definition is on another node. */
+  #filtersOf({ name, filters, stream }: ConfiguredOutput): readonly string[] | undefined {
+    if (stream === undefined) return filters
+    const { hosted, configured } = this.#broker.destinations
+    const address = this.#outputs.addressOf(name)
+    return streamFilters(address, hosted.get(address)?.state.definition ?? configured.get(address))
+  }
+
+  async #durably(name: string, apply: () => void): Promise<void> {
+    const { destinations } = this.#broker
+    const stream = destinations.hosted.get(this.#outputs.addressOf(name))
+    if (stream?.isLeaving)
+      throw new AdminProblem(409, 'moving', `the output ${name} is moving to another node: try again afterwards`)
+    apply()
+    if (stream) await new Promise<void>((resolve) => destinations.whenEffective(stream, resolve))
+  }
+
+  #hosted(name: string): HostedOutput {
+    const output = this.#outputs.hosted.get(name)
+    if (output !== undefined) return output
+    if (!this.#outputs.configured.has(name)) throw missing('output', name)
+    throw new AdminProblem(404, 'no-such-output', `the output ${name} is configured, but runs on no node`)
+  }
+
+  #configured(name: string): ConfiguredOutput {
+    const output = this.#outputs.configured.get(name)
+    if (output !== undefined) return output
+    if (!this.#outputs.hosted.has(name)) throw missing('output', name)
+    const advice = 'add it again to send its messages, or delete them with godwit outputs rm'
+    throw new AdminProblem(409, 'removed', `the output ${name} is no longer in the configuration: ${advice}`)
+  }
+}
+
+function summaryOf(stats: OutputStats, node: string): OutputSummary {
+  const { name, kind, to, stream, state, offset, lagMessages, lagBytes, maxBytes, isFull } = stats
+  const { sent, skipped, retries, deadLetters, dropped } = stats
+  return {
+    ...{ name, node, kind, to, filters: [...stats.filters], stream, state },
+    ...{ lastError: stats.problem, failingSeconds: Math.floor(stats.failingMs / 1000) },
+    ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
+    ...{ sent, skipped, retries, deadLetters, dropped },
+  }
+}

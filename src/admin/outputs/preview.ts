@@ -1,0 +1,103 @@
+import type { OutputPreview, Sample } from '../../api/outputs.ts'
+import { topicOfAddress } from '../../destinations/address.ts'
+import type { Definition } from '../../destinations/definition.ts'
+import { Message } from '../../mqtt/message.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import { type Topic, topicMatches, TopicTable } from '../../mqtt/topic.ts'
+import type { ConfiguredOutput } from '../../outputs/control.ts'
+import { type Batch, type OutputRecord, RecordError, type Sink } from '../../outputs/sink.ts'
+import type { Limits } from '../../services/limits.ts'
+import { payloadOf, propertiesOf } from '../messages.ts'
+import { parseField } from '../problem.ts'
+
+// What an output would do with messages. It needs no broker, so `godwit outputs test` also uses it with a configuration file.
+
+type Outcome = Pick<OutputPreview['messages'][number], 'result' | 'why'>
+
+/** @throws AdminProblem that names the field */
+export function sampleRecord(sample: Sample, tenant: string | undefined, limits: Limits, atMs: number): OutputRecord {
+  const { topic, qos, retain, client, user } = sample
+  const prefixed = (): string => (tenant === undefined ? topic : new TenantTopicPrefix(tenant).topic(topic))
+  const named = parseField('topic', () => new TopicTable(0).named(prefixed()))
+  const payload = payloadOf(sample)
+  const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
+  return { message, offset: 0, atMs, client, user, id: () => 'sample' }
+}
+
+/** What a named stream stores. Undefined: its definition is not known. */
+export function streamFilters(address: string, definition: Definition | undefined): string[] | undefined {
+  return definition && [...(definition.filter === undefined ? [] : [definition.filter]), topicOfAddress(address)]
+}
+
+/** Undefined: one of the filters matches. */
+export function whyNoMatch(filters: readonly string[], topic: Topic): string | undefined {
+  if (filters.some((filter) => topicMatches(filter, topic.name))) return undefined
+  return filters.length === 0 ? 'it has no filter' : `the topic does not match ${filters.join(' or ')}`
+}
+
+/** Undefined: the message meets the condition of the output. */
+export function outcomeOfWhen({ when }: Pick<ConfiguredOutput, 'when'>, record: OutputRecord): Outcome | undefined {
+  return orDeadLetter((): Outcome | undefined => {
+    const value = when === undefined || when.evaluate(record)
+    if (value === true) return undefined
+    const found = value === undefined ? 'reads a field that the message does not have' : 'is not true'
+    return { result: 'skipped', why: `when: ${when!.source} ${found}` }
+  })
+}
+
+/** Puts messages into batches as the output does, and sends none. */
+export class Preview {
+  readonly #output: Pick<ConfiguredOutput, 'when'>
+  readonly #sink: Sink
+  readonly #messages: OutputPreview['messages'] = []
+  readonly #batches: Batch[] = []
+
+  constructor(output: Pick<ConfiguredOutput, 'when'>, sink: Sink) {
+    this.#output = output
+    this.#sink = sink
+  }
+
+  get size(): number {
+    return this.#messages.length
+  }
+
+  addStored(record: OutputRecord): void {
+    this.#messages.push({ offset: record.offset, topic: record.message.topic.shown, ...this.#outcomeOf(record) })
+  }
+
+  /** @param filters undefined: they are not known */
+  addSample(record: OutputRecord, filters: readonly string[] | undefined): void {
+    const { topic } = record.message
+    const why = filters && whyNoMatch(filters, topic)
+    this.#messages.push({
+      topic: topic.shown,
+      ...(why === undefined ? this.#outcomeOf(record) : { result: 'skipped', why }),
+    })
+  }
+
+  read(): OutputPreview {
+    return { messages: this.#messages, preview: this.#batches.flatMap((batch) => batch.preview()) }
+  }
+
+  #outcomeOf(record: OutputRecord): Outcome {
+    return (
+      outcomeOfWhen(this.#output, record) ??
+      orDeadLetter(() => {
+        const last = this.#batches.at(-1)
+        const batch = last === undefined || last.isFull ? this.#sink.batch() : last
+        batch.add(record)
+        if (batch !== last) this.#batches.push(batch)
+        return { result: 'sent' }
+      })
+    )
+  }
+}
+
+function orDeadLetter<Result extends Outcome | undefined>(run: () => Result): Result | Outcome {
+  try {
+    return run()
+  } catch (error) {
+    if (!(error instanceof RecordError)) throw error
+    return { result: 'dead-letter', why: error.message }
+  }
+}

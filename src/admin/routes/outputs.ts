@@ -1,0 +1,23 @@
+import { outputContract } from '../../api/outputs.ts'
+import type { OutputAdmin } from '../outputs/output-admin.ts'
+import { combineExplanations } from '../outputs/why.ts'
+import { bind, type Route } from '../route.ts'
+
+export function outputRoutes(admin: OutputAdmin): readonly Route[] {
+  return bind(outputContract, {
+    list: ({ query }) => admin.list(query),
+    show: ({ path }) => admin.show(path.name),
+    pause: ({ path }) => admin.change(path.name, (output) => output.pause()),
+    resume: ({ path }) => admin.change(path.name, (output) => output.resume()),
+    rewind: ({ path, body }) => admin.change(path.name, (output) => output.rewind(body.to)),
+    delete: async ({ path }) => ({ messages: await admin.delete(path.name) }),
+    test: ({ path, body }) => admin.test(path.name, body),
+    preview: ({ path, query }) => admin.preview(path.name, query.from, query.limit),
+    why: {
+      handle: ({ body: { tenant, payload, ...sample } }) => ({
+        outputs: admin.why({ ...sample, payload: payload ?? '' }, tenant, payload !== undefined),
+      }),
+      combine: combineExplanations,
+    },
+  })
+}

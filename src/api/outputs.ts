@@ -1,0 +1,121 @@
+import { z } from 'zod'
+import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
+import { outputStates } from '../outputs/control.ts'
+import { position } from './destinations.ts'
+import { topicName } from './diagnostics.ts'
+import { int } from './fields.ts'
+import { bodyBytes, messageFields, tenantName } from './messages.ts'
+import { listOf } from './pages.ts'
+import { paths } from './paths.ts'
+import { contractOf } from './route.ts'
+
+// Outputs and bridges as the admin API shows them. No request names a destination: only the configuration does.
+
+const counter = (text: string) => int.describe(`${text}, since the output has started on this node.`)
+
+const summary = z.object({
+  name: z.string(),
+  node: z.string(),
+  kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `topic` or `bridge`.'),
+  to: z.string().describe('The destination, without secrets.'),
+  filters: z.array(z.string()),
+  stream: z.string().optional().describe('The stream that it reads instead of a buffer of its own.'),
+  state: z.enum(outputStates).describe('`removed`: it is no longer configured, and still has messages.'),
+  lastError: z.string().optional().describe('Why the last attempt has failed, until one succeeds.'),
+  failingSeconds: int.describe('Since the first of the attempts that have failed in a row.'),
+  offset: int.describe('Of the oldest message that is not confirmed.'),
+  lagMessages: int.describe('Messages that are not confirmed.'),
+  lagBytes: int,
+  lagSeconds: int.describe('Age of the oldest message that is not confirmed.'),
+  maxBytes: int.optional().describe('The limit of its buffer.'),
+  isFull: z.boolean().describe('Its buffer refuses messages.'),
+  sent: counter('Messages that the destination has confirmed'),
+  skipped: counter('Messages that did not meet `when`'),
+  retries: counter('Attempts that have failed'),
+  deadLetters: counter('Messages that can never be sent'),
+  dropped: counter('Messages that were removed before they were sent'),
+})
+export type OutputSummary = z.output<typeof summary>
+
+const sampleFields = {
+  topic: topicName.describe('As clients write it.'),
+  payload: messageFields.payload.default(''),
+  encoding: messageFields.encoding,
+  properties: messageFields.properties,
+  qos: z.literal([0, 1, 2]).default(1),
+  retain: z.boolean().default(false),
+  client: z.string().default('').describe('Client id of the publisher.'),
+  user: z.string().default('').describe('User name of the publisher.'),
+}
+const sample = z.strictObject(sampleFields)
+export type Sample = z.output<typeof sample>
+
+const preview = z.object({
+  messages: z.array(
+    z.object({
+      offset: int.optional().describe('Of a stored message.'),
+      topic: z.string(),
+      result: z.enum(['sent', 'skipped', 'dead-letter']).describe('What would happen, if the destination accepts it.'),
+      why: z.string().optional(),
+    }),
+  ),
+  preview: z.array(z.string()).describe('The rows or requests, without secrets.'),
+})
+export type OutputPreview = z.output<typeof preview>
+
+const explanation = z.object({
+  name: z.string(),
+  node: z.string().optional().describe('Absent if it runs on no node that has answered.'),
+  answer: z.enum(['yes', 'queued', 'no']),
+  text: z.string(),
+})
+export type OutputExplanation = z.output<typeof explanation>
+
+const parameters = z.object({ name: z.string().refine(isDestinationName, `must be ${destinationNameRule}`) })
+const change = { parameters, nodes: 'first', scope: 'operate' } as const
+
+export const outputContract = contractOf(paths.outputs, () => ({
+  list: listOf({ summary: 'All outputs and bridges by name', scope: 'read', query: {}, item: summary }),
+  show: { parameters, nodes: 'first', scope: 'read', summary: 'An output with its state and lag', answer: summary },
+  pause: { ...change, summary: 'Stops sending, also after a restart; messages are buffered', answer: summary },
+  resume: { ...change, summary: 'Continues after a pause, or tries again at once after a failure', answer: summary },
+  rewind: {
+    ...change,
+    summary: 'Lets an output continue at another position: it sends messages again, or skips them',
+    body: z.strictObject({ to: position }),
+    answer: summary,
+  },
+  delete: {
+    ...change,
+    summary: 'Deletes the buffer of an output that is no longer configured',
+    answer: z.object({ messages: int.describe('Messages that were not sent.') }),
+  },
+  test: {
+    ...change,
+    summary: 'The rows or requests for a sample message; nothing is sent',
+    body: sample,
+    bodyBytes,
+    answer: preview,
+  },
+  preview: {
+    ...change,
+    summary: 'The rows or requests for stored messages; nothing is sent',
+    query: z.object({
+      from: position.optional().describe('Default: the oldest message that is not confirmed.'),
+      limit: z.coerce.number().int().min(1).max(1000).default(10),
+    }),
+    answer: preview,
+  },
+  why: {
+    summary: 'For each output, whether it takes a message, or why not',
+    scope: 'read',
+    nodes: 'all',
+    combined: true,
+    body: z.strictObject({
+      ...sampleFields,
+      payload: messageFields.payload.optional().describe('Without it, `when` is not evaluated.'),
+      tenant: tenantName.optional(),
+    }),
+    answer: z.object({ outputs: z.array(explanation), unreachable: z.array(z.string()).optional() }),
+  },
+}))

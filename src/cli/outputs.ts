@@ -1,0 +1,90 @@
+import type { Command } from 'commander'
+import { api } from '../api/index.ts'
+import type { OutputSummary } from '../api/outputs.ts'
+import { AdminClient, adminCommand, type AdminFlags, callAdmin } from './admin/client.ts'
+import { listFlags, type ListFlags, showList } from './admin/list.ts'
+import { confirm } from './confirm.ts'
+import { parsePosition, positionRule } from './destinations/position.ts'
+import { commandGroup } from './flags.ts'
+import { type Io, note } from './io.ts'
+import { type Column, numbers, printJson, rowsText, shortened } from './output.ts'
+import { outputCommand } from './outputs/command.ts'
+import { testCommand } from './outputs/test.ts'
+import { bytesText, durationText, plural } from './text.ts'
+
+const columns: readonly Column<OutputSummary>[] = [
+  'name',
+  'kind',
+  'state',
+  numbers('LAG', ({ lagMessages }) => lagMessages),
+  numbers('BYTES', ({ lagBytes }) => lagBytes, bytesText),
+  numbers('OLDEST', ({ lagSeconds }) => lagSeconds, durationText),
+  numbers('SENT', ({ sent }) => sent),
+  numbers('DEAD LETTERS', ({ deadLetters }) => deadLetters),
+  'node',
+  shortened('LAST ERROR', ({ lastError }) => lastError),
+]
+
+/** `godwit outputs`. */
+export function outputsCommand(io: Io): Command {
+  return commandGroup('outputs', 'show, pause, rewind and test outputs and bridges')
+    .addCommand(
+      listFlags(adminCommand('ls', 'list the outputs and bridges of all nodes, with their lag'))
+        .addHelpText('after', '\nExample:\n  godwit outputs ls')
+        .action((flags: ListFlags) => showList(api.outputs.list, {}, columns, flags, io)),
+    )
+    .addCommand(showCommand(io))
+    .addCommand(stateCommand('pause', 'stop sending, also after a restart; messages are buffered', io))
+    .addCommand(stateCommand('resume', 'continue after a pause, or try again at once after a failure', io))
+    .addCommand(rewindCommand(io))
+    .addCommand(testCommand(io))
+    .addCommand(removeCommand(io))
+}
+
+function showCommand(io: Io): Command {
+  return outputCommand('show', 'print an output with its destination, lag and last error', 'readings')
+    .option('--json', 'print JSON')
+    .action(async (name: string, flags: AdminFlags) => {
+      const output = await callAdmin(flags, io, api.outputs.show, { name, node: flags.node })
+      if (flags.json) return printJson(io, output)
+      const rows = Object.entries(output).filter(([field]) => field !== 'schemaVersion')
+      const pairs = [0, 1].map((at) => ({ head: '', plain: (row: unknown[]) => [row[at]].flat().join(' ') }))
+      io.stdout.write(rowsText(rows, pairs, { headers: false }, io))
+    })
+}
+
+function stateCommand(verb: 'pause' | 'resume', description: string, io: Io): Command {
+  return outputCommand(verb, description, 'readings').action(async (name: string, flags: AdminFlags) => {
+    const { lagMessages } = await callAdmin(flags, io, api.outputs[verb], { name, node: flags.node })
+    note(io, `output ${name} was ${verb}d, with a lag of ${plural(lagMessages, 'message')}`)
+  })
+}
+
+function rewindCommand(io: Io): Command {
+  const description = 'continue at another position: send stored messages again, or skip them'
+  return outputCommand('rewind', description, 'readings --to 10m', 'readings --to latest --yes')
+    .requiredOption('--to <position>', positionRule, (text: string) => parsePosition(text))
+    .option('--yes', 'do not ask for confirmation')
+    .action(async (name: string, { to, ...flags }: AdminFlags & { readonly to: string }) => {
+      const client = await AdminClient.of(flags, io.env)
+      const { node, offset: before } = await client.call(api.outputs.show, { name, node: flags.node })
+      const effect = 'The destination gets earlier messages a second time, and never gets those that are skipped.'
+      await confirm(io, `Move the output ${name} from offset ${before} to ${to}? ${effect}`, flags.yes)
+      const { offset, lagMessages } = await client.call(api.outputs.rewind, { name, node, to })
+      note(io, `output ${name} continues at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
+    })
+}
+
+function removeCommand(io: Io): Command {
+  return outputCommand('rm', 'delete the unsent messages of an output that is no longer configured', 'readings --yes')
+    .option('--yes', 'do not ask for confirmation')
+    .action(async (name: string, flags: AdminFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const { node, state, lagMessages } = await client.call(api.outputs.show, { name, node: flags.node })
+      // In any other state the request is refused, with the reason.
+      if (state === 'removed')
+        await confirm(io, `Delete the output ${name} with ${plural(lagMessages, 'unsent message')}?`, flags.yes)
+      const { messages } = await client.call(api.outputs.delete, { name, node })
+      note(io, `output ${name} was deleted with ${plural(messages, 'unsent message')}`)
+    })
+}
