@@ -29,6 +29,7 @@ const attempts: Readonly<Record<string, readonly boolean[]>> = {
 export async function logIn({ server, parameters, password, watch, isWanted }: PostgresLogin): Promise<pg.Client> {
   const host = server.host || (existsSync('/var/run/postgresql') ? '/var/run/postgresql' : '/tmp')
   const reasons = new Set<string>()
+  const errors: unknown[] = []
   for (const usesTls of host.startsWith('/') ? [false] : (attempts[parameters.sslmode!] ?? [true])) {
     const client = new pg.Client({ ...driverOptions(parameters, usesTls), host, port: server.port, password })
     let hasFailed = false
@@ -49,11 +50,12 @@ export async function logIn({ server, parameters, password, watch, isWanted }: P
       const mayRetry = hasFailed && isReached && !(error instanceof AuthenticationRefusal) && isWanted(client)
       if (!mayRetry && reasons.size === 0) throw error
       reasons.add((error as Error).message)
+      errors.push(error)
       if (!mayRetry) break
     }
   }
   if (reasons.size > 1) reasons.delete('The server does not support SSL connections')
-  throw new Error([...reasons].join('; '))
+  throw new AggregateError(errors, [...reasons].join('; '))
 }
 
 function driverOptions(parameters: PostgresParameters, usesTls: boolean): pg.ClientConfig {

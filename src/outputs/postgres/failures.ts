@@ -1,0 +1,41 @@
+// What an error means for an output (PostgreSQL manual, "PostgreSQL Error Codes").
+
+import pg from 'pg'
+import type { Blocked, Retry } from '../sink.ts'
+
+/** The database lacks something that only its administrator can add. */
+export class TableSetupError extends Error {}
+
+/** Connection, transaction state (read-only), conflict, resources (disk full), shutdown, I/O, lock, internal. */
+const passing = /^(08|25|40|53|57|58|72|55P03|55006|XX)/
+/** Data, constraint, check option of a view, limit (size of an index entry), exception in a trigger. */
+const ofContent = /^(22|23|44|54|P0)/
+/** Some types, such as tsquery and those of extensions, report bad input as a syntax error or an internal one. */
+const whileReadingValue = /^(COPY .*, line \d+, column |unnamed portal parameter )/
+
+export function isCausedByContent(error: unknown): error is pg.DatabaseError {
+  if (!(error instanceof pg.DatabaseError)) return false
+  const { code = '', where = '' } = error
+  return ofContent.test(code) || (/^(42|0A|XX000)/.test(code) && code !== '42501' && whileReadingValue.test(where))
+}
+
+/** For all errors that no message has caused. */
+export function failureOf(error: Error): Retry | Blocked {
+  const why = reasonOf(error)
+  return needsOperator(error) ? { type: 'blocked', why } : { type: 'retry', why, isBroken: true }
+}
+
+function needsOperator(error: unknown): boolean {
+  if (error instanceof pg.DatabaseError) return !passing.test(error.code ?? '')
+  if (error instanceof AggregateError) return error.errors.some(needsOperator)
+  if (!(error instanceof Error)) return false
+  return error instanceof TableSetupError || error.message.startsWith('SASL') || needsOperator(error.cause)
+}
+
+export function reasonOf(error: Error): string {
+  if (!(error instanceof pg.DatabaseError)) return error.message
+  // The message can quote a whole payload.
+  const message = error.message.length > 300 ? `${error.message.slice(0, 300)}…` : error.message
+  const column = /^COPY .*?, line \d+, (column [^:]+)/.exec(error.where ?? '')?.[1]
+  return `${column ? `${column}: ` : ''}${message} (SQLSTATE ${error.code})`
+}

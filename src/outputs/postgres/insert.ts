@@ -1,0 +1,54 @@
+import { Buffer } from 'node:buffer'
+import type pg from 'pg'
+import { copyFrom } from '../../platform/postgres/copy.ts'
+import type { TargetTable } from './table.ts'
+import type { Cell } from './values.ts'
+
+// With synchronous_commit=off, a crash of the database would lose confirmed rows. Other values are the administrator's choice.
+// The time limits keep abandoned sessions from accumulating behind a lock, and from holding one.
+const begin = `begin; set local lock_timeout = '10s'; set local idle_in_transaction_session_timeout = '30s';
+  select set_config('synchronous_commit', 'on', true) where current_setting('synchronous_commit') = 'off'`
+
+/** The protocol counts them in 16 bits, and some poolers take that as signed. */
+const mostParameters = 32_767
+
+export interface RowInsertion {
+  readonly table: TargetTable
+  readonly rows: readonly Cell[][]
+  readonly skipsConflicts: boolean
+  /** The last statement of the transaction. It is sent with COMMIT, so a client that hangs never holds its locks. */
+  readonly last: string
+}
+
+/** Inserts the rows in one transaction. After an error, the caller rolls back. */
+export async function insertRows(client: pg.Client, insertion: RowInsertion): Promise<void> {
+  const { table, rows, skipsConflicts, last } = insertion
+  const target = `${table.name} (${table.columns.join()})`
+  if (table.takesCopy && !skipsConflicts)
+    return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, copyData(rows))
+  await client.query(begin)
+  const step = Math.floor(mostParameters / table.columns.length)
+  for (let at = 0; at < rows.length; at += step) {
+    const part = rows.slice(at, at + step)
+    let count = 0
+    const values = part.map((row) => `(${row.map(() => `$${++count}`).join()})`).join()
+    await client.query(`insert into ${target} values ${values} ${skipsConflicts ? 'on conflict do nothing' : ''}`, part.flat())
+  }
+  await client.query(`${last}; commit`)
+}
+
+const special = /[\\\n\r\t]/
+const specials = new RegExp(special, 'g')
+const escaped: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' }
+
+/** The text format of COPY. */
+function copyData(rows: readonly Cell[][]): Buffer {
+  let text = ''
+  for (const row of rows)
+    for (let at = 0; at < row.length; at++) {
+      const cell = row[at] ?? null
+      text += cell === null ? '\\N' : special.test(cell) ? cell.replace(specials, (one) => escaped[one]!) : cell
+      text += at === row.length - 1 ? '\n' : '\t'
+    }
+  return Buffer.from(text)
+}

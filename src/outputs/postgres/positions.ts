@@ -1,0 +1,35 @@
+// The table with the position of each output. The identity of the stream is part of the key, so that brokers with the same
+// names of outputs can share a database.
+
+import pg from 'pg'
+import type { Position } from '../sink.ts'
+
+export const positionsName = 'godwit_positions'
+
+export const createPositions = (table: string): string =>
+  `create table ${table} (output text, stream text, generation bigint not null, next_offset bigint not null, ` +
+  `at_ms numeric not null, primary key (output, stream))`
+
+export async function readPosition(
+  client: pg.Client,
+  table: string,
+  output: string,
+  stream: string,
+): Promise<Position | undefined> {
+  const text = `select generation, next_offset as offset, at_ms from ${table} where output = $1 and stream = $2`
+  const [row] = (await client.query<{ generation: number; offset: number; at_ms: string }>(text, [output, stream])).rows
+  return row && { stream, generation: row.generation, offset: row.offset, atMs: Number(row.at_ms) }
+}
+
+/**
+ * A statement that stores `to` if the stored position is `from`. Otherwise it violates NOT NULL, which ends the transaction
+ * without a round trip. It has no parameters, so that it can follow COPY in one query. No value comes from a client.
+ */
+export function movePosition(table: string, output: string, from: Position | undefined, to: Position): string {
+  const key = [output, to.stream].map(pg.escapeLiteral).join()
+  const numbers = ({ generation, offset, atMs }: Position): string => `${generation}, ${offset}, ${atMs}`
+  const isUnchanged = from ? `(p.generation, p.next_offset, p.at_ms) = (${numbers(from)})` : 'false'
+  return `insert into ${table} as p (output, stream, generation, next_offset, at_ms) values (${key}, ${numbers(to)})
+    on conflict (output, stream) do update set generation = excluded.generation, at_ms = excluded.at_ms,
+      next_offset = case when ${isUnchanged} then excluded.next_offset end`
+}

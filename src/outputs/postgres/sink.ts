@@ -1,0 +1,158 @@
+// Rows and position commit together, and only if the stored position is still the one that this sink has seen. So neither a
+// second writer nor a commit whose answer was lost inserts a message twice.
+
+import type pg from 'pg'
+import type { Clock } from '../../host.ts'
+import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
+import type { Expression } from '../expression.ts'
+import { type Batch, type OpenResult, type Position, RecordError, type SendResult, type Sink } from '../sink.ts'
+import { failureOf, isCausedByContent, reasonOf } from './failures.ts'
+import { insertRows } from './insert.ts'
+import { movePosition, positionsName, readPosition } from './positions.ts'
+import { prepareTable, type TargetTable } from './table.ts'
+import { type Cell, type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
+
+export interface PostgresSinkSettings extends PostgresAccess {
+  /** Of the output. */
+  readonly name: string
+  /** The name of the table, after that of its schema if one is given. */
+  readonly table: readonly string[]
+  /** Undefined: those of the default table. */
+  readonly columns: ReadonlyMap<string, Expression> | undefined
+  readonly skipsConflicts: boolean
+}
+
+const batchCharacters = 2 ** 20
+/** With its escapes, a row must fit into a string of V8. */
+const rowCharacters = 250 * 2 ** 20
+/** How long the server may be silent. The time to send a batch over a slow link is added. */
+const silenceMs = 30_000
+const slowLinkCharactersPerMs = 32
+const anyType: ColumnType = { kind: 'other', isArray: false }
+
+/** The time from `open` to `close`. */
+interface SinkSession {
+  readonly primary: PostgresPrimary
+  readonly connection: PrimaryConnection
+  readonly stream: string
+  table: TargetTable | undefined
+  position: Position | undefined
+  /** Settles when all batches are answered. */
+  answered: Promise<void>
+  unanswered: number
+  failures: number
+}
+
+export class PostgresSink implements Sink {
+  /** The next batch is built while the database works. */
+  readonly window = 2
+  readonly #settings: PostgresSinkSettings
+  readonly #clock: Clock
+  readonly #shape: RowShape
+  #session: SinkSession | undefined = undefined
+
+  constructor(settings: PostgresSinkSettings, clock: Clock) {
+    this.#settings = settings
+    this.#clock = clock
+    this.#shape = settings.columns ? shapeOf(settings.columns) : defaultShape
+  }
+
+  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void {
+    let primary: PostgresPrimary
+    try {
+      primary = new PostgresPrimary(this.#settings, this.#clock, async ({ client }) => {
+        client.once('end', () => {
+          // A batch that is not answered reports the failure itself.
+          if (this.#session === session && session.table && session.unanswered === 0)
+            lost('the connection to the database has ended')
+        })
+      })
+    } catch (error) {
+      // Variables such as PGSSLMODE are part of the URL.
+      return done({ type: 'blocked', why: `to ${(error as Error).message}` })
+    }
+    const session: SinkSession = {
+      ...{ primary, connection: primary.connection(), stream, table: undefined, position: undefined },
+      ...{ answered: Promise.resolve(), unanswered: 0, failures: 0 },
+    }
+    this.#session = session
+    void session.connection
+      .run(({ client }) => this.#inspect(client, stream), silenceMs)
+      .then((found): OpenResult => ({ type: 'open', position: Object.assign(session, found).position }), failureOf)
+      .then((result) => this.#session === session && done(result))
+  }
+
+  batch(): Batch {
+    const shape = this.#shape
+    const types = this.#session?.table?.types ?? shape.columns.map(() => anyType)
+    const rows: Cell[][] = []
+    let characters = 0
+    return {
+      get isFull() {
+        return characters >= batchCharacters
+      },
+      add: (record) => {
+        const row = shape.row(record, types)
+        let length = 0
+        for (const cell of row) length += (cell?.length ?? 0) + 1
+        if (length > rowCharacters) throw new RecordError('the row is larger than 250 MiB as text')
+        characters += length
+        rows.push(row)
+      },
+      send: (end, done) => this.#send(rows, end, silenceMs + characters / slowLinkCharactersPerMs, done),
+      preview: () =>
+        rows.map((row) => JSON.stringify(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]])))),
+    }
+  }
+
+  close(): void {
+    void this.#session?.primary.close()
+    this.#session = undefined
+  }
+
+  #send(rows: readonly Cell[][], end: Position, limitMs: number, done: (result: SendResult) => void): void {
+    const session = this.#session!
+    const { failures, connection } = session
+    session.unanswered++
+    session.answered = session.answered.then(async () => {
+      const isSkipped = session.failures !== failures
+      const result: SendResult = isSkipped
+        ? { type: 'retry', why: 'an earlier batch has failed' }
+        : await connection.run(({ client }) => this.#commit(client, session, rows, end), limitMs).catch(failureOf)
+      session.unanswered--
+      if (!isSkipped && result.type !== 'confirmed') session.failures++
+      if (this.#session === session) done(result)
+    })
+  }
+
+  async #commit(client: pg.Client, session: SinkSession, rows: readonly Cell[][], end: Position): Promise<SendResult> {
+    const { name, skipsConflicts } = this.#settings
+    const table = session.table!
+    const last = movePosition(table.positions, name, session.position, end)
+    try {
+      await insertRows(client, { table, rows, skipsConflicts, last })
+      session.position = end
+      return { type: 'confirmed' }
+    } catch (error) {
+      if (!isCausedByContent(error)) throw error
+      await client.query('rollback')
+      // Good rows also fail if they are there already, or if the table was altered.
+      const now = await this.#inspect(client, session.stream)
+      if (error.table === positionsName || !isSamePosition(now.position, session.position))
+        return { type: 'retry', why: 'the position in the database has changed', isBroken: true }
+      if (JSON.stringify(now.table) !== JSON.stringify(table))
+        return { type: 'retry', why: `the table ${table.name} has changed`, isBroken: true }
+      const lacksPartition = error.routine === 'ExecFindPartition' && !table.isPartitionedByContent
+      return { type: lacksPartition ? 'blocked' : 'rejected', why: reasonOf(error) }
+    }
+  }
+
+  async #inspect(client: pg.Client, stream: string): Promise<{ table: TargetTable; position: Position | undefined }> {
+    const table = await prepareTable(client, this.#settings.table, this.#shape)
+    return { table, position: await readPosition(client, table.positions, this.#settings.name, stream) }
+  }
+}
+
+function isSamePosition(one: Position | undefined, other: Position | undefined): boolean {
+  return one?.generation === other?.generation && one?.offset === other?.offset && one?.atMs === other?.atMs
+}

@@ -1,0 +1,112 @@
+// Finds the table of an output in the catalog, and creates what may be created.
+
+import pg from 'pg'
+import { TableSetupError } from './failures.ts'
+import { createPositions, positionsName } from './positions.ts'
+import { type ColumnType, defaultShape, type RowShape } from './values.ts'
+
+export interface TargetTable {
+  /** This and the other names are qualified and quoted. */
+  readonly name: string
+  readonly positions: string
+  /** In the order of the shape. */
+  readonly columns: readonly string[]
+  readonly types: readonly ColumnType[]
+  /** COPY does not work with views and row-level security, and ignores rules. */
+  readonly takesCopy: boolean
+  /** A message can select a partition that nobody has planned. */
+  readonly isPartitionedByContent: boolean
+}
+
+interface CatalogColumn extends ColumnType {
+  readonly column: string
+  readonly isRequired: boolean
+  readonly isPartitionKey: boolean
+  // The same in all rows.
+  readonly name: string
+  readonly schema: string
+  readonly takesCopy: boolean
+  readonly hasPositions: boolean
+}
+
+// A domain has the category and the output function of its base type.
+const catalogColumns = `
+  select format('%I.%I', nspname, relname) as name, quote_ident(nspname) as schema, attname as column,
+    relkind <> 'v' and not relhasrules and not row_security_active(c.oid) as "takesCopy",
+    exists (select from pg_class where relnamespace = n.oid and relname = '${positionsName}') as "hasPositions",
+    t.typcategory = 'A' as "isArray",
+    case when e.typoutput::text in ('json_out', 'jsonb_out') then 'json'
+      when e.typoutput::text = 'byteaout' then 'bytes'
+      when e.typoutput::text in ('timestamptz_out', 'timestamp_out', 'date_out') then 'time'
+      when e.typcategory = 'S' then 'text' else 'other' end as kind,
+    attnotnull and not atthasdef and attidentity = '' and t.typdefault is null and not relhasrules
+      and not exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 7
+        and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))) as "isRequired",
+    exists (select from pg_partitioned_table where partrelid = c.oid and attnum = any (partattrs)) as "isPartitionKey"
+  from pg_class c
+    join pg_namespace n on n.oid = relnamespace
+    join pg_attribute on attrelid = c.oid and attnum > 0 and not attisdropped
+    join pg_type t on t.oid = atttypid
+    join pg_type e on e.oid = case when t.typcategory = 'A' and t.typelem <> 0 then t.typelem else t.oid end
+  where c.oid = coalesce(to_regclass($1), to_regclass(lower($1)))
+  order by attnum`
+
+/**
+ * A name is first taken as written, and then in small letters, as SQL stores a name without quotes.
+ * @param path the name of the table, after that of its schema if one is given
+ * @throws TableSetupError
+ */
+export async function prepareTable(client: pg.Client, path: readonly string[], shape: RowShape): Promise<TargetTable> {
+  const written = path.map(pg.escapeIdentifier).join('.')
+  const inspect = async (): Promise<CatalogColumn[]> =>
+    (await client.query<CatalogColumn>(catalogColumns, [written])).rows
+  let found = await inspect()
+  if (found.length === 0) {
+    const columns = shape.columns.map(({ name, definition }) => `${pg.escapeIdentifier(name)} ${definition}`)
+    const statement = `create table ${written} (${columns.join(', ')})`
+    if (shape !== defaultShape)
+      throw new TableSetupError(`the table ${written} does not exist. Create it, with the types you need: ${statement}`)
+    await create(client, written, statement, 'insert')
+    found = await inspect()
+  }
+  const table = tableOf(found, shape)
+  if (!found[0]!.hasPositions)
+    await create(client, table.positions, createPositions(table.positions), 'select, insert, update')
+  return table
+}
+
+function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable {
+  const { name, schema, takesCopy } = found[0]!
+  const named = (wanted: string): CatalogColumn | undefined => found.find(({ column }) => column === wanted)
+  const filled = shape.columns.map(({ name: wanted }) => {
+    const column = named(wanted) ?? named(wanted.toLowerCase())
+    if (column) return column
+    const names = found.map((one) => one.column).join(', ')
+    throw new TableSetupError(`the table ${name} has no column ${wanted}: add it, or set columns to some of ${names}`)
+  })
+  const unfilled = found.find((column) => column.isRequired && !filled.includes(column))
+  if (unfilled)
+    throw new TableSetupError(`the column ${unfilled.column} of ${name} needs a value: add it to columns, or a default`)
+  return {
+    name,
+    positions: `${schema}.${positionsName}`,
+    columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
+    types: filled.map(({ kind, isArray }) => ({ kind, isArray })),
+    takesCopy,
+    isPartitionedByContent: filled.some((column, at) => column.isPartitionKey && !shape.columns[at]!.isArrivalTime),
+  }
+}
+
+async function create(client: pg.Client, name: string, statement: string, rights: string): Promise<void> {
+  try {
+    await client.query(statement)
+  } catch (error) {
+    if (!(error instanceof pg.DatabaseError)) throw error
+    // Another output has created it at the same time.
+    if (['42P07', '42710', '23505'].includes(error.code!)) return
+    if (error.code !== '42501') throw error
+    const { rows } = await client.query<{ role: string }>('select quote_ident(current_user) as role')
+    const grant = `grant ${rights} on ${name} to ${rows[0]!.role}`
+    throw new TableSetupError(`${error.message}. Run this as the owner of the schema: ${statement}; ${grant}`)
+  }
+}

@@ -1,0 +1,169 @@
+// Values as the text that the input function of a column's type reads. PostgreSQL checks them.
+
+import { Buffer, isUtf8 } from 'node:buffer'
+import { dateOf } from '../../platform/host.ts'
+import type { Expression, Value } from '../expression.ts'
+import { type OutputRecord, RecordError } from '../sink.ts'
+
+export type ColumnKind = 'json' | 'bytes' | 'time' | 'text' | 'other'
+
+export interface ColumnType {
+  /** For an array, that of the elements. */
+  readonly kind: ColumnKind
+  readonly isArray: boolean
+}
+
+/** Null: NULL. */
+export type Cell = string | null
+
+/** The columns that an output fills. */
+export interface RowShape {
+  readonly columns: readonly {
+    readonly name: string
+    /** The type in `CREATE TABLE`. */
+    readonly definition: string
+    readonly isArrivalTime: boolean
+  }[]
+  /** @param types one for each column @throws RecordError */
+  row(record: OutputRecord, types: readonly ColumnType[]): Cell[]
+}
+
+export const defaultShape: RowShape = {
+  columns: [
+    { name: 'time', definition: 'timestamptz not null', isArrivalTime: true },
+    { name: 'topic', definition: 'text not null', isArrivalTime: false },
+    { name: 'payload', definition: 'jsonb', isArrivalTime: false },
+    { name: 'payload_bytes', definition: 'bytea', isArrivalTime: false },
+  ],
+  row({ message, atMs }) {
+    const bytes = bufferOf(message.payload())
+    const text = isUtf8(bytes) ? bytes.toString() : ''
+    const isJson = fitsJsonb(text)
+    return [timeOf(atMs), message.topic.shown, isJson ? text : null, isJson ? null : hexOf(bytes)]
+  },
+}
+
+export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape {
+  const columns = [...expressions].map(([name, expression]) => {
+    const source = expression.source.trim()
+    const isArrivalTime = source === 'time'
+    const isText = /^(topic|client|user|levels\[\d+\])$/.test(source)
+    const definition = isArrivalTime ? 'timestamptz' : isText ? 'text' : 'jsonb'
+    return { name, expression, definition, isArrivalTime, isPayload: source === 'payload' }
+  })
+  return {
+    columns,
+    row: (record, types) =>
+      columns.map(({ name, expression, isPayload }, at) => {
+        const type = types[at]!
+        try {
+          return (isPayload && payloadCell(record, type)) || cellOf(expression.evaluate(record), type)
+        } catch (error) {
+          throw error instanceof RecordError ? new RecordError(`column ${name}: ${error.message}`) : error
+        }
+      }),
+  }
+}
+
+/** The payload as it was published, because parsing would round numbers. Undefined: the parsed one is needed. */
+function payloadCell({ message }: OutputRecord, { kind, isArray }: ColumnType): string | undefined {
+  const bytes = bufferOf(message.payload())
+  if (isArray || kind === 'time') return undefined
+  if (kind === 'bytes') return hexOf(bytes)
+  const text = textOf(bytes)
+  if (kind === 'json') return isJsonText(text) ? text : JSON.stringify(text)
+  return kind === 'text' || /^-?\d[\d.]*$/.test(text) ? text : undefined
+}
+
+function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
+  if (value === undefined || value === null) return null
+  if (!isArray) return scalarOf(value, kind)
+  return Array.isArray(value) ? arrayOf(value as Value[], kind) : scalarOf(value, 'other')
+}
+
+function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
+  if (kind === 'json') return jsonOf(value)
+  if (value instanceof Uint8Array) return kind === 'bytes' ? hexOf(bufferOf(value)) : textOf(bufferOf(value))
+  if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
+  if (value instanceof Date) return timeOf(value.getTime())
+  if (typeof value === 'object') return jsonOf(value)
+  if (kind === 'time' && (typeof value === 'number' || typeof value === 'bigint')) return timeOf(unixMs(Number(value)))
+  return String(value)
+}
+
+function arrayOf(values: readonly Value[], kind: ColumnKind): string {
+  const elements = values.map((value) => {
+    if (value === null) return 'NULL'
+    if (Array.isArray(value) && kind !== 'json') return arrayOf(value as Value[], kind)
+    return `"${scalarOf(value, kind).replace(/["\\]/g, '\\$&')}"`
+  })
+  return `{${elements.join()}}`
+}
+
+function jsonOf(value: Value): string {
+  if (typeof value === 'bigint') return String(value)
+  if (value instanceof Uint8Array) return `"${bufferOf(value).toString('base64')}"`
+  if (value === null || typeof value !== 'object' || value instanceof Date) return JSON.stringify(value)
+  if (Array.isArray(value)) return `[${value.map(jsonOf).join()}]`
+  const members = Object.entries(value).map(([key, member]) => `${JSON.stringify(key)}:${jsonOf(member)}`)
+  return `{${members.join()}}`
+}
+
+/** Devices count in seconds or milliseconds. 10^11 is the year 5138 in the first unit, and 1973 in the second. */
+const unixMs = (time: number): number => (Math.abs(time) < 1e11 ? Math.round(time * 1000) : time)
+
+/** Consecutive messages mostly have the same time, and formatting it costs as much as the rest of a row. */
+const lastTime = { ms: NaN, text: '' }
+
+function timeOf(ms: number): string {
+  if (ms === lastTime.ms) return lastTime.text
+  if (!(Math.abs(ms) <= 8.64e15)) throw new RecordError('the time is out of range')
+  lastTime.ms = ms
+  return (lastTime.text = dateOf(ms).toISOString())
+}
+
+const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+
+function hexOf(bytes: Buffer): string {
+  // The text has twice the size, and strings of V8 are limited.
+  if (bytes.length > 120 * 2 ** 20) throw new RecordError('the bytes are more than 120 MiB')
+  return `\\x${bytes.toString('hex')}`
+}
+
+function textOf(bytes: Buffer): string {
+  if (!isUtf8(bytes)) throw new RecordError('the bytes are not UTF-8, so they need a column of the type bytea')
+  return bytes.toString()
+}
+
+function isJsonText(text: string): boolean {
+  // An exception is slow, so the usual texts that are not JSON do not get that far.
+  if (!/^\s*[[{"\dtfn-]/.test(text)) return false
+  try {
+    JSON.parse(text)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** Far below the limits of PostgreSQL, which depend on its settings. */
+const jsonbLimit = 1000
+const escapes = /\\(?:ud[89ab]..\\ud[c-f]..|(u0000|ud[89a-f])|.)/gi
+const hugeExponent = /\de[+-]?\d{4}/i
+
+/** jsonb refuses some valid JSON: `\u0000`, half a surrogate pair, numbers beyond `numeric`, and deep nesting. */
+function fitsJsonb(text: string): boolean {
+  if (!isJsonText(text)) return false
+  if (text.includes('\\u')) for (const [, refused] of text.matchAll(escapes)) if (refused) return false
+  if (text.length <= jsonbLimit && !hugeExponent.test(text)) return true
+  const withoutStrings = text.replace(/\\./g, '').replace(/"[^"]*"/g, '')
+  let depth = 0
+  let digits = 0
+  for (const character of withoutStrings) {
+    if (character === '[' || character === '{') depth++
+    else if (character === ']' || character === '}') depth--
+    digits = character >= '0' && character <= '9' ? digits + 1 : 0
+    if (depth > jsonbLimit || digits > jsonbLimit) return false
+  }
+  return !hugeExponent.test(withoutStrings)
+}
