@@ -186,6 +186,15 @@ groups:
             Its messages wait on disk. godwit outputs show NAME has the last error. Start the destination, or check the
             network; the output continues by itself.
 
+      - alert: GodwitOutputImpaired
+        expr: godwit_alarms{kind="output-impaired"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A part of an output or bridge of {{ $labels.instance }} does not work'
+          description: >-
+            For example, the remote broker has refused a subscription. godwit outputs show NAME has the warning. Check
+            the permissions and limits on both sides.
+
       - alert: GodwitOutputFilling
         expr: godwit_alarms{kind="output-filling"} > 0
         labels: { severity: warning }

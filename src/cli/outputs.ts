@@ -22,7 +22,7 @@ const columns: readonly Column<OutputSummary>[] = [
   numbers('SENT', ({ sent }) => sent),
   numbers('DEAD LETTERS', ({ deadLetters }) => deadLetters),
   'node',
-  shortened('LAST ERROR', ({ lastError }) => lastError),
+  shortened('LAST ERROR', ({ lastError, warning }) => lastError ?? warning),
 ]
 
 /** `godwit outputs`. */

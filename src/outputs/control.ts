@@ -20,6 +20,8 @@ export interface OutputStats {
   readonly state: (typeof outputStates)[number]
   /** Why the last attempt has failed, until one succeeds. */
   readonly problem: string | undefined
+  /** A fault that does not stop the sending, such as a subscription of a bridge that was refused. */
+  readonly warning?: string | undefined
   /** Time since the first of the attempts that have failed in a row; 0 without a `problem`. */
   readonly failingMs: number
   /** Of the oldest message that is not confirmed. */

@@ -82,6 +82,8 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-filling"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-removed"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-removed"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-impaired"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-impaired"}', values: '1x90' }
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 90m
@@ -104,6 +106,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitOutputFull"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputBlocked"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputFailing"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputImpaired"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputFilling"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputRemoved"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDeadLetters"}', value: 1 }

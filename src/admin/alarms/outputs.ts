@@ -57,6 +57,12 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause> {
       text: `output ${name} has failed for ${Math.floor(stats.failingMs / 1000)} s, with ${waiting} waiting: ${problem}`,
       remedy: 'start the destination, or check the network; the output continues by itself',
     }
+  if (stats.warning !== undefined)
+    yield {
+      alarm: 'output-impaired',
+      text: `output ${name} works only in part: ${stats.warning}`,
+      remedy: 'check the permissions and limits on both sides; the log has the details',
+    }
   if (stats.isFull)
     yield {
       alarm: 'output-full',

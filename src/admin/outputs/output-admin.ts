@@ -121,7 +121,7 @@ function summaryOf(stats: OutputStats, node: string): OutputSummary {
   const { sent, skipped, retries, deadLetters, dropped } = stats
   return {
     ...{ name, node, kind, to, filters: [...stats.filters], stream, state },
-    ...{ lastError: stats.problem, failingSeconds: Math.floor(stats.failingMs / 1000) },
+    ...{ lastError: stats.problem, warning: stats.warning, failingSeconds: Math.floor(stats.failingMs / 1000) },
     ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
     ...{ sent, skipped, retries, deadLetters, dropped },
   }

@@ -40,7 +40,7 @@ export function Output({ query: { name = '' } }: PageProps): VNode {
     <Loaded from={useAnswer(api.outputs.show, { name })}>
       {(output) => (
         <Card title={name} actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}>
-          <Problem text={output.lastError} />
+          <Problem text={output.lastError ?? output.warning} />
           <Facts of={factsOf(output)} />
         </Card>
       )}
