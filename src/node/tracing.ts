@@ -27,7 +27,7 @@ export function openTracing(
     'service.version': version,
     ...(node !== undefined && { 'service.instance.id': node }),
   }
-  const exporter = new SpanExporter({ collector, clock, log, resource })
+  const exporter = new SpanExporter({ collector, clock, random, log, resource })
   return {
     tracing: new SpanTracing(new Tracer({ clock, random, exporter, sampleRatio })),
     async close() {

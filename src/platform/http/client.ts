@@ -1,7 +1,8 @@
 import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
-import type { HttpService } from '../../host.ts'
+import type { Bytes, HttpAnswer, HttpSender, HttpService } from '../../host.ts'
 import { readWhole } from '../read-whole.ts'
+import { retryAfterMs } from './retry-after.ts'
 
 export interface HttpClientOptions {
   /** http: or https:. */
@@ -17,10 +18,15 @@ export interface HttpClientOptions {
   readonly sockets: number
 }
 
-const maxBytes = 65_536
+type Headers = Readonly<Record<string, string>>
 
-/** Posts JSON to one URL. It follows no redirects, which could send the token to another server. */
-export class HttpClient implements HttpService {
+const maxBytes = 65_536
+/** How long `send` waits for the body after the status. */
+const bodyMs = 1000
+const jsonHeaders = { 'content-type': 'application/json', accept: 'application/json' }
+
+/** Posts to one URL. It follows no redirects, which could send the token to another server. */
+export class HttpClient implements HttpService, HttpSender {
   readonly #options: HttpClientOptions
   readonly #agent: HttpAgent | HttpsAgent
   /** Opens a new connection for each request, without keep-alive. */
@@ -40,8 +46,22 @@ export class HttpClient implements HttpService {
     this.#singleUseAgent = isSecure ? new HttpsAgent(tls) : new HttpAgent()
   }
 
-  post(json: string): Promise<{ readonly status: number; readonly body: Uint8Array }> {
-    const body = Buffer.from(json)
+  post(json: string): Promise<HttpAnswer> {
+    return this.#exchange(Buffer.from(json), jsonHeaders, wholeBody)
+  }
+
+  send(body: Bytes, headers: Headers): Promise<HttpAnswer> {
+    return this.#exchange(body, headers, startOfBody)
+  }
+
+  /** Closes all connections, and aborts requests. */
+  close(): void {
+    this.#closed = true
+    this.#agent.destroy()
+    this.#singleUseAgent.destroy()
+  }
+
+  #exchange(body: Bytes, headers: Headers, read: (response: IncomingMessage) => Promise<Bytes>): Promise<HttpAnswer> {
     return new Promise((resolve, reject) => {
       let request: ClientRequest
       let late: Error | undefined
@@ -52,26 +72,32 @@ export class HttpClient implements HttpService {
       }, this.#options.timeoutMs)
       const failed = (error: Error): void => {
         clearTimeout(timer)
+        // An attempt at several addresses of one name fails without a message.
+        if (error instanceof AggregateError) error.message ||= error.errors.map((one: Error) => one.message).join(', ')
         reject(late ?? error)
       }
       const ask = (agent: HttpAgent): void => {
-        request = this.#request(body.length, agent)
+        request = this.#request(body.length, headers, agent)
         let isAnswered = false
         let isUsed = false
         request.once('socket', (socket) => (isUsed = this.#used.has(socket)))
-        request.once('error', (error: Error & { readonly code?: string }) => {
+        request.on('error', (error: Error & { readonly code?: string }) => {
+          // From here on, `read` decides.
+          if (isAnswered) return
           // The service may have closed an idle connection while the request was sent. It was not processed, so repeat it.
-          const isStale = !isAnswered && isUsed && (error.code === 'ECONNRESET' || error.code === 'EPIPE')
+          const isStale = isUsed && (error.code === 'ECONNRESET' || error.code === 'EPIPE')
           if (isStale && late === undefined && !this.#closed) ask(this.#singleUseAgent)
           else failed(error)
         })
         request.once('response', (response) => {
           isAnswered = true
           this.#used.add(response.socket)
-          collect(response).then(
-            (answer) => {
+          read(response).then(
+            (body) => {
               clearTimeout(timer)
-              resolve(answer)
+              // The server has answered before it has read the request, and may never read the rest.
+              if (!request.writableFinished) request.destroy()
+              resolve({ status: response.statusCode ?? 0, body, retryAfterMs: retryAfterMs(response.headers) })
             },
             (error: Error) => {
               failed(error)
@@ -85,19 +111,11 @@ export class HttpClient implements HttpService {
     })
   }
 
-  /** Closes all connections, and aborts requests. */
-  close(): void {
-    this.#closed = true
-    this.#agent.destroy()
-    this.#singleUseAgent.destroy()
-  }
-
-  #request(length: number, agent: HttpAgent): ClientRequest {
+  #request(length: number, own: Headers, agent: HttpAgent): ClientRequest {
     const { token } = this.#options
     const headers = {
       ...this.#options.headers,
-      'content-type': 'application/json',
-      accept: 'application/json',
+      ...own,
       'content-length': length,
       ...(token !== undefined && { authorization: `Bearer ${token}` }),
     }
@@ -106,7 +124,25 @@ export class HttpClient implements HttpService {
   }
 }
 
-async function collect(response: IncomingMessage): Promise<{ status: number; body: Uint8Array }> {
-  const body = await readWhole(response, maxBytes, () => new Error(`an answer of more than ${maxBytes} bytes`))
-  return { status: response.statusCode ?? 0, body }
+function wholeBody(response: IncomingMessage): Promise<Bytes> {
+  return readWhole(response, maxBytes, () => new Error(`an answer of more than ${maxBytes} bytes`))
+}
+
+/** What arrives of a body that may be endless, slow or cut off. */
+function startOfBody(response: IncomingMessage): Promise<Bytes> {
+  return new Promise((resolve) => {
+    const chunks: Buffer[] = []
+    let bytes = 0
+    const timer = setTimeout(() => response.destroy(), bodyMs)
+    response.on('data', (chunk: Buffer) => {
+      chunks.push(chunk)
+      bytes += chunk.length
+      if (bytes > maxBytes) response.destroy()
+    })
+    response.on('error', () => {})
+    response.once('close', () => {
+      clearTimeout(timer)
+      resolve(Buffer.concat(chunks, Math.min(bytes, maxBytes)))
+    })
+  })
 }

@@ -1,4 +1,4 @@
-import type { Clock, HttpService, Log } from '../../../host.ts'
+import type { Bytes, Clock, HttpSender, Log, Random } from '../../../host.ts'
 
 /** A finished span. Times are monotonic milliseconds. */
 export interface Span {
@@ -22,8 +22,9 @@ export const SpanKind = { internal: 1, server: 2, producer: 4 } as const
 export type SpanKind = (typeof SpanKind)[keyof typeof SpanKind]
 
 export interface ExporterOptions {
-  readonly collector: HttpService
+  readonly collector: HttpSender
   readonly clock: Clock
+  readonly random: Random
   readonly log: Log
   /** Describes this node. */
   readonly resource: Attributes
@@ -31,6 +32,9 @@ export interface ExporterOptions {
 
 const periodMs = 1000
 const batchSpans = 512
+const maxBackOffMs = 30_000
+/** The statuses after which OTLP/HTTP allows a retry. */
+const retryable = new Set([429, 502, 503, 504])
 /** More spans are dropped, so that a slow collector costs a limited amount of memory. */
 export const maxWaitingSpans = 8192
 
@@ -41,11 +45,16 @@ export class SpanExporter {
   #waiting: Span[] = []
   #sending: Promise<void> | undefined
   #dropped = 0
-  #isFailing = false
+  /** Requests in a row that have failed. */
+  #failures = 0
+  #retryAtMs = -Infinity
+  #isRejectingSome = false
 
   constructor(options: ExporterOptions) {
     this.#options = options
-    this.#stopTimer = options.clock.every(periodMs, () => void this.flush())
+    this.#stopTimer = options.clock.every(periodMs, () => {
+      if (options.clock.now() >= this.#retryAtMs) void this.flush()
+    })
   }
 
   add(span: Span): void {
@@ -53,7 +62,7 @@ export class SpanExporter {
     else this.#dropped++
   }
 
-  /** Sends all waiting spans. Never rejects. */
+  /** Sends the waiting spans, until a request fails. Never rejects. */
   flush(): Promise<void> {
     return (this.#sending ??= this.#send().finally(() => (this.#sending = undefined)))
   }
@@ -62,26 +71,52 @@ export class SpanExporter {
     this.#stopTimer()
     await this.#sending
     await this.flush()
+    this.#dropped += this.#waiting.splice(0).length
+    this.#reportDropped()
   }
 
   async #send(): Promise<void> {
-    const { collector, log } = this.#options
+    const { collector, clock, random, log } = this.#options
     while (this.#waiting.length > 0) {
-      const batch = this.#waiting.splice(0, batchSpans)
-      const failure = await collector.post(this.#encode(batch)).then(
-        ({ status }) => (status >= 200 && status < 300 ? undefined : `it answered ${status}`),
-        (error: Error) => error.message,
-      )
-      if (failure !== undefined) {
-        // What comes next would fail, too.
-        this.#dropped += batch.length + this.#waiting.splice(0).length
-        if (!this.#isFailing) log.warn({ reason: failure }, 'the collector of tracing does not accept spans')
-      } else if (this.#dropped > 0) {
-        log.warn({ dropped: this.#dropped }, 'spans were dropped because the collector of tracing did not accept them')
-        this.#dropped = 0
+      const batch = this.#waiting.slice(0, batchSpans)
+      const answer = await collector
+        .send(Buffer.from(this.#encode(batch)), { 'content-type': 'application/json' })
+        .catch((error: Error) => error.message)
+      const isAnswered = typeof answer !== 'string'
+      if (isAnswered && answer.status >= 200 && answer.status < 300) {
+        this.#waiting.splice(0, batch.length)
+        this.#accepted(answer.body)
+        continue
       }
-      this.#isFailing = failure !== undefined
+      const reason = isAnswered ? `it answered ${answer.status}` : answer
+      if (this.#failures++ === 0) log.warn({ reason }, 'the collector of tracing does not accept spans')
+      if (isAnswered && !retryable.has(answer.status)) {
+        // What comes next would fail, too.
+        this.#dropped += this.#waiting.splice(0).length
+        return
+      }
+      const backOffMs = Math.min(maxBackOffMs, periodMs * 2 ** (this.#failures - 1))
+      const askedMs = isAnswered ? answer.retryAfterMs : undefined
+      this.#retryAtMs = clock.now() + (askedMs ?? backOffMs - random.below(backOffMs / 2))
+      return
     }
+  }
+
+  #accepted(body: Bytes): void {
+    this.#failures = 0
+    // These spans must not be sent again. Only the first of a series of such answers is logged.
+    const { rejected, reason } = partialSuccessOf(body)
+    if (rejected > 0 && !this.#isRejectingSome)
+      this.#options.log.warn({ rejected, reason }, 'the collector of tracing has rejected some spans')
+    this.#isRejectingSome = rejected > 0
+    this.#reportDropped()
+  }
+
+  #reportDropped(): void {
+    const dropped = this.#dropped
+    this.#dropped = 0
+    if (dropped > 0)
+      this.#options.log.warn({ dropped }, 'spans were dropped because the collector of tracing did not accept them')
   }
 
   #encode(spans: readonly Span[]): string {
@@ -112,6 +147,17 @@ export class SpanExporter {
         },
       ],
     })
+  }
+}
+
+function partialSuccessOf(body: Bytes): { rejected: number; reason?: string | undefined } {
+  try {
+    const { partialSuccess } = JSON.parse(Buffer.from(body).toString()) as {
+      partialSuccess?: { rejectedSpans?: number | string; errorMessage?: string }
+    }
+    return { rejected: Number(partialSuccess?.rejectedSpans ?? 0), reason: partialSuccess?.errorMessage?.slice(0, 200) }
+  } catch {
+    return { rejected: 0 }
   }
 }
 
