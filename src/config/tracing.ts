@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { ParsedFile } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'
+import { parseHeaders } from './http-headers.ts'
 import { fileName, object } from './schema-parts.ts'
 import type { Problem } from './problem.ts'
 
@@ -45,24 +46,14 @@ export function tracingOf(
   const values = file?.values.tracing
   if (!file || !values) return undefined
   const { endpoint, sampleRatio, headersFile } = values
-  const headers = new Map<string, string>()
   const wrong = (message: string, key = 'headersFile'): void => {
     problems.push({ ...file.where(['tracing', key]), message })
   }
   const url = urlOf(endpoint)
   if (url === undefined) wrong('must be a URL like http://127.0.0.1:4318, without user and password', 'endpoint')
-  if (headersFile !== undefined) {
-    const source = besideFile(file.source, headersFile)
-    const text = tryRead(readFile, source, true, wrong) ?? ''
-    for (const [index, line] of text.split(/\r\n|\r|\n/).entries()) {
-      if (line.trim() === '') continue
-      // The line is not shown, because it may contain a secret.
-      const [, name, value] = /^\s*([\w!#$%&'*+.^`|~-]+)\s*:\s*([\t\x20-\x7e]*?)\s*$/.exec(line) ?? []
-      if (name === undefined || value === undefined)
-        wrong(`${source}:${index + 1}: must be a header like "Name: value"`)
-      else headers.set(name.toLowerCase(), value)
-    }
-  }
+  const source = headersFile && besideFile(file.source, headersFile)
+  const text = (source && tryRead(readFile, source, true, wrong)) ?? ''
+  const headers = parseHeaders(text, (line, message) => wrong(`${source}:${line}: ${message}`))
   return { url: url ?? '', headers: Object.fromEntries(headers), sampleRatio }
 }
 

@@ -159,7 +159,7 @@ test('a refused message, and one without an acknowledgement, have an error', asy
 })
 
 test('a collector that refuses spans is named in the log once, and does not delay the end of the broker', async () => {
-  const { collector, url } = await Collector.start(503)
+  const { collector, url } = await Collector.start(400)
   const broker = await tracedBroker(url, 1)
   const publisher = await RawClient.connect(broker, 5)
   for (const topic of ['a', 'b']) {
@@ -168,5 +168,8 @@ test('a collector that refuses spans is named in the log once, and does not dela
   }
   await broker.node.close()
   const warnings = broker.log.filter(({ level }) => level === 'warn')
-  expect(warnings).toEqual([expect.objectContaining({ fields: { reason: 'it answered 503' } })])
+  expect(warnings).toEqual([
+    expect.objectContaining({ fields: { reason: 'it answered 400' } }),
+    expect.objectContaining({ fields: { dropped: 4 } }),
+  ])
 })
