@@ -21,7 +21,7 @@ test('each type name is declared once, apart from the dashboard, which is a sepa
 
 const exempt = /^src[/\\](platform|cli|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =
-  /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date|Math\.random|crypto\.\w+)\b/
+  /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date(?!\([^)])|Math\.random|crypto\.\w+)\b/
 
 test('only platform, cli, dashboard, testing and main use clocks, timers, random numbers and the process', () => {
   expect(files.length).toBeGreaterThan(40)

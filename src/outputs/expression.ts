@@ -1,4 +1,10 @@
-import type { OutputRecord } from './sink.ts'
+import { CelCompiler } from './cel/compiler.ts'
+import { CostBudget } from './cel/cost.ts'
+import { checkedTime } from './cel/functions.ts'
+import { checkTypes, parse } from './cel/library.ts'
+import { isMap, typeName } from './cel/operators.ts'
+import { isList } from './json.ts'
+import { type OutputRecord, RecordError } from './sink.ts'
 
 /** What an expression gives: JSON, with 64-bit integers, bytes and times. */
 export type Value =
@@ -7,8 +13,49 @@ export type Value =
 /** A checked CEL expression over `topic`, `levels`, `payload`, `properties`, `client`, `user` and `time`. */
 export interface Expression {
   readonly source: string
+  /** The CEL type of the result; `dyn` if it depends on the message. */
+  readonly type: string
   /** It reads `client` or `user`. */
   readonly usesPublisher: boolean
   /** Expressions share the parsed payload of a record. Undefined: it reads a field that is not there. @throws RecordError */
   evaluate(record: OutputRecord): Value | undefined
+}
+
+/** Loads the CEL library on first use. @throws ExpressionError */
+export function compileExpression(source: string): Expression {
+  const tree = parse(source)
+  const budget = new CostBudget()
+  const compiler = new CelCompiler(budget)
+  const run = compiler.compile(tree)
+  // A variable is as large as the message. Any other result may contain the message many times.
+  const isVariable = tree.op === 'id' && compiler.used.size === 1
+  return {
+    source,
+    type: checkTypes(source),
+    usesPublisher: compiler.used.has('client') || compiler.used.has('user'),
+    evaluate(record) {
+      try {
+        budget.reset(record.message.payloadLength)
+        const result = run(record)
+        return isVariable || typeof result !== 'object' ? (result as Value | undefined) : checkedValue(result, budget)
+      } catch (error) {
+        throw error instanceof RecordError ? new RecordError(`${source}: ${error.message}`) : error
+      }
+    },
+  }
+}
+
+/** Pays for writing the result, and replaces durations by their text. */
+function checkedValue(result: unknown, budget: CostBudget): Value {
+  budget.spend(1)
+  budget.read(result)
+  if (typeof result !== 'object' || result === null || result instanceof Uint8Array) return result as Value
+  if (result instanceof Date) return checkedTime(result)
+  if (isList(result)) return result.map((item) => checkedValue(item, budget))
+  if (isMap(result))
+    return Object.fromEntries(
+      Object.keys(result).map((key) => [checkedValue(key, budget) as string, checkedValue(result[key], budget)]),
+    )
+  if (typeName(result) === 'duration') return (result as { toString(): string }).toString()
+  throw new RecordError('a type cannot be a result')
 }

@@ -1,0 +1,60 @@
+import { isUtf8 } from 'node:buffer'
+import type { Message } from '../../mqtt/message.ts'
+import { decodeMessageProperties } from '../../mqtt/message-properties.ts'
+import type { Value } from '../expression.ts'
+import { asBuffer, parseJson } from '../json.ts'
+import type { OutputRecord } from '../sink.ts'
+
+interface CelVariable {
+  readonly type: string
+  readonly read: (record: OutputRecord) => Value | undefined
+}
+
+/** Computes a value once for all expressions that read the same message. */
+function shared<T>(compute: (message: Message) => T): (record: Pick<OutputRecord, 'message'>) => T {
+  let last: Message | undefined
+  let value: T
+  return ({ message }) => {
+    if (message !== last) {
+      value = compute(message)
+      last = message
+    }
+    return value
+  }
+}
+
+const text = shared(({ source, payloadStart, payloadEnd }) => {
+  const decoded = asBuffer(source).toString('utf8', payloadStart, payloadEnd)
+  if (decoded.includes('\uFFFD') && !isUtf8(source.subarray(payloadStart, payloadEnd))) return undefined
+  return decoded.charCodeAt(0) === 0xfeff ? decoded.slice(1) : decoded
+})
+
+const payload = shared((message): Value => {
+  const decoded = text({ message })
+  if (decoded === undefined) return message.payload()
+  const json = parseJson(decoded)
+  return json === undefined ? decoded : json
+})
+
+/** User properties by name. Of several with one name, the first counts. */
+const properties = shared((message): Value => {
+  const { userProperties = [], payloadFormatIndicator, ...standard } = decodeMessageProperties(message.properties) ?? {}
+  const format = payloadFormatIndicator === undefined ? undefined : { payloadFormatIndicator }
+  const all = Object.assign(Object.create(null), standard, format) as Record<string, Value>
+  for (const [name, value] of userProperties) all[name] ??= value
+  return all
+})
+
+export const variables: ReadonlyMap<string, CelVariable> = new Map<string, CelVariable>([
+  ['topic', { type: 'string', read: ({ message }) => message.topic.shown }],
+  ['levels', { type: 'list<string>', read: shared(({ topic }) => topic.shown.split('/')) }],
+  ['payload', { type: 'dyn', read: payload }],
+  ['text', { type: 'string', read: text }],
+  ['raw', { type: 'bytes', read: ({ message }) => message.payload() }],
+  ['properties', { type: 'map<string, dyn>', read: properties }],
+  ['qos', { type: 'int', read: ({ message }) => BigInt(message.qos) }],
+  ['retain', { type: 'bool', read: ({ message }) => message.retain }],
+  ['client', { type: 'string', read: ({ client }) => client }],
+  ['user', { type: 'string', read: ({ user }) => user }],
+  ['time', { type: 'google.protobuf.Timestamp', read: ({ atMs }) => new Date(atMs) }],
+])
