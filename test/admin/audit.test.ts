@@ -56,11 +56,16 @@ const changes: readonly Change[] = [
   ['POST /v1/streams/log/trim', { before: 1 }, 'done', log],
   ['POST /v1/streams/log/replay', { client: 'nobody', since: 0 }, 'failed', { ...log, client: 'nobody' }],
   ['DELETE /v1/streams/log', undefined, 'done', log],
+  ['POST /v1/outputs/jobs/pause', undefined, 'failed', jobs],
+  ['POST /v1/outputs/jobs/resume', undefined, 'failed', jobs],
+  ['POST /v1/outputs/jobs/rewind', { to: 'latest' }, 'failed', { ...jobs, to: 'latest' }],
+  ['POST /v1/outputs/jobs/test', message, 'failed', { ...jobs, topic: 'door/open' }],
+  ['DELETE /v1/outputs/jobs', undefined, 'failed', jobs],
   ['POST /v1/login/codes', undefined, 'done', {}],
   ['DELETE /v1/login', undefined, 'done', {}],
 ]
 /** They only read, or have a test below. */
-const others = ['POST /v1/session/show', 'POST /v1/session/queue/show', 'POST /v1/login']
+const others = ['POST /v1/session/show', 'POST /v1/session/queue/show', 'POST /v1/why/outputs', 'POST /v1/login']
 
 test('each change has a line with its target and outcome, and without the content of messages', async () => {
   const { ask, operations, subscriber, auditLines } = await operatedNode()
