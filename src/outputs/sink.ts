@@ -79,13 +79,18 @@ export interface Batch {
 export interface Sink {
   /** Most batches that are sent and not answered. They are answered in order; after a failure, the later ones are sent again too. */
   readonly window: number
+  /** What does not work although messages are sent, such as a refused subscription. */
+  readonly warning?: string | undefined
   /**
    * Connects, if this kind has connections. `done` is called once, unless the sink is closed before.
    * @param lost called if the connection ends later; the output then closes the sink and opens it again
+   * @param stream as in `Position`
    */
-  open(done: (result: OpenResult) => void, lost: (why: string) => void): void
+  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void
   /** Also works without `open`, for `Batch.preview`. */
   batch(): Batch
   /** Ends all connections and callbacks. `open` may follow. */
   close(): void
+  /** The output has ended on this node, or has got another sink. Called after `close`. */
+  dispose?(): void
 }

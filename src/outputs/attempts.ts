@@ -1,0 +1,104 @@
+import type { Clock, Host } from '../host.ts'
+import type { Blocked, Retry } from './sink.ts'
+
+const firstDelayMs = 100
+const maxDelayMs = 30_000
+/** A blocked output tries again too, because the cause may be removed in the destination. */
+const firstBlockedDelayMs = 5000
+/** A failure after this time without one begins a new back-off. */
+const stableMs = 10_000
+const logIntervalMs = 60_000
+
+/** Calls a function once, after a delay. */
+export class Timer {
+  #cancel: (() => void) | undefined = undefined
+  readonly #clock: Clock
+  readonly #then: () => void
+
+  constructor(clock: Clock, then: () => void) {
+    this.#clock = clock
+    this.#then = then
+  }
+
+  get isRunning(): boolean {
+    return this.#cancel !== undefined
+  }
+
+  start(delayMs: number): void {
+    this.stop()
+    this.#cancel = this.#clock.every(Math.max(1, Math.ceil(delayMs)), () => {
+      this.stop()
+      this.#then()
+    })
+  }
+
+  stop(): void {
+    this.#cancel?.()
+    this.#cancel = undefined
+  }
+}
+
+/** The failures of an output: the current problem, the back-off and the log. */
+export class Attempts {
+  /** The last one, until the destination works again. */
+  failure: Retry | Blocked | undefined = undefined
+  failures = 0
+  #inRow = 0
+  #sinceMs = 0
+  #recoveredMs = 0
+  #logged: { readonly type: string; readonly atMs: number } | undefined = undefined
+  #isRecoveryDue = false
+  readonly #host: Host
+
+  constructor(host: Host) {
+    this.#host = host
+  }
+
+  get failingMs(): number {
+    return this.failure === undefined ? 0 : this.#host.clock.now() - this.#sinceMs
+  }
+
+  /** @returns the delay before the next attempt, in milliseconds */
+  failed(failure: Retry | Blocked): number {
+    const { clock, random } = this.#host
+    if (this.failure === undefined) {
+      this.#sinceMs = clock.now()
+      if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = 0
+    }
+    this.failure = failure
+    this.failures++
+    this.#log(failure)
+    const isBlocked = failure.type === 'blocked'
+    const longestMs = Math.min(maxDelayMs, (isBlocked ? firstBlockedDelayMs : firstDelayMs) * 2 ** this.#inRow++)
+    const delayMs = longestMs - random.below(longestMs / 2)
+    return isBlocked ? delayMs : Math.max(delayMs, failure.afterMs ?? 0)
+  }
+
+  /** The destination is connected. The back-off goes on if it disconnects again soon. */
+  recovered(): void {
+    if (this.failure === undefined) return
+    if (this.#isRecoveryDue) this.#host.log.info({}, 'the output works again')
+    this.#isRecoveryDue = false
+    this.failure = undefined
+    this.#recoveredMs = this.#host.clock.now()
+  }
+
+  /** The destination has judged a batch. */
+  succeeded(): void {
+    this.recovered()
+    this.reset()
+  }
+
+  reset(): void {
+    this.#inRow = 0
+  }
+
+  #log({ type, why }: Retry | Blocked): void {
+    const { clock, log } = this.#host
+    if (this.#logged?.type === type && clock.now() - this.#logged.atMs < logIntervalMs) return
+    this.#logged = { type, atMs: clock.now() }
+    this.#isRecoveryDue = true
+    if (type === 'blocked') log.error({ reason: why }, 'the output is blocked; its messages wait')
+    else log.warn({ reason: why }, 'the output has failed and tries again')
+  }
+}

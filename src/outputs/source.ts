@@ -1,0 +1,37 @@
+import type { StreamStart } from '../destinations/consumer.ts'
+import type { OutputRecord, Position } from './sink.ts'
+
+/** What is stored of the progress of an output. */
+export interface Progress extends Position {
+  /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
+  readonly sent: number
+  /** Messages from `offset` on that are dead letters already. */
+  readonly rejected: readonly number[]
+}
+
+/** A message that can never be sent. */
+export interface Rejection {
+  readonly offset: number
+  readonly why: string
+}
+
+/** The stream of an output, as its reader uses it. */
+export interface OutputSource {
+  readonly progress: Progress
+  /** Messages before this offset are durable. */
+  readonly end: number
+  /**
+   * The first durable message from an offset on.
+   * @param blocks waits for the disk; otherwise undefined may mean that it is being read, and the reader is woken then
+   */
+  read(offset: number, blocks: boolean): OutputRecord | undefined
+  /** Stores progress. The offset may also decrease. */
+  save(progress: Progress): void
+  /** Stores dead letters and the progress atomically. */
+  reject(rejections: readonly Rejection[], progress: Progress): void
+  /** Whether these dead letters would replace older ones. */
+  displacesLetters(rejections: readonly Rejection[]): boolean
+  /** Calls `then` when all changes so far are durable. */
+  whenDurable(then: () => void): void
+  offsetOf(start: StreamStart): number
+}
