@@ -1,4 +1,16 @@
-import { chmodSync, chownSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pg from 'pg'
@@ -25,6 +37,11 @@ export interface Postgres {
   /** Contains the Unix socket. */
   readonly folder: string
   readonly query: (text: string) => Promise<Record<string, unknown>[]>
+  /** Sends the signal to all its processes. */
+  readonly signal: (signal: NodeJS.Signals) => void
+  readonly kill: () => Promise<void>
+  /** After `kill`. */
+  readonly start: () => Promise<void>
 }
 
 /** A folder that the user of the database can write. It is removed when the test ends. */
@@ -71,14 +88,58 @@ export async function startPostgres(certificates?: Certificates): Promise<Postgr
   const port = await freePort()
   const listen = ['-h', '127.0.0.1', '-p', String(port), '-k', folder]
   const tls = certificates ? enableTls(join(folder, 'data'), certificates) : []
-  const server = unprivileged(join(binaries, 'postgres'), ['-D', 'data', ...listen, ...tls], folder)
-  onTestFinished(async () => {
-    // Unlike SIGKILL, this releases the shared memory.
-    server.signal('SIGQUIT')
+  let server: Program
+  const start = async (): Promise<void> => {
+    server = unprivileged(join(binaries, 'postgres'), ['-D', 'data', ...listen, ...tls], folder)
+    const own = server
+    onTestFinished(async () => {
+      if (own !== server) return
+      signalAll(own, 'SIGCONT')
+      // Unlike SIGKILL, this releases the shared memory.
+      own.signal('SIGQUIT')
+      await own.code
+    })
+    await own.err.until('ready to accept connections')
+  }
+  const signal = (name: NodeJS.Signals): void => signalAll(server, name)
+  const kill = async (): Promise<void> => {
+    signal('SIGKILL')
     await server.code
-  })
-  await server.err.until('ready to accept connections')
-  return { url: `postgres://godwit@127.0.0.1:${port}/postgres`, port, folder, query: (text) => query(port, text) }
+  }
+  await start()
+  const url = `postgres://godwit@127.0.0.1:${port}/postgres`
+  return { url, port, folder, query: (text) => query(port, text), signal, kill, start }
+}
+
+/** Each process of PostgreSQL has a group of its own. The first one is stopped meanwhile, so that it starts no others. */
+function signalAll(server: Program, signal: NodeJS.Signals): void {
+  const children = `/proc/${server.pid}/task/${server.pid}/children`
+  if (!existsSync(children)) return
+  server.signal('SIGSTOP')
+  for (const pid of readFileSync(children, 'utf8').split(' ').filter(Boolean))
+    if (existsSync(`/proc/${pid}`)) process.kill(Number(pid), signal)
+  server.signal(signal)
+}
+
+export interface SmallDisk {
+  readonly fill: () => void
+  readonly free: () => void
+}
+
+/** Puts new tables on a file system of 64 MiB. It needs the right to mount. */
+export async function useSmallDisk({ folder, query: run }: Postgres): Promise<SmallDisk> {
+  const disk = join(folder, 'small')
+  const { uid, gid } = statSync(join(folder, 'data'))
+  mkdirSync(disk)
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=64m,uid=${uid},gid=${gid}`, 'tmpfs', disk])
+  onTestFinished(() => void execFileSync('umount', ['--lazy', disk]))
+  await run(`create tablespace small location '${disk}'`)
+  await run('alter database postgres set default_tablespace = small')
+  const filler = join(disk, 'filler')
+  return {
+    fill: () => expect(() => writeFileSync(filler, Buffer.alloc(65 * 2 ** 20))).toThrow('ENOSPC'),
+    free: () => rmSync(filler),
+  }
 }
 
 /** Starts PgBouncer in transaction mode, with one connection to the server. @returns its port */

@@ -12,7 +12,7 @@ const begin = `begin; set local lock_timeout = '10s'; set local idle_in_transact
 /** The protocol counts them in 16 bits, and some poolers take that as signed. */
 const mostParameters = 32_767
 
-export interface RowInsertion {
+interface RowInsertion {
   readonly table: TargetTable
   readonly rows: readonly Cell[][]
   readonly skipsConflicts: boolean
@@ -32,7 +32,10 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
     const part = rows.slice(at, at + step)
     let count = 0
     const values = part.map((row) => `(${row.map(() => `$${++count}`).join()})`).join()
-    await client.query(`insert into ${target} values ${values} ${skipsConflicts ? 'on conflict do nothing' : ''}`, part.flat())
+    await client.query(
+      `insert into ${target} values ${values} ${skipsConflicts ? 'on conflict do nothing' : ''}`,
+      part.flat(),
+    )
   }
   await client.query(`${last}; commit`)
 }

@@ -1,11 +1,11 @@
 // Values as the text that the input function of a column's type reads. PostgreSQL checks them.
 
 import { Buffer, isUtf8 } from 'node:buffer'
-import { dateOf } from '../../platform/host.ts'
 import type { Expression, Value } from '../expression.ts'
+import { asBuffer, isList, toJson } from '../json.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 
-export type ColumnKind = 'json' | 'bytes' | 'time' | 'text' | 'other'
+type ColumnKind = 'json' | 'bytes' | 'time' | 'text' | 'other'
 
 export interface ColumnType {
   /** For an array, that of the elements. */
@@ -36,19 +36,28 @@ export const defaultShape: RowShape = {
     { name: 'payload_bytes', definition: 'bytea', isArrivalTime: false },
   ],
   row({ message, atMs }) {
-    const bytes = bufferOf(message.payload())
+    const bytes = asBuffer(message.payload())
     const text = isUtf8(bytes) ? bytes.toString() : ''
     const isJson = fitsJsonb(text)
     return [timeOf(atMs), message.topic.shown, isJson ? text : null, isJson ? null : hexOf(bytes)]
   },
 }
 
+/** By the type in CEL. */
+const sqlTypes: Readonly<Record<string, string>> = {
+  string: 'text',
+  int: 'bigint',
+  double: 'float8',
+  bool: 'boolean',
+  bytes: 'bytea',
+  'google.protobuf.Timestamp': 'timestamptz',
+}
+
 export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape {
   const columns = [...expressions].map(([name, expression]) => {
     const source = expression.source.trim()
     const isArrivalTime = source === 'time'
-    const isText = /^(topic|client|user|levels\[\d+\])$/.test(source)
-    const definition = isArrivalTime ? 'timestamptz' : isText ? 'text' : 'jsonb'
+    const definition = sqlTypes[expression.type] ?? 'jsonb'
     return { name, expression, definition, isArrivalTime, isPayload: source === 'payload' }
   })
   return {
@@ -67,7 +76,7 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
 
 /** The payload as it was published, because parsing would round numbers. Undefined: the parsed one is needed. */
 function payloadCell({ message }: OutputRecord, { kind, isArray }: ColumnType): string | undefined {
-  const bytes = bufferOf(message.payload())
+  const bytes = asBuffer(message.payload())
   if (isArray || kind === 'time') return undefined
   if (kind === 'bytes') return hexOf(bytes)
   const text = textOf(bytes)
@@ -78,15 +87,15 @@ function payloadCell({ message }: OutputRecord, { kind, isArray }: ColumnType): 
 function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
   if (value === undefined || value === null) return null
   if (!isArray) return scalarOf(value, kind)
-  return Array.isArray(value) ? arrayOf(value as Value[], kind) : scalarOf(value, 'other')
+  return isList(value) ? arrayOf(value, kind) : scalarOf(value, 'other')
 }
 
 function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
-  if (kind === 'json') return jsonOf(value)
-  if (value instanceof Uint8Array) return kind === 'bytes' ? hexOf(bufferOf(value)) : textOf(bufferOf(value))
+  if (kind === 'json') return toJson(value)
+  if (value instanceof Uint8Array) return kind === 'bytes' ? hexOf(asBuffer(value)) : textOf(asBuffer(value))
   if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
-  if (typeof value === 'object') return jsonOf(value)
+  if (typeof value === 'object') return toJson(value)
   if (kind === 'time' && (typeof value === 'number' || typeof value === 'bigint')) return timeOf(unixMs(Number(value)))
   return String(value)
 }
@@ -94,19 +103,10 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
 function arrayOf(values: readonly Value[], kind: ColumnKind): string {
   const elements = values.map((value) => {
     if (value === null) return 'NULL'
-    if (Array.isArray(value) && kind !== 'json') return arrayOf(value as Value[], kind)
+    if (isList(value) && kind !== 'json') return arrayOf(value, kind)
     return `"${scalarOf(value, kind).replace(/["\\]/g, '\\$&')}"`
   })
   return `{${elements.join()}}`
-}
-
-function jsonOf(value: Value): string {
-  if (typeof value === 'bigint') return String(value)
-  if (value instanceof Uint8Array) return `"${bufferOf(value).toString('base64')}"`
-  if (value === null || typeof value !== 'object' || value instanceof Date) return JSON.stringify(value)
-  if (Array.isArray(value)) return `[${value.map(jsonOf).join()}]`
-  const members = Object.entries(value).map(([key, member]) => `${JSON.stringify(key)}:${jsonOf(member)}`)
-  return `{${members.join()}}`
 }
 
 /** Devices count in seconds or milliseconds. 10^11 is the year 5138 in the first unit, and 1973 in the second. */
@@ -119,10 +119,8 @@ function timeOf(ms: number): string {
   if (ms === lastTime.ms) return lastTime.text
   if (!(Math.abs(ms) <= 8.64e15)) throw new RecordError('the time is out of range')
   lastTime.ms = ms
-  return (lastTime.text = dateOf(ms).toISOString())
+  return (lastTime.text = new Date(ms).toISOString())
 }
-
-const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 
 function hexOf(bytes: Buffer): string {
   // The text has twice the size, and strings of V8 are limited.

@@ -1,0 +1,67 @@
+import { z } from 'zod'
+import { compileExpression } from '../../outputs/expression.ts'
+import { expression } from '../expression.ts'
+import { splitPassword } from '../replica.ts'
+import { fileName } from '../schema-parts.ts'
+import { outputKind } from './kind.ts'
+
+const tableRule = 'must be a name like readings or plant.readings, with up to 63 bytes in each part'
+const columnsRule = 'must be a map of expressions by the name of the column'
+const tablePath = /^(?:("[^"]+"|[^".]+)\.)?("[^"]+"|[^".]+)$/
+
+/** PostgreSQL would shorten a longer one. */
+const isName = (name: string): boolean => /^\P{Cc}+$/u.test(name) && Buffer.byteLength(name) <= 63
+
+/** The schema, if there is one, and the table. Empty: the text is malformed. */
+function pathOf(text: string): string[] {
+  const parts = tablePath.exec(text)?.slice(1) ?? []
+  const names = parts.filter(Boolean).map((part) => part.replaceAll('"', ''))
+  return names.every(isName) ? names : []
+}
+
+export const postgresKind = outputKind({
+  name: 'postgres',
+  example: 'postgres://…',
+  shape: {
+    table: z
+      .string(tableRule)
+      .refine((text) => pathOf(text).length > 0, tableRule)
+      .optional()
+      .describe('Table, like `readings` or `plant.readings`. Default: the name of the output.'),
+    columns: z
+      .record(z.string().refine(isName), expression, {
+        error: ({ code }) => (code === 'invalid_key' ? 'must be a name of up to 63 bytes' : columnsRule),
+      })
+      .refine((columns) => Object.keys(columns).length > 0, 'must have a column')
+      .optional()
+      .describe('Expression for each column. Default: a table with time, topic and payload, which is created.'),
+    onConflict: z
+      .enum(['reject', 'skip'], 'must be reject, skip')
+      .default('reject')
+      .describe('For a row that violates a unique constraint, `reject` makes a dead letter and `skip` leaves it out.'),
+    passwordFile: fileName.optional().describe('File with the password. It overrides one in the URL.'),
+  },
+  accepts: (to) => /^postgres(ql)?:/i.test(to.trim()),
+  destination({ to, table, columns, onConflict, passwordFile }, entry) {
+    const access = splitPassword(to)
+    if (typeof access === 'string') return void entry.wrong('to', access)
+    const { name } = entry
+    if (table === undefined && !isName(name)) return void entry.wrong('table', 'is needed for such a long name')
+    const settings = {
+      name,
+      url: access.url,
+      password: passwordFile === undefined ? access.password : entry.secret('passwordFile', passwordFile),
+      table: table === undefined ? [name] : pathOf(table),
+      columns: columns && new Map(Object.entries(columns).map(([key, source]) => [key, compileExpression(source)])),
+      skipsConflicts: onConflict === 'skip',
+    }
+    return {
+      to: access.url,
+      batch: 5000,
+      async loadSink() {
+        const { PostgresSink } = await import('../../outputs/postgres/sink.ts')
+        return ({ host }) => new PostgresSink(settings, host.clock)
+      },
+    }
+  },
+})
