@@ -1,3 +1,4 @@
 import type { OutputKind } from './kind.ts'
+import { postgresKind } from './postgres.ts'
 
-export const outputKinds: readonly OutputKind[] = []
+export const outputKinds: readonly OutputKind[] = [postgresKind]
