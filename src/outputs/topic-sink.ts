@@ -1,0 +1,213 @@
+import type { Broker } from '../broker/broker.ts'
+import { Message } from '../mqtt/message.ts'
+import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
+import { MqttError, Reason } from '../mqtt/reason.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import { type QoS, TopicTable } from '../mqtt/topic.ts'
+import { userPropertyOf } from '../mqtt/user-properties.ts'
+import { withoutBrokerProperties } from '../publish/admission/admission.ts'
+import { republishedBy } from '../publish/admission/origins.ts'
+import { withTopic } from '../publish/delayed/delayed.ts'
+import { sessionKey } from '../sessions/client-key.ts'
+import { whyFull } from '../store/port.ts'
+import type { Codec, Table } from '../store/tables/table.ts'
+import type { SinkContext } from './definition.ts'
+import type { Expression } from './expression.ts'
+import { asBuffer, toJson } from './json.ts'
+import { type Batch, type OpenResult, type OutputRecord, type Position, RecordError, type SendResult, type Sink } from './sink.ts'
+
+export interface TopicSettings {
+  readonly name: string
+  readonly topic: Expression
+  /** The topic is a constant that names a queue or stream. No other may begin with "$". */
+  readonly isForDestination: boolean
+  /** Undefined: as published. */
+  readonly payload: Expression | undefined
+  readonly qos: QoS | undefined
+  readonly retain: boolean | undefined
+}
+
+interface Republished {
+  readonly offset: number
+  readonly atMs: number
+  /** Undefined: it is in a loop. */
+  readonly message: Message | undefined
+}
+
+/** Outputs that all read each other's topics would otherwise multiply a message without a useful limit. */
+const maxHops = 8
+/** A batch is published in one turn. */
+const batchBytes = 1024 * 1024
+const trailName = Buffer.from(republishedBy)
+
+const positionCodec: Codec<Position> = {
+  write(writer, { stream, generation, offset, atMs }) {
+    writer.text(stream)
+    for (const number of [generation, offset, atMs]) writer.f64(number)
+  },
+  read: (reader) => ({ stream: reader.text(), generation: reader.f64(), offset: reader.f64(), atMs: reader.f64() }),
+}
+
+/** A table is opened once, and all topic outputs of a broker share it. */
+const tables = new WeakMap<Broker, Table<Position>>()
+
+function positionsOf(broker: Broker): Table<Position> {
+  const table = tables.get(broker) ?? broker.parts.store.table('republished', positionCodec)
+  tables.set(broker, table)
+  return table
+}
+
+/**
+ * Publishes messages again in this broker. Each is stored atomically with its position, so it is left out when its batch is repeated
+ * after a crash or a full recipient.
+ */
+export class TopicSink implements Sink {
+  readonly window = 1
+  loops = 0
+  readonly #settings: TopicSettings
+  readonly #context: SinkContext
+  readonly #topics: TopicTable
+  /** Changes with `close`. */
+  #epoch = 0
+  /** Of the last batch. The next one waits for it, so that the disk sets the pace. */
+  #lsn = 0
+
+  constructor(settings: TopicSettings, context: SinkContext) {
+    this.#settings = settings
+    this.#context = context
+    this.#topics = context.broker?.parts.topics ?? new TopicTable()
+  }
+
+  open(done: (result: OpenResult) => void): void {
+    // Before that, subscribers on other nodes are not known.
+    this.#context.broker!.parts.cluster.whenReady(this.#whileOpen(() => done({ type: 'open' })))
+  }
+
+  close(): void {
+    this.#epoch++
+  }
+
+  batch(): Batch {
+    const entries: Republished[] = []
+    let bytes = 0
+    return {
+      get isFull() {
+        return bytes >= batchBytes
+      },
+      add: (record) => {
+        const message = this.#compute(record)
+        entries.push({ offset: record.offset, atMs: record.atMs, message })
+        bytes += message?.bytes ?? 0
+      },
+      send: (end, done) => {
+        const { host, broker } = this.#context
+        // The answer needs no sync: the progress of the output is behind the messages in the same log.
+        const publish = this.#whileOpen(() => done(this.#publishAll(broker!, entries, end)))
+        broker!.parts.store.whenDurable(this.#lsn, () => host.clock.endOfTurn(publish))
+      },
+      preview: () => entries.map(({ message }) => (message ? describe(message) : 'not published: it is in a loop')),
+    }
+  }
+
+  #whileOpen(run: () => void): () => void {
+    const epoch = this.#epoch
+    return () => {
+      if (epoch === this.#epoch) run()
+    }
+  }
+
+  /** Undefined: the message is in a loop. @throws RecordError */
+  #compute(record: OutputRecord): Message | undefined {
+    const { message } = record
+    const { name, qos = message.qos, retain = message.retain } = this.#settings
+    const trail = userPropertyOf(message.properties, trailName)?.split(',') ?? []
+    if (trail.includes(name) || trail.length >= maxHops) return undefined
+    try {
+      const topic = this.#topics.named(this.#topicOf(record))
+      // The deletion of a retained message has no fields to compute a payload from.
+      const isDeletion = retain && message.retain && message.payloadLength === 0
+      const computed = isDeletion ? undefined : this.#payloadOf(record)
+      const payload = Buffer.from(computed ?? message.payload())
+      const properties = propertiesOf(message, [...trail, name].join(), computed !== undefined)
+      return new Message(topic, qos, retain, payload, 0, payload.length, properties, message.expiresAtMs)
+    } catch (error) {
+      throw error instanceof MqttError ? new RecordError(`it cannot be published: ${error.message.slice(0, 200)}`) : error
+    }
+  }
+
+  /** A message of a tenant stays in that tenant. */
+  #topicOf(record: OutputRecord): string {
+    const { topic, isForDestination } = this.#settings
+    const name = topic.evaluate(record)
+    if (name === undefined) throw new RecordError(`${topic.source}: a field is missing`)
+    if (typeof name !== 'string' || name === '') throw new RecordError(`${topic.source}: a topic must be a text that is not empty`)
+    if (name.startsWith('$') && !isForDestination) throw new RecordError(`${topic.source}: a computed topic cannot begin with "$"`)
+    const whole = record.message.topic.tenantPrefix + name
+    if (Buffer.byteLength(whole) > 0xffff) throw new RecordError(`${topic.source}: the topic is too long`)
+    return whole
+  }
+
+  #payloadOf(record: OutputRecord): Uint8Array | undefined {
+    const { payload } = this.#settings
+    if (payload === undefined) return undefined
+    const value = payload.evaluate(record)
+    if (value === undefined) throw new RecordError(`${payload.source}: a field is missing`)
+    const bytes = value instanceof Uint8Array ? value : Buffer.from(typeof value === 'string' ? value : toJson(value))
+    const limit = this.#context.broker?.parts.limits.packetBytes ?? Infinity
+    if (bytes.length > limit) throw new RecordError(`${payload.source}: the payload is larger than limits.packetBytes`)
+    return bytes
+  }
+
+  #publishAll(broker: Broker, entries: readonly Republished[], { stream, generation }: Position): SendResult {
+    const { store } = broker.parts
+    if (store.full) return { type: 'retry', why: whyFull(store) }
+    const positions = positionsOf(broker)
+    const { name } = this.#settings
+    const stored = positions.get(name)
+    const last = stored?.stream === stream && stored.generation === generation ? stored : undefined
+    let refusal: MqttError | undefined
+    // The clock may have been set back between two messages.
+    let latestMs = last?.atMs ?? 0
+    for (const { offset, atMs, message } of entries) {
+      // The time tells them from later messages at the same offsets, in a stream that another node has restored from a backup.
+      if (last !== undefined && offset < last.offset && atMs <= last.atMs) continue
+      latestMs = Math.max(latestMs, atMs)
+      refusal = store.atomically(() => {
+        const refused = message ? broker.admission.submit('output', withTenant(message, broker)) : this.#countLoop()
+        if (refused === undefined) positions.set(name, { stream, generation, offset: offset + 1, atMs: latestMs })
+        return refused
+      })
+      if (refusal) break
+    }
+    this.#lsn = store.sync()
+    if (refusal === undefined) return { type: 'confirmed' }
+    return { type: refusal.reason === Reason.quotaExceeded ? 'retry' : 'blocked', why: refusal.message }
+  }
+
+  #countLoop(): undefined {
+    if (this.loops++ === 0)
+      this.#context.host.log.warn({}, 'a message has come back to the output that published it, and is not published again')
+    return undefined
+  }
+}
+
+/** @param isNewPayload the description of the old payload is left out */
+function propertiesOf(message: Message, trail: string, isNewPayload: boolean): Uint8Array | undefined {
+  const own = decodeMessageProperties(withoutBrokerProperties(message).properties)
+  const userProperties = [...(own?.userProperties ?? []), [republishedBy, trail] as const]
+  const format = isNewPayload ? { contentType: undefined, payloadFormatIndicator: undefined } : undefined
+  return encodeMessageProperties({ ...own, ...format, userProperties }, noPropertyLimits)
+}
+
+/** The limit of a tenant for retained messages also holds for those of an output. */
+function withTenant(message: Message, { tenants }: Broker): Message {
+  const { topic, retain, expiresAtMs } = message
+  if (!retain || topic.hiddenBytes === 0) return message
+  const tenant = TenantTopicPrefix.tenantOf(topic.tenantPrefix)
+  return withTopic(message, topic, expiresAtMs, { clientId: sessionKey(tenant, undefined, ''), tenant: tenants.get(tenant) })
+}
+
+function describe(message: Message): string {
+  const { topic, qos, retain } = message
+  return `${topic.shown} (QoS ${qos}${retain ? ', retained' : ''}) ${asBuffer(message.payload()).toString()}`
+}
