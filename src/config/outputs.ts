@@ -2,6 +2,8 @@ import { z } from 'zod'
 import { wholeNumber } from '../api/fields.ts'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
+import { compileExpression } from '../outputs/expression.ts'
+import { condition } from './expression.ts'
 import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
 import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
@@ -28,6 +30,7 @@ const commonShape = {
     .optional()
     .describe('Stream whose messages are sent, in place of `filter`. The output then has no buffer of its own.'),
   to: z.string(toRule).describe(`The destination: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
+  when: condition.optional().describe('Expression that a message must meet to be sent.'),
   batch: wholeNumber(1, 100_000)
     .optional()
     .describe('Most messages that are sent together. The default depends on `to`.'),
@@ -95,7 +98,7 @@ function outputOf(
       ...entry.buffer('filter', filter, stream),
       ...destination,
       kind: kind.name,
-      when: undefined,
+      when: values.when === undefined ? undefined : compileExpression(values.when),
       batch: values.batch ?? destination.batch,
       fingerprint: entry.fingerprint,
     }

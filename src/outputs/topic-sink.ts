@@ -14,7 +14,15 @@ import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
 import type { Expression } from './expression.ts'
 import { asBuffer, toJson } from './json.ts'
-import { type Batch, type OpenResult, type OutputRecord, type Position, RecordError, type SendResult, type Sink } from './sink.ts'
+import {
+  type Batch,
+  type OpenResult,
+  type OutputRecord,
+  type Position,
+  RecordError,
+  type SendResult,
+  type Sink,
+} from './sink.ts'
 
 export interface TopicSettings {
   readonly name: string
@@ -131,7 +139,9 @@ export class TopicSink implements Sink {
       const properties = propertiesOf(message, [...trail, name].join(), computed !== undefined)
       return new Message(topic, qos, retain, payload, 0, payload.length, properties, message.expiresAtMs)
     } catch (error) {
-      throw error instanceof MqttError ? new RecordError(`it cannot be published: ${error.message.slice(0, 200)}`) : error
+      throw error instanceof MqttError
+        ? new RecordError(`it cannot be published: ${error.message.slice(0, 200)}`)
+        : error
     }
   }
 
@@ -140,8 +150,10 @@ export class TopicSink implements Sink {
     const { topic, isForDestination } = this.#settings
     const name = topic.evaluate(record)
     if (name === undefined) throw new RecordError(`${topic.source}: a field is missing`)
-    if (typeof name !== 'string' || name === '') throw new RecordError(`${topic.source}: a topic must be a text that is not empty`)
-    if (name.startsWith('$') && !isForDestination) throw new RecordError(`${topic.source}: a computed topic cannot begin with "$"`)
+    if (typeof name !== 'string' || name === '')
+      throw new RecordError(`${topic.source}: a topic must be a text that is not empty`)
+    if (name.startsWith('$') && !isForDestination)
+      throw new RecordError(`${topic.source}: a computed topic cannot begin with "$"`)
     const whole = record.message.topic.tenantPrefix + name
     if (Buffer.byteLength(whole) > 0xffff) throw new RecordError(`${topic.source}: the topic is too long`)
     return whole
@@ -186,7 +198,10 @@ export class TopicSink implements Sink {
 
   #countLoop(): undefined {
     if (this.loops++ === 0)
-      this.#context.host.log.warn({}, 'a message has come back to the output that published it, and is not published again')
+      this.#context.host.log.warn(
+        {},
+        'a message has come back to the output that published it, and is not published again',
+      )
     return undefined
   }
 }
@@ -204,7 +219,10 @@ function withTenant(message: Message, { tenants }: Broker): Message {
   const { topic, retain, expiresAtMs } = message
   if (!retain || topic.hiddenBytes === 0) return message
   const tenant = TenantTopicPrefix.tenantOf(topic.tenantPrefix)
-  return withTopic(message, topic, expiresAtMs, { clientId: sessionKey(tenant, undefined, ''), tenant: tenants.get(tenant) })
+  return withTopic(message, topic, expiresAtMs, {
+    clientId: sessionKey(tenant, undefined, ''),
+    tenant: tenants.get(tenant),
+  })
 }
 
 function describe(message: Message): string {

@@ -16,7 +16,10 @@ export const topicKind = outputKind({
   shape: {
     topic: textExpression.describe('Expression for the new topic.'),
     payload: expression.optional().describe('Expression for the new payload. Default: as published.'),
-    qos: z.literal([0, 1, 2], 'must be 0, 1 or 2').optional().describe('QoS of the new message. Default: as published.'),
+    qos: z
+      .literal([0, 1, 2], 'must be 0, 1 or 2')
+      .optional()
+      .describe('QoS of the new message. Default: as published.'),
     retain: flag.optional().describe('Whether the new message is retained. Default: as published.'),
   },
   accepts: (to) => to === 'topic',

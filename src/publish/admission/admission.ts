@@ -12,7 +12,7 @@ import type { StoredPublisher, PublishVerdict } from '../../services/stored/stor
 import { type Durability, whyFull } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
 import { type Address, invalidTopic, isForDestination, storedAddress } from './address.ts'
-import { addressFor, type Origin, origins } from './origins.ts'
+import { addressFor, type Origin, origins, republishedBy } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../services/services.ts'
@@ -35,7 +35,7 @@ export interface Router {
 type StoredOrigin = Extract<Origin, 'delayed' | 'commit' | 'tx-check'>
 
 /** User properties with which the broker marks its own messages. Those of queues and streams are in `AddedProperties`. */
-const brokerProperties = [...deadLetterProperties, 'tx-check'].map((name) => Buffer.from(name))
+const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy].map((name) => Buffer.from(name))
 
 /**
  * The steps by which every message enters the broker, whatever its origin.
@@ -134,13 +134,14 @@ export class Admission {
     if (address instanceof MqttError) return address
     const missing = this.missingDestination(address)
     if (missing !== undefined) return missing
-    const message = origin === 'dead-letter' || origin === 'tx-check' ? sent : withoutBrokerProperties(sent)
+    const message =
+      origin === 'dead-letter' || origin === 'tx-check' || origin === 'output' ? sent : withoutBrokerProperties(sent)
     const durability = this.#router.durabilityOf(address.topic)
     if (address.kind === 'delayed') return this.#delay(message, publisher, durability)
     if (origins[origin].whenFull === 'skip') return void this.#routePastFull(message, durability)
     const why = this.#router.refusal(message, undefined, durability)
     if (why !== undefined) return noRoom(why)
-    this.#router.inject(message, durability, origin === 'delayed' ? 'record' : 'nobody')
+    this.#router.inject(message, durability, origin === 'delayed' || origin === 'output' ? 'record' : 'nobody')
     return undefined
   }
 

@@ -27,9 +27,14 @@ export const origins = {
   library: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */
   replay: { kinds: ['plain'], whenFull: 'refuse' },
+  /** An output to a topic. */
+  output: { kinds: ['plain'], whenFull: 'refuse' },
 } as const satisfies Record<string, OriginRules>
 
 export type Origin = keyof typeof origins
+
+/** The user property with the names of the outputs that have published a message. */
+export const republishedBy = 'republished-by'
 
 const noTransaction = invalidTopic('only a PUBLISH packet can be part of a transaction')
 const notSpecial = invalidTopic('this topic cannot begin with $tx or $delayed')

@@ -43,6 +43,8 @@ export const tableNumbers = {
   'transfer-receipts': 41,
   /** Which stream each group and persistent reader of the cluster has read. */
   'known-readers': 35,
+  /** The last message that each output to a topic has published. */
+  republished: 59,
 } as const
 
 export type TableName = keyof typeof tableNumbers

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { AdminPublishing } from '../../../src/admin/publishing.ts'
+import { Message } from '../../../src/mqtt/message.ts'
 import { type Origin, origins } from '../../../src/publish/admission/origins.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
 import { received, schemes, send, Site, topicsOf } from './site.ts'
@@ -87,6 +88,14 @@ const rows: Record<Origin, Row> = {
       return Promise.resolve(() => {
         for (const session of sessions.values()) consuming.replay(session, '$stream/h', 'earliest', () => {})
       })
+    },
+  },
+  output: {
+    isOfClient: false,
+    prepare({ broker, prefix }) {
+      const { admission, parts } = broker.node.broker
+      const message = new Message(parts.topics.named(`${prefix}door/open`), 1, false, payload)
+      return Promise.resolve(() => admission.submit('output', message))
     },
   },
 }
