@@ -67,7 +67,7 @@ const outputSchema = object(
     wrong('stream', 'is not possible together with filter')
   const own = z.object(kind.shape).safeParse(values)
   for (const issue of own.error?.issues ?? []) context.addIssue({ ...issue })
-  return { ...values, kind, own: { ...own.data, to: values.to } }
+  return { ...values, kind, own: { ...own.data, to: values.to, batch: values.batch } }
 })
 
 export const outputsSchema = sectionSchema('outputs', outputSchema)

@@ -29,7 +29,7 @@ export interface OutputKind<Shape extends z.ZodRawShape = z.ZodRawShape> {
   accepts(to: string): boolean
   /** Undefined: a mistake is reported. */
   destination(
-    values: z.output<z.ZodObject<Shape>> & { readonly to: string },
+    values: z.output<z.ZodObject<Shape>> & { readonly to: string; readonly batch?: number | undefined },
     entry: EntryContext,
   ): Destination | undefined
 }

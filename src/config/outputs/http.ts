@@ -1,0 +1,103 @@
+import { z } from 'zod'
+import { wholeNumber } from '../../api/fields.ts'
+import type { Endpoint } from '../../outputs/http/http-sink.ts'
+import { version } from '../../version.ts'
+import { isHeader, parseHeaders } from '../http-headers.ts'
+import { fileName } from '../schema-parts.ts'
+import { minSecretLength } from '../secrets.ts'
+import type { EntryContext } from './kind.ts'
+
+// What the kinds that use HTTP have in common.
+
+export const httpShape = {
+  headers: z
+    .record(
+      z.string(),
+      z.union([z.string(), z.number(), z.boolean()], 'must be a text'),
+      'must be a map of headers by name',
+    )
+    .optional()
+    .describe('HTTP headers of each request.'),
+  headersFile: fileName.optional().describe('File with secret headers like `X-Api-Key: …`, one on each line.'),
+  tokenFile: fileName.optional().describe('File with a token for the header `Authorization`.'),
+  username: z
+    .string('must be a text')
+    .regex(/^[^:]+$/, 'must be a name without ":"')
+    .optional()
+    .describe('User for basic authentication.'),
+  passwordFile: fileName.optional().describe('File with the password of `username`.'),
+  ca: fileName
+    .optional()
+    .describe('Authorities for the certificate of the server (PEM), in place of those of the system.'),
+  timeoutMs: wholeNumber(100, 600_000)
+    .default(30_000)
+    .describe('Time for an answer, after which the request is repeated.'),
+}
+
+type HttpValues = z.output<z.ZodObject<typeof httpShape>>
+
+const ownHeaders = /^(content-length|transfer-encoding|connection|upgrade|expect|webhook-(id|timestamp|signature))$/
+
+/** `to` as a URL. Undefined: a mistake is reported. */
+export function urlOf(to: string, example: string, entry: EntryContext): URL | undefined {
+  const url = URL.canParse(to) ? new URL(to) : undefined
+  if (!url?.hostname) return void entry.wrong('to', `must be a URL like ${example}`)
+  if (url.username === '' && url.password === '') return url
+  return void entry.wrong('to', 'must not contain a user or password: give username and passwordFile')
+}
+
+/** @param scheme the word before the token in `Authorization` */
+export function endpointOf(
+  url: URL,
+  shownUrl: string,
+  scheme: string,
+  values: HttpValues,
+  entry: EntryContext,
+): Endpoint {
+  const headers = new Map<string, string>()
+  const secrets = shownUrl === url.href ? [] : [url.pathname, url.search.slice(1)]
+  const add = (key: string | string[], name: string, value: string): void => {
+    if (!isHeader(name, value)) entry.wrong(key, 'must be a header of printable ASCII characters')
+    else if (ownHeaders.test(name)) entry.wrong(key, `the header ${name} is set by godwit`)
+    else if (headers.has(name)) entry.wrong(key, `the header ${name} is given twice`)
+    headers.set(name, value)
+  }
+  const addSecret = (key: string, name: string, value: string): void => {
+    add(key, name, value)
+    secrets.push(value, value.slice(value.indexOf(' ') + 1))
+  }
+  const { headersFile, tokenFile, username, passwordFile } = values
+  for (const [name, value] of Object.entries(values.headers ?? {}))
+    if (/^(proxy-)?authorization$/i.test(name))
+      entry.wrong('headers', `${name} is a secret: use tokenFile or headersFile`)
+    else add(['headers', name], name.toLowerCase(), String(value))
+  const text = (headersFile && entry.file('headersFile', headersFile, true)) ?? ''
+  const wrongLine = (line: number, message: string): void =>
+    entry.wrong('headersFile', `${headersFile}:${line}: ${message}`)
+  for (const [name, value] of parseHeaders(text, wrongLine)) addSecret('headersFile', name, value)
+  const token = tokenFile && entry.secret('tokenFile', tokenFile)?.trim()
+  if (token) addSecret('tokenFile', 'authorization', `${scheme} ${token}`)
+  if (username === undefined && passwordFile !== undefined) entry.wrong('passwordFile', 'needs username')
+  if (username !== undefined) {
+    const password = (passwordFile && entry.secret('passwordFile', passwordFile)) ?? ''
+    addSecret('username', 'authorization', `Basic ${Buffer.from(`${username}:${password}`).toString('base64')}`)
+    secrets.push(password)
+  }
+  return {
+    url: url.href,
+    shownUrl,
+    headers: { 'user-agent': `godwit/${version}`, ...Object.fromEntries(headers) },
+    ca: authoritiesOf(url, values.ca, entry),
+    timeoutMs: values.timeoutMs,
+    secrets: secrets.filter((secret) => secret.length >= minSecretLength),
+  }
+}
+
+function authoritiesOf(url: URL, name: string | undefined, entry: EntryContext): string | undefined {
+  if (name === undefined) return undefined
+  if (url.protocol !== 'https:') entry.wrong('ca', 'has no effect, because to is a URL without TLS')
+  const pem = entry.file('ca', name, false)
+  if (pem?.includes('-----BEGIN CERTIFICATE-----') === false)
+    entry.wrong('ca', `${name} contains no "-----BEGIN CERTIFICATE-----"`)
+  return pem
+}

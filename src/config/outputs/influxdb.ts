@@ -1,0 +1,95 @@
+import { z } from 'zod'
+import { variables } from '../../outputs/cel/variables.ts'
+import { compileExpression, type Expression } from '../../outputs/expression.ts'
+import { nameOf } from '../../outputs/http/line-protocol.ts'
+import { expression } from '../expression.ts'
+import { nonEmptyText } from '../schema-parts.ts'
+import { endpointOf, httpShape, urlOf } from './http.ts'
+import { type EntryContext, outputKind } from './kind.ts'
+
+const example = 'influxdb://HOST:8086/DATABASE'
+const expressions = z.record(z.string(), expression, 'must be a map of expressions by name').optional()
+const isName = (given: unknown): boolean =>
+  typeof given === 'string' && /^[\p{L}\d_-]+$/u.test(given) && !variables.has(given)
+
+export const influxdbKind = outputKind({
+  name: 'influxdb',
+  example,
+  shape: {
+    org: nonEmptyText
+      .optional()
+      .describe('Organization. With it, the API of version 2 is used, and `to` names a bucket.'),
+    retentionPolicy: nonEmptyText.optional().describe('Retention policy in version 1. Default: that of the database.'),
+    measurement: z
+      .preprocess((given) => (isName(given) ? JSON.stringify(given) : given), expression)
+      .optional()
+      .meta({
+        type: 'string',
+        description: 'Name of the measurement, or an expression. Default: the name of the output.',
+      }),
+    tags: expressions.describe('Expressions for the tags, by name. Default: `{ topic: topic }`.'),
+    fields: expressions.describe('Expressions for the fields, by name. Default: the fields of the payload.'),
+    integers: z
+      .array(nonEmptyText, 'must be a list of fields')
+      .optional()
+      .describe('Fields that are integers. Other numbers are floats.'),
+    timestamp: expression.optional().describe('Expression for the time of the point. Default: the arrival time.'),
+    ...httpShape,
+  },
+  accepts: (to) => /^influxdbs?:/i.test(to),
+  destination(values, entry) {
+    const given = urlOf(values.to, example, entry)
+    const url = given && writeUrl(given, values, entry)
+    if (!url) return undefined
+    const endpoint = endpointOf(url, url.href, 'Token', values, entry)
+    const settings = {
+      measurement: compileExpression(values.measurement ?? JSON.stringify(entry.name)),
+      tags: compiled('tags', values.tags ?? { topic: 'topic' }, entry),
+      fields: values.fields && compiled('fields', values.fields, entry),
+      integers: new Set(values.integers),
+      timestamp: values.timestamp === undefined ? undefined : compileExpression(values.timestamp),
+    }
+    if (settings.fields?.size === 0) entry.wrong('fields', 'must have a field')
+    return {
+      to: given.href,
+      // The size that the manual of InfluxDB recommends.
+      batch: 5000,
+      async loadSink() {
+        const { influxdbSink } = await import('../../outputs/http/influxdb.ts')
+        return () => influxdbSink(endpoint, settings)
+      },
+    }
+  },
+})
+
+/** The last part of the path is the database. The parts before it are the path of a proxy. */
+function writeUrl(
+  { protocol, hostname, port, pathname, search, hash }: URL,
+  { org, retentionPolicy }: { org?: string | undefined; retentionPolicy?: string | undefined },
+  entry: EntryContext,
+): URL | undefined {
+  const [, prefix, name] = /^(.*)\/([^/]+)\/?$/.exec(pathname) ?? []
+  const base = `${protocol === 'influxdbs:' ? 'https' : 'http'}://${hostname}:${port || 8086}${prefix ?? ''}`
+  if (name === undefined || search !== '' || hash !== '' || !URL.canParse(base))
+    return void entry.wrong('to', `must be a URL like ${example}, without a query`)
+  if (org !== undefined && retentionPolicy !== undefined)
+    entry.wrong('retentionPolicy', 'is not possible together with org')
+  const database = new URLSearchParams(`name=${name.replace(/[+&]/g, encodeURIComponent)}`).get('name')!
+  // Both interfaces take nanoseconds by default.
+  const query =
+    org === undefined ? { db: database, ...(retentionPolicy && { rp: retentionPolicy }) } : { org, bucket: database }
+  return new URL(`${base}${org === undefined ? '/write' : '/api/v2/write'}?${new URLSearchParams(query).toString()}`)
+}
+
+/** Sorted by name, as InfluxDB stores tags. */
+function compiled(key: string, sources: Record<string, string>, entry: EntryContext): Map<string, Expression> {
+  const names = Object.keys(sources).sort()
+  for (const name of names)
+    try {
+      if (nameOf(name, 'the name') === 'time')
+        entry.wrong([key, name], 'InfluxDB reserves this name; use timestamp for the time')
+    } catch (error) {
+      entry.wrong([key, name], (error as Error).message)
+    }
+  return new Map(names.map((name) => [name, compileExpression(sources[name]!)]))
+}

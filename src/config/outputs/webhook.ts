@@ -1,0 +1,67 @@
+import { compileExpression } from '../../outputs/expression.ts'
+import { expression } from '../expression.ts'
+import { fileName } from '../schema-parts.ts'
+import { mayBeSecret, shownUrl, hidden } from '../secrets.ts'
+import { endpointOf, httpShape, urlOf } from './http.ts'
+import { type EntryContext, outputKind } from './kind.ts'
+
+const example = 'https://HOST/PATH'
+
+export const webhookKind = outputKind({
+  name: 'webhook',
+  example,
+  shape: {
+    body: expression.optional().describe('Expression for the body of the request. Default: the whole message as JSON.'),
+    secretFile: fileName
+      .optional()
+      .describe(
+        'File with the key for signatures, like `whsec_…`. During a change of the key, it has one on each line.',
+      ),
+    urlFile: fileName
+      .optional()
+      .describe('File with the whole URL, if that is a secret. `to` then names only its server.'),
+    ...httpShape,
+  },
+  accepts: (to) => /^https?:/i.test(to),
+  destination(values, entry) {
+    const server = urlOf(values.to, example, entry)
+    const url = server && (values.urlFile === undefined ? server : secretUrl(values.urlFile, server, entry))
+    if (!url) return undefined
+    const isPathSecret = url !== server || mayBeSecret(url.pathname)
+    const to = isPathSecret ? `${url.origin}/${hidden}` : url.origin + url.pathname + shownUrl(url.search)
+    const endpoint = endpointOf(url, to, 'Bearer', values, entry)
+    const settings = {
+      body: values.body === undefined ? undefined : compileExpression(values.body),
+      isBatched: (values.batch ?? 1) > 1,
+      keys: values.secretFile === undefined ? [] : keysOf(values.secretFile, entry),
+    }
+    return {
+      to,
+      batch: 1,
+      async loadSink() {
+        const { webhookSink } = await import('../../outputs/http/webhook.ts')
+        return ({ host }) => webhookSink(endpoint, settings, host.clock)
+      },
+    }
+  },
+})
+
+function secretUrl(name: string, server: URL, entry: EntryContext): URL | undefined {
+  const text = entry.secret('urlFile', name)?.trim()
+  if (text === undefined) return undefined
+  const url = URL.canParse(text) ? new URL(text) : undefined
+  if (url?.href.startsWith(`${server.origin}/`)) return url
+  return void entry.wrong('urlFile', `${name} must contain a URL that begins with ${server.origin}/`)
+}
+
+/** Standard Webhooks writes a key of 24 to 64 bytes in Base64. Its libraries accept it without the prefix too. */
+function keysOf(name: string, entry: EntryContext): Buffer[] {
+  const texts = entry.file('secretFile', name, true)?.trim().split(/\s+/) ?? []
+  const keys = texts.map((text) => Buffer.from(/^(?:whsec_)?([A-Za-z\d+/]+={0,2})$/.exec(text)?.[1] ?? '', 'base64'))
+  if (keys.some(({ length }) => length < 24 || length > 64))
+    entry.wrong(
+      'secretFile',
+      `${name} must contain "whsec_" and 24 to 64 bytes in Base64, as from: echo "whsec_$(openssl rand -base64 32)"`,
+    )
+  return keys
+}

@@ -1,0 +1,129 @@
+import type { Bytes, HttpAnswer } from '../../host.ts'
+import { HttpClient } from '../../platform/http/client.ts'
+import type { Batch, OpenResult, OutputRecord, SendResult, Sink } from '../sink.ts'
+
+export interface Endpoint {
+  readonly url: string
+  /** `url` without secrets. */
+  readonly shownUrl: string
+  /** With names in lower case. */
+  readonly headers: Readonly<Record<string, string>>
+  readonly ca: string | undefined
+  readonly timeoutMs: number
+  /** Texts that are hidden if an answer repeats them. */
+  readonly secrets: readonly string[]
+}
+
+export interface HttpRequest {
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: Bytes
+}
+
+/** The part of a request that belongs to one message. */
+export interface Part {
+  readonly content: string | Bytes
+}
+
+/** How one kind of destination wants its messages. */
+export interface HttpFormat<P extends Part> {
+  /** @throws RecordError */
+  part(record: OutputRecord): P
+  request(parts: readonly P[]): HttpRequest
+  /** Overrides the meaning of a status that is no success. */
+  failure?(status: number, text: string): Failure | undefined
+}
+
+export type Failure = 'rejected' | 'retry' | 'blocked'
+
+/** The default limit of nginx is 1 MiB. */
+const batchBytes = 512 * 1024
+const shownCharacters = 300
+
+/** Posts each batch as one request. Only one is under way, because a receiver may handle parallel ones in any order. */
+export class HttpSink<P extends Part> implements Sink {
+  readonly window = 1
+  readonly #endpoint: Endpoint
+  readonly #format: HttpFormat<P>
+  #client: HttpClient | undefined
+
+  constructor(endpoint: Endpoint, format: HttpFormat<P>) {
+    this.#endpoint = endpoint
+    this.#format = format
+  }
+
+  open(done: (result: OpenResult) => void): void {
+    const { url, ca, timeoutMs } = this.#endpoint
+    const client = (this.#client = new HttpClient({ url, ca, timeoutMs, sockets: 1 }))
+    void Promise.resolve().then(() => {
+      if (client === this.#client) done({ type: 'open' })
+    })
+  }
+
+  batch(): Batch {
+    const parts: P[] = []
+    let bytes = 0
+    return {
+      get isFull() {
+        return bytes >= batchBytes
+      },
+      add: (record) => {
+        const part = this.#format.part(record)
+        parts.push(part)
+        bytes += Buffer.byteLength(part.content)
+      },
+      send: (_end, done) => this.#send(this.#format.request(parts), done),
+      preview: () => (parts.length === 0 ? [] : [this.#preview(this.#format.request(parts))]),
+    }
+  }
+
+  close(): void {
+    this.#client?.close()
+    this.#client = undefined
+  }
+
+  #send({ body, headers }: HttpRequest, done: (result: SendResult) => void): void {
+    const client = this.#client!
+    void client
+      .send(body, { ...headers, ...this.#endpoint.headers })
+      .then((answer) => this.#resultOf(answer), resultOfError)
+      .then((result) => {
+        if (client === this.#client) done(result)
+      })
+  }
+
+  #resultOf({ status, body, retryAfterMs }: HttpAnswer): SendResult {
+    if (status >= 200 && status < 300) return { type: 'confirmed' }
+    if (status < 400) return { type: 'blocked', why: `HTTP ${status}: redirects are not followed; give the final URL` }
+    const text = Buffer.from(body).toString()
+    const type = this.#format.failure?.(status, text) ?? failureOf(status)
+    const shown = this.#endpoint.secrets
+      .reduce((rest, secret) => rest.replaceAll(secret, '(hidden)'), text)
+      .replace(/[\s\p{C}]+/gu, ' ')
+      .trim()
+    const why = `HTTP ${status}${shown && ': '}${shown.slice(0, shownCharacters)}`
+    return type === 'retry' ? { type, why, afterMs: retryAfterMs } : { type, why }
+  }
+
+  #preview({ headers, body }: HttpRequest): string {
+    const shown = new Map(Object.entries(headers))
+    for (const [name, value] of Object.entries(this.#endpoint.headers))
+      shown.set(name, /^(content-type|user-agent)$/.test(name) ? value : '(hidden)')
+    // With a signature, anyone could have a sample accepted as a real message.
+    if (shown.has('webhook-signature')) shown.set('webhook-signature', '(hidden)')
+    const text = Buffer.from(body).toString()
+    const lines = [...shown].map(([name, value]) => `${name}: ${value}`)
+    const content = Buffer.from(text).equals(body) ? text : `(${body.length} bytes that are no text)`
+    return [`POST ${this.#endpoint.shownUrl}`, ...lines, '', content].join('\n')
+  }
+}
+
+/** Only statuses about the content reject. The others, such as 404, would make a dead letter of every message. */
+function failureOf(status: number): Failure {
+  if (status >= 500 || [408, 425, 429].includes(status)) return 'retry'
+  return [400, 409, 413, 422].includes(status) ? 'rejected' : 'blocked'
+}
+
+function resultOfError({ code = '', message }: Error & { readonly code?: string }): SendResult {
+  if (code === 'EPROTO') return { type: 'blocked', why: 'the TLS handshake has failed; the server may not use TLS' }
+  return { type: /CERT|UNABLE_TO_/.test(code) ? 'blocked' : 'retry', why: message }
+}

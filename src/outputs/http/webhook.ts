@@ -1,0 +1,91 @@
+import { isUtf8 } from 'node:buffer'
+import type { Bytes, Clock } from '../../host.ts'
+import { digests } from '../../platform/passwords/digests.ts'
+import { compileExpression, type Expression } from '../expression.ts'
+import { asBuffer, parseJson, toJson } from '../json.ts'
+import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
+import { type Endpoint, type HttpRequest, HttpSink, type Part } from './http-sink.ts'
+
+export interface WebhookSettings {
+  /** Undefined: the whole message as JSON. */
+  readonly body: Expression | undefined
+  /** The body is a JSON array, also if it has one message. */
+  readonly isBatched: boolean
+  /** A request has a signature for each. */
+  readonly keys: readonly Bytes[]
+}
+
+interface Content extends Part {
+  readonly type: string
+}
+
+interface WebhookPart extends Content {
+  readonly id: string
+}
+
+const types = { json: 'application/json', text: 'text/plain; charset=utf-8', bytes: 'application/octet-stream' }
+const properties = compileExpression('properties')
+
+export function webhookSink(endpoint: Endpoint, settings: WebhookSettings, clock: Pick<Clock, 'wall'>): Sink {
+  return new HttpSink<WebhookPart>(endpoint, {
+    part: (record) => ({ id: record.id(), ...contentOf(record, settings) }),
+    request: (parts) => requestOf(settings.isBatched ? joined(parts) : parts[0]!, settings.keys, clock.wall()),
+  })
+}
+
+function contentOf(record: OutputRecord, { body, isBatched }: WebhookSettings): Content {
+  if (body === undefined) return { type: types.json, content: messageJson(record) }
+  const value = body.evaluate(record)
+  if (value === undefined) throw new RecordError('body reads a field that the message does not have')
+  if (isBatched) return { type: types.json, content: `{"id":"${record.id()}","body":${toJson(value)}}` }
+  if (value instanceof Uint8Array) return { type: types.bytes, content: Buffer.from(value) }
+  return typeof value === 'string' ? { type: types.text, content: value } : { type: types.json, content: toJson(value) }
+}
+
+function messageJson(record: OutputRecord): string {
+  const { message, client, user } = record
+  const { encoding, json } = payloadOf(message.payload())
+  const { topic, qos, retain } = message
+  const time = new Date(record.atMs)
+  const head = JSON.stringify({ id: record.id(), time, topic: topic.shown, qos, retain, client, user, encoding })
+  return `${head.slice(0, -1)},"properties":${toJson(properties.evaluate(record) ?? {})},"payload":${json}}`
+}
+
+/** A payload that is JSON stays as it is written, so that large numbers keep their digits. */
+function payloadOf(payload: Bytes): { encoding: 'json' | 'text' | 'base64'; json: string } {
+  const bytes = asBuffer(payload)
+  if (!isUtf8(bytes)) return { encoding: 'base64', json: `"${bytes.toString('base64')}"` }
+  const text = bytes.toString()
+  return isJson(text) ? { encoding: 'json', json: text } : { encoding: 'text', json: JSON.stringify(text) }
+}
+
+/** JSON that is too deep or too large counts as text. It could make the receiver fail at each attempt. */
+function isJson(text: string): boolean {
+  try {
+    return parseJson(text) !== undefined
+  } catch {
+    return false
+  }
+}
+
+/** A receiver may drop a request whose id it knows. So a batch has the id of an earlier one only if it has the same messages. */
+function joined(parts: readonly WebhookPart[]): WebhookPart {
+  const digest = digests.sha256(Buffer.from(parts.map(({ id }) => id).join('.')))
+  return {
+    id: `batch_${Buffer.from(digest).toString('base64url', 0, 18)}`,
+    type: types.json,
+    content: `[${parts.map(({ content }) => content).join(',')}]`,
+  }
+}
+
+/** With the headers of Standard Webhooks 1.0. The timestamp is that of the attempt. */
+function requestOf({ id, type, content }: WebhookPart, keys: readonly Bytes[], wallMs: number): HttpRequest {
+  const body = typeof content === 'string' ? Buffer.from(content) : content
+  const timestamp = String(Math.floor(wallMs / 1000))
+  const sign = (key: Bytes): string => {
+    const signed = Buffer.concat([Buffer.from(`${id}.${timestamp}.`), body])
+    return `v1,${Buffer.from(digests.hmacSha256(key, signed)).toString('base64')}`
+  }
+  const signature = keys.length > 0 && { 'webhook-signature': keys.map(sign).join(' ') }
+  return { body, headers: { 'content-type': type, 'webhook-id': id, 'webhook-timestamp': timestamp, ...signature } }
+}
