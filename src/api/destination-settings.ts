@@ -2,13 +2,19 @@ import { z } from 'zod'
 import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import type { TopicFilter } from '../mqtt/topic.ts'
-import { type Definition, overflows, queueDefaults, strategies, streamDefaults } from '../destinations/definition.ts'
+import {
+  type ClientDefinition,
+  overflows,
+  queueDefaults,
+  strategies,
+  streamDefaults,
+} from '../destinations/definition.ts'
 import { nodeName, plainFilter, wholeNumber } from './fields.ts'
 import { formatDuration, parseDuration, parseSize } from './units.ts'
 
 // The settings of queues and streams, in the configuration and in the admin API.
 
-export type DestinationKind = Definition['kind']
+export type DestinationKind = ClientDefinition['kind']
 
 const daySeconds = 86_400
 const flag = z.boolean('must be true or false')
@@ -28,7 +34,7 @@ const age = z
 
 const keyRule = 'must be topic, level:N with N from 1, or property:NAME'
 
-function commonShape(defaults: Definition) {
+function commonShape(defaults: ClientDefinition) {
   return {
     filter: plainFilter
       .refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
@@ -97,17 +103,17 @@ export const definitionSchemas = {
       path: ['lastValue'],
       error: 'is not possible together with priorities',
     })
-    .transform((settings): Definition => ({ kind: 'queue', ...settings })),
+    .transform((settings): ClientDefinition => ({ kind: 'queue', ...settings })),
   stream: z
     .strictObject(streamShape, { error })
-    .transform(({ maxAge, ...settings }): Definition => ({ kind: 'stream', ...settings, maxAgeSeconds: maxAge })),
+    .transform(({ maxAge, ...settings }): ClientDefinition => ({ kind: 'stream', ...settings, maxAgeSeconds: maxAge })),
 }
 
 export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(typeof definitionSchemas)[Kind]>
 
 /** The inverse of `definitionSchemas`. */
-export function settingsOf(definition: Definition): Settings {
-  const { kind: _, maxAgeSeconds, ...settings }: Definition & { maxAgeSeconds?: number | undefined } = definition
+export function settingsOf(definition: ClientDefinition): Settings {
+  const { kind: _, maxAgeSeconds, ...settings }: ClientDefinition & { maxAgeSeconds?: number | undefined } = definition
   return {
     ...settings,
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),

@@ -83,6 +83,7 @@ const deadLetterItem = z.object({
   qos: int.optional(),
   bytes: int.optional().describe('Size of the payload.'),
   count: int.optional().describe('How often this delivery has failed.'),
+  detail: z.string().optional().describe('Why the destination of an output has rejected it.'),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
 

@@ -6,6 +6,7 @@ import { DeadLetters } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from '../publish/delayed/delayed.ts'
 import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { FullQueues } from '../destinations/full-queues.ts'
+import { Senders } from '../destinations/output/senders.ts'
 import { StoredSessions } from '../services/stored/stored-sessions.ts'
 import { RetainedStore } from '../retain/retained.ts'
 import { Ledger } from '../sessions/ledger.ts'
@@ -43,6 +44,7 @@ export interface BrokerParts extends BrokerServices {
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
+  readonly senders: Senders
   readonly absentDestinations: AbsentDestinations
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
@@ -131,7 +133,8 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     delayed,
     deadLetters,
     fullQueues: new FullQueues(),
-    absentDestinations: new AbsentDestinations({ queues: sessions, stored, topics, tree, cluster, clock, log }),
+    senders: new Senders(),
+    absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }),
     tree,
     retained,
     topics,

@@ -1,9 +1,8 @@
 import type { Clock, Log } from '../host.ts'
 import { LogThrottle } from '../mqtt/log-throttle.ts'
 import type { Message } from '../mqtt/message.ts'
-import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
+import { type Topic, topicMatches } from '../mqtt/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
-import type { SubscriptionTree } from '../routing/tree.ts'
 import type { Cluster, DestinationBacklog } from '../services/cluster-port.ts'
 import type { StoredContext } from '../services/stored/stored-messages.ts'
 import { internalQueues } from '../services/stored/stored-sessions.ts'
@@ -11,14 +10,12 @@ import { Tasks } from '../services/tasks.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Lsn, RecoveredSession } from '../store/port.ts'
-import { destinationKey, topicOfAddress } from './address.ts'
+import { destinationKey, filtersOf } from './address.ts'
 import { Backlog } from './backlog.ts'
 import type { Definition, Definitions } from './definition.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 
 interface AbsenceContext extends StoredContext {
-  readonly topics: TopicTable
-  readonly tree: SubscriptionTree<LocalSubscriber>
   readonly cluster: Cluster
   readonly clock: Clock
   readonly log: Log
@@ -28,6 +25,7 @@ interface AbsenceContext extends StoredContext {
 interface DestinationLocations {
   readonly self: string
   readonly configured: Definitions
+  readonly hosted: ReadonlyMap<string, HostedDestination>
   readonly directory: {
     readonly version: number
     nodesOf(address: string): string[]
@@ -166,12 +164,9 @@ export class AbsentDestinations implements DestinationBacklog {
 
   /** The subscription of a destination on this node, if it takes messages. */
   hosted(key: string): Delivery<LocalSubscriber> | undefined {
-    const { tree, topics } = this.#context
-    const { deliveries } = tree.match(topics.named(topicOfAddress(clientIdOf(key))))
+    const hosted = this.destinations.hosted.get(clientIdOf(key))
     // A move relies on both nodes getting each message.
-    return deliveries.find(
-      ({ subscriber }) => subscriber.clientId === key && !(subscriber as HostedDestination).isMoving,
-    )
+    return hosted === undefined || hosted.isMoving || hosted.state.isRetired ? undefined : hosted.delivery
   }
 
   tick(): void {
@@ -287,8 +282,8 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 }
 
-function takes(address: string, { filter }: Definition, { name }: Topic): boolean {
-  return name === topicOfAddress(address) || (filter !== undefined && topicMatches(filter, name))
+function takes(address: string, definition: Definition, { name }: Topic): boolean {
+  return filtersOf(address, definition).some((filter) => topicMatches(filter, name))
 }
 
 function whyAbsent(address: string, { node }: Definition): string {

@@ -1,13 +1,15 @@
+import { MqttError, Reason } from '../mqtt/reason.ts'
 import { hiddenPrefixLength, isTenantName } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { ParsedFilter } from '../mqtt/topic.ts'
-import type { Definition } from './definition.ts'
+import type { ClientDefinition, Definition } from './definition.ts'
 
 // An address names a queue or stream in the store, between nodes and for operators.
 //
 //   address               its topic                      as clients write it
 //   $queue/jobs           $queue/jobs                    $queue/jobs
 //   $queue/jobs@north     $tenant/north/$queue/jobs      $queue/jobs, in the tenant north
+//   $output/cloud         none: the buffer of an output is not for clients
 
 const name = '[A-Za-z0-9._-]{1,128}'
 const namePattern = new RegExp(`^${name}(?:@(.*))?$`, 's')
@@ -29,7 +31,7 @@ export function isDestinationName(text: string): boolean {
  *   [$share/GROUP/]$stream/NAME[/FILTER]    $share/$stream:NAME[:GROUP]/FILTER
  */
 export interface DestinationFilter {
-  readonly kind: Definition['kind']
+  readonly kind: ClientDefinition['kind']
   readonly name: string
   readonly address: string
   readonly group: string | undefined
@@ -50,7 +52,7 @@ export function parseDestinationFilter({ filter, group }: ParsedFilter): Destina
   }
   const match = filterPattern.exec(filter.slice(prefix.length))
   if (match === null) return undefined
-  const named = namesOf(match[1] as Definition['kind'], match[2]!, prefix)
+  const named = namesOf(match[1] as ClientDefinition['kind'], match[2]!, prefix)
   return { ...named, group, filter: match[3] && prefix + match[3], routesByFilter: false }
 }
 
@@ -63,7 +65,7 @@ export function whyNoDestination({ filter }: ParsedFilter): string | undefined {
   )
 }
 
-function namesOf(kind: Definition['kind'], own: string, prefix: string) {
+function namesOf(kind: ClientDefinition['kind'], own: string, prefix: string) {
   const tenant = prefix === '' ? '' : `@${TenantTopicPrefix.tenantOf(prefix)}`
   return { kind, name: own, address: `$${kind}/${own}${tenant}` }
 }
@@ -92,11 +94,36 @@ export function addressOfTopic(topic: string): string | undefined {
 }
 
 /** Adds the prefix of its tenant to the filter that an operator has written. @throws MqttError if it is too long then */
-export function withTenantFilter(address: string, definition: Definition): Definition {
+export function withTenantFilter(address: string, definition: ClientDefinition): ClientDefinition {
   const prefix = topicPrefixOf(address)
   return prefix && definition.filter !== undefined
     ? { ...definition, filter: prefix.filter(definition.filter) }
     : definition
+}
+
+const bufferPrefix = '$output/'
+
+export function bufferAddress(output: string): string {
+  return bufferPrefix + output
+}
+
+/** The name of the output whose buffer has this address. Undefined: it is that of a queue or stream. */
+export function outputOfAddress(address: string): string | undefined {
+  return address.startsWith(bufferPrefix) ? address.slice(bufferPrefix.length) : undefined
+}
+
+/** The topic filters of the messages that a destination takes. */
+export function filtersOf(address: string, definition: Definition): readonly string[] {
+  if (definition.kind === 'buffer') return definition.filters
+  return definition.filter === undefined ? [topicOfAddress(address)] : [topicOfAddress(address), definition.filter]
+}
+
+export function noSuchDestination(address: string): MqttError {
+  return new MqttError(
+    Reason.topicFilterInvalid,
+    'MQTT-3.9.3',
+    `${address} does not exist; ${address}/FILTER creates it`,
+  )
 }
 
 const keyPrefix = '\u0001source\u0001'

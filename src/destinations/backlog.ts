@@ -1,4 +1,5 @@
 import { Message } from '../mqtt/message.ts'
+import { markRetained } from '../mqtt/sender-note.ts'
 import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
 import { internalQueues } from '../services/stored/stored-sessions.ts'
 
@@ -24,6 +25,8 @@ export class Backlog extends StoredMessages {
     if (message === undefined) return undefined
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
     // The retained message was set when it was published.
-    return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    copy.sender = message.retain ? markRetained(message.sender) : message.sender
+    return copy
   }
 }

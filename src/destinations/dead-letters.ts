@@ -38,6 +38,8 @@ export interface DeadLetter {
   readonly topic: string
   /** How often this delivery has failed. */
   readonly count: number
+  /** Why the destination of an output has rejected it. */
+  readonly detail?: string | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
 }
@@ -68,6 +70,7 @@ const names = {
   time: 'dlq-time',
   count: 'dlq-count',
   source: 'dlq-source',
+  detail: 'dlq-detail',
 } as const
 export const deadLetterProperties: readonly string[] = Object.values(names)
 const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
@@ -148,13 +151,21 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
-  add(loss: MessageLoss, destination: string, message: Message, failures: number): void {
+  add(loss: MessageLoss, destination: string, message: Message, failures: number, detail?: string): void {
     this.onLetter?.(loss, destination, true)
     // A queue for `$dlq/#` would get its own dead letters without end.
     this.#keep(
-      [[this.#letter(loss, destination, message, failures), this.ownerOfDestination(destination)]],
+      [[this.#letter(loss, destination, message, failures, detail), this.ownerOfDestination(destination)]],
       !isDeadLetter(message.topic),
     )
+  }
+
+  /** Whether letters of a destination would be stored on disk without replacing others. */
+  hasRoom(destination: string, letters: number, bytes: number): boolean {
+    const owner = this.ownerOfDestination(destination)
+    this.#removeExpired()
+    const refusal = this.countQuota.refusal(owner, letters) ?? this.bytesQuota.refusal(owner, bytes)
+    return refusal === undefined && !this.context.store.full
   }
 
   /** Stores a dead letter of another node, without making room for it or publishing it. */
@@ -193,6 +204,7 @@ export class DeadLetters extends StoredMessages {
       tenant: tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix),
       topic,
       count: Number(valueOf(names.count)),
+      ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
   }
@@ -208,7 +220,7 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** @param failures undefined for the loss of a session */
-  #letter(loss: string, client: string, message: Message, failures: number | undefined): Message {
+  #letter(loss: string, client: string, message: Message, failures: number | undefined, detail?: string): Message {
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     const { userProperties = [], ...others } = decodeMessageProperties(message.properties) ?? {}
     const { shown, tenantPrefix } = message.topic
@@ -220,6 +232,7 @@ export class DeadLetters extends StoredMessages {
       [names.time, dateOf(this.#context.clock.wall()).toISOString()],
       [names.count, String(before + (failures || 1))],
       ...(failures === undefined ? [] : [[names.source, client] as const]),
+      ...(detail === undefined ? [] : [[names.detail, asPropertyText(detail)] as const]),
     ] as const
     const kept = userProperties.filter(([known]) => !ownNames.has(known))
     const properties = encodeMessageProperties({ ...others, userProperties: [...kept, ...added] }, noPropertyLimits)
@@ -301,6 +314,11 @@ export function parseLetterNote(note: string = anonymous): LetterNote {
   if (!note.startsWith('\0')) return { owner: note, seconds: undefined }
   const end = note.indexOf('\0', 1)
   return { owner: note.slice(end + 1), seconds: Number(note.slice(1, end)) }
+}
+
+/** The text of a destination may be long, and may have characters that MQTT forbids [MQTT-1.5.4-1, -2]. */
+function asPropertyText(text: string): string {
+  return text.slice(0, 1000).replace(/[\p{Cc}\p{Cs}\p{Noncharacter_Code_Point}]/gu, ' ')
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

@@ -49,7 +49,21 @@ export interface StreamDefinition extends CommonDefinition {
   readonly compactAfterSeconds: number
 }
 
-export type Definition = QueueDefinition | StreamDefinition
+/** The stream that an output has for itself. */
+export interface BufferStreamDefinition extends Pick<CommonDefinition, 'node' | 'maxBytes' | 'compress'> {
+  readonly kind: 'buffer'
+  readonly filter?: undefined
+  /** A message that matches several is added once. */
+  readonly filters: readonly string[]
+  readonly overflow: 'reject' | 'drop-oldest'
+  /** How long after their arrival confirmed messages stay. Undefined: until space is needed. */
+  readonly keepSeconds?: number | undefined
+}
+
+/** Of a destination that clients can use. */
+export type ClientDefinition = QueueDefinition | StreamDefinition
+
+export type Definition = ClientDefinition | BufferStreamDefinition
 
 /** By address: `$queue/NAME` or `$stream/NAME`. */
 export type Definitions = ReadonlyMap<string, Definition>

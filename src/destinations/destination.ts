@@ -7,7 +7,9 @@ import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import type { Dispatcher } from './dispatch/dispatcher.ts'
+import type { ArrivalTimes } from './log/arrival-times.ts'
 import { type LogContext, type LogOwner, MessageLog } from './log/message-log.ts'
+import { OutputPositions } from './output/positions.ts'
 import { keyOfSession } from './tables.ts'
 
 export interface DestinationContext extends LogContext {
@@ -22,6 +24,10 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   /** For the ledger, which counts the losses here. */
   readonly clientId: string
   losses: LossCounts | undefined = undefined
+  readonly keepsSenders: boolean = false
+  readonly outputs: OutputPositions
+  /** A queue has none. */
+  abstract readonly arrivals: ArrivalTimes | undefined
   abstract readonly tailLimit: LogOwner['tailLimit']
   #awaitingRecord: (() => void)[] = []
   readonly #record: () => void
@@ -32,6 +38,7 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     readonly context: DestinationContext,
   ) {
     this.clientId = destinationKey(address)
+    this.outputs = new OutputPositions(context.tables.outputs, address)
     this.#record = context.tasks.create(() => this.#recordNow())
   }
 
@@ -61,12 +68,18 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   abstract readable(): void
   abstract tick(nowMs: number): void
 
+  /** Whether a message is not for it, although it matches a filter. */
+  ignores(_message: Message): boolean {
+    return false
+  }
+
   /** Records all changes. */
   flush(): void {
     for (const log of this.logs) log.flush()
   }
 
   delete(): void {
+    this.outputs.deleteAll()
     for (const log of this.logs) log.delete()
   }
 

@@ -1,10 +1,21 @@
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
 import { AddedProperties } from './added-properties.ts'
+import { noSuchDestination, outputOfAddress } from './address.ts'
+import { BufferStream } from './output/buffer-stream.ts'
+import { OutputNodes } from './output/output-nodes.ts'
+import type { Senders } from './output/senders.ts'
 import { type Channel, ChannelKind } from '../services/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
-import { type Definition, type Definitions, queueDefaults, streamDefaults } from './definition.ts'
+import {
+  type ClientDefinition,
+  type Definition,
+  type Definitions,
+  queueDefaults,
+  streamDefaults,
+} from './definition.ts'
+import type { Destination } from './destination.ts'
 import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Moves } from './move/moves.ts'
@@ -38,6 +49,7 @@ interface DestinationParts
     HostedDestinationParts,
     Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits' | 'events'> {
   readonly deadLetters: DeadLetters
+  readonly senders: Senders
 }
 
 /** Time in which all nodes learn of a new destination. */
@@ -53,7 +65,10 @@ export class Destinations {
   readonly moves: Moves
   /** The name of this node; empty without a cluster. */
   readonly self: string
+  readonly outputNodes: OutputNodes
+  /** With the buffers of outputs. */
   configured: Definitions
+  onTick = (): void => {}
   /** Called on the node of a destination, before it is created or gets a consumer. @throws MqttError */
   checkRequest = (_request: AttachRequest): void => {}
   readonly #parts: DestinationParts
@@ -64,6 +79,7 @@ export class Destinations {
   readonly #conditionSinceMs = new Map<string, number>()
   /** When another node last had each configured destination. */
   readonly #seenElsewhereMs = new Map<string, number>()
+  #isRestored = false
   #ids = 0
   #rotation = this.hosted.values()
 
@@ -101,7 +117,15 @@ export class Destinations {
     }
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
-    const moveContext = { ...this.#context, services: parts, hosted: this.hosted, newId: () => this.#newId() }
+    const outputNodes = (this.outputNodes = new OutputNodes(parts.cluster.channel))
+    outputNodes.changed = () => (parts.senders.areNoted = outputNodes.any)
+    const moveContext = {
+      ...this.#context,
+      outputNodes,
+      services: parts,
+      hosted: this.hosted,
+      newId: () => this.#newId(),
+    }
     this.moves = new Moves(moveContext, (address) => this.configured.get(address))
     // Before the first client connects.
     if (!parts.cluster.ready) parts.cluster.whenReady(() => this.#createConfigured())
@@ -110,11 +134,26 @@ export class Destinations {
 
   /** Creates and changes the destinations of a configuration. One that is no longer in it stays, with its messages. */
   configure(configured: Definitions = new Map()): void {
+    this.#configure(new Map([...configured, ...[...this.configured].filter(([, { kind }]) => kind === 'buffer')]))
+  }
+
+  /** As `configure`, for the buffers of outputs. */
+  configureBuffers(buffers: Definitions): void {
+    this.#configure(new Map([...[...this.configured].filter(([, { kind }]) => kind !== 'buffer'), ...buffers]))
+  }
+
+  /** The buffers of outputs on this node. */
+  get buffers(): HostedDestination[] {
+    return [...this.directory.buffers].flatMap((address) => this.hosted.get(address) ?? [])
+  }
+
+  #configure(configured: Definitions): void {
     this.configured = configured
+    if (!this.#isRestored) return
     for (const [address, hosted] of this.hosted) {
       const definition = configured.get(address)
       if (definition !== undefined) hosted.update({ definition, origin: 'configuration' })
-      else if (hosted.state.origin === 'configuration') {
+      else if (hosted.state.origin === 'configuration' && outputOfAddress(address) === undefined) {
         hosted.update({ origin: 'api' })
         this.#parts.host.log.warn(
           { address },
@@ -192,6 +231,7 @@ export class Destinations {
         this.#resolveRank(hosted)
       }
     }
+    this.onTick()
   }
 
   #nextToTick(): Iterable<HostedDestination> {
@@ -280,7 +320,7 @@ export class Destinations {
         clientDestinations.used < limits.clientQueues ? share : total,
       )
     // With `reject`, a subscriber could stop all publishers of a topic.
-    const defaults: Definition = address.startsWith('$queue/')
+    const defaults: ClientDefinition = address.startsWith('$queue/')
       ? { ...queueDefaults, overflow: 'drop-oldest' }
       : streamDefaults
     return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner)
@@ -338,7 +378,7 @@ export class Destinations {
     const mayRetire = isOutranked && !state.isRetired && this.#channel.reachesAll()
     if (this.#hasHeldFor(destination.address, mayRetire, announceMs)) this.#retire(hosted)
     else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
-    else if (state.isRetired && destination.messages === 0) this.delete(destination.address)
+    else if (state.isRetired && isSpent(destination)) this.delete(destination.address)
   }
 
   /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
@@ -390,7 +430,8 @@ export class Destinations {
       else this.#deleteStored(session)
     }
     for (const key of unusedRows) tables.segments.delete(key)
-    for (const key of [...tables.failures.keys()]) if (!byAddress.has(addressOfKey(key))) tables.failures.delete(key)
+    for (const table of [tables.failures, tables.outputs])
+      for (const key of [...table.keys()]) if (!byAddress.has(addressOfKey(key))) table.delete(key)
     const restored = new Map<string, HostedDestination | undefined>()
     for (const [address, state] of [...tables.states]) {
       const own = byAddress.get(address)!
@@ -405,7 +446,8 @@ export class Destinations {
       else tables.offsets.delete(key)
     }
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
-    this.configure(this.configured)
+    this.#isRestored = true
+    this.#configure(this.configured)
   }
 
   #deleteStored(session: RecoveredSession): void {
@@ -415,12 +457,8 @@ export class Destinations {
   }
 }
 
-export function noSuchDestination(address: string): MqttError {
-  return new MqttError(
-    Reason.topicFilterInvalid,
-    'MQTT-3.9.3',
-    `${address} does not exist; ${address}/FILTER creates it`,
-  )
+function isSpent(destination: Destination): boolean {
+  return destination instanceof BufferStream ? !destination.hasUnsent : destination.messages === 0
 }
 
 /** The limit follows the free space, so destinations are refused before the disk is full, whatever else is on it. */

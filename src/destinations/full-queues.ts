@@ -1,5 +1,5 @@
 import { topicMatches } from '../mqtt/topic.ts'
-import { topicOfAddress } from './address.ts'
+import { outputOfAddress, topicOfAddress } from './address.ts'
 
 /** The queues of all nodes that are full and reject new messages. */
 export class FullQueues {
@@ -19,7 +19,8 @@ export class FullQueues {
   /** The address of a full queue that would get a message on this topic. */
   matching(topic: string): string | undefined {
     for (const { address, filter } of this.#queues.values())
-      if (topic === topicOfAddress(address) || topicMatches(filter, topic)) return address
+      if ((topic === topicOfAddress(address) && outputOfAddress(address) === undefined) || topicMatches(filter, topic))
+        return address
     return undefined
   }
 }

@@ -5,9 +5,11 @@ import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
 import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
+import { BufferStream } from './output/buffer-stream.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { destinationKey, topicOfAddress } from './address.ts'
-import { InternalSubscriber } from '../sessions/local-subscriber.ts'
+import { destinationKey, filtersOf, topicOfAddress } from './address.ts'
+import type { Delivery } from '../routing/delivery.ts'
+import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota, type Share } from '../store/quotas.ts'
 import { isClockSet } from '../store/store-time.ts'
@@ -69,13 +71,22 @@ export class HostedDestination extends InternalSubscriber {
     this.destination =
       definition.kind === 'queue'
         ? new WorkQueue(address, definition, destinations, sessions)
-        : new MessageStream(address, definition, destinations, sessions)
+        : definition.kind === 'stream'
+          ? new MessageStream(address, definition, destinations, sessions)
+          : new BufferStream(address, definition, destinations, sessions)
     for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? 0)
-    if (this.destination instanceof WorkQueue) this.destination.sizeChanged = () => this.checkFull()
+    if (this.destination instanceof WorkQueue || this.destination instanceof BufferStream)
+      this.destination.sizeChanged = () => this.checkFull()
+    if (this.destination instanceof BufferStream) this.destination.isSpaceShort = () => this.#isSpaceShort()
     if (this.destination instanceof MessageStream)
       this.destination.storedChanged = (key, isStored) =>
         context.knownReaders.record(key, isStored ? this.state.id : undefined)
     this.update({})
+  }
+
+  /** For a message that is for it alone. */
+  get delivery(): Delivery<LocalSubscriber> {
+    return { ...grant, subscriber: this, subscriptionIds: undefined, own: undefined, group: undefined }
   }
 
   /** It refuses messages. */
@@ -128,8 +139,7 @@ export class HostedDestination extends InternalSubscriber {
     const { states } = destination.context.tables
     if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
       states.set(destination.address, this.state)
-    const topic = topicOfAddress(destination.address)
-    this.#subscribeTo(isRetired ? [] : [topic, definition.filter ?? topic])
+    this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition))
     this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
   }
@@ -149,6 +159,7 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   override deliver(message: Message): boolean {
+    if (this.destination.ignores(message)) return false
     const isHeld = this.intercept?.(message)
     if (isHeld !== undefined) return isHeld
     const { ledger, store, fullQueues } = this.#context.parts
@@ -184,6 +195,11 @@ export class HostedDestination extends InternalSubscriber {
     return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
   }
 
+  /** Leaves a margin, because space is freed only at the end of a turn. */
+  #isSpaceShort(): boolean {
+    return this.#context.parts.store.full || this.#share?.hasRoom(this.#countedBytes / 4) === false
+  }
+
   #countBytes(): void {
     const more = this.#stored.bytes - this.#countedBytes
     const { store, sessions } = this.#context.parts
@@ -211,9 +227,10 @@ export class HostedDestination extends InternalSubscriber {
     if (isFull === this.#isFull) return
     this.#isFull = isFull
     const { address, definition } = this.destination
-    const filter = this.#isOfClient ? undefined : definition.filter
     const topic = topicOfAddress(address)
-    this.#context.directory.publishFull(topic, filter ?? topic, isFull)
+    const filters =
+      definition.kind === 'buffer' ? definition.filters : [(this.#isOfClient ? undefined : definition.filter) ?? topic]
+    for (const filter of filters) this.#context.directory.publishFull(topic, filter, isFull)
   }
 
   #subscribeTo(filters: readonly string[]): void {

@@ -16,6 +16,7 @@ import type { Definition } from './definition.ts'
 //   ADDRESS/log/N            delivery-counts                            the failures of the messages of a queue
 //   ADDRESS/group/NAME       delivery-counts                            the failures of the messages of a consumer group
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
+//   ADDRESS/output/NAME      output-positions                           the position of an output
 
 export const destinationPrefix = internalQueues.destination.prefix
 
@@ -76,6 +77,22 @@ export interface StoredOffset {
   readonly owner?: string | undefined
 }
 
+export interface OutputRow {
+  /** All messages before it are done. */
+  readonly offset: number
+  /** Arrival time of the last of them; 0: not known. */
+  readonly atMs: number
+  /** The end of the last batch that the destination has confirmed. */
+  readonly sent: number
+  /** Counts the rewinds. */
+  readonly generation: number
+  readonly isPaused: boolean
+  /** Later messages that have become dead letters. */
+  readonly rejected: readonly number[]
+  /** Messages that a limit has removed before they were done. */
+  readonly dropped: number
+}
+
 /** What is known of a segment without reading it. */
 export interface SegmentSummary {
   /** The offsets [first, end). */
@@ -128,6 +145,7 @@ export interface DestinationTables {
   readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
   readonly knownReaders: Table<number>
+  readonly outputs: Table<OutputRow>
 }
 
 export function openDestinationTables(store: Store): DestinationTables {
@@ -137,5 +155,6 @@ export function openDestinationTables(store: Store): DestinationTables {
     failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),
     knownReaders: store.table('known-readers', numberCodec),
+    outputs: store.table('output-positions', jsonCodec<OutputRow>()),
   }
 }

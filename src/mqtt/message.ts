@@ -12,6 +12,7 @@ class MessageOrigin {
   stamp: Stamp | undefined = undefined
   origin: string | undefined = undefined
   serial = 0
+  sender: string | undefined = undefined
 }
 
 /**
@@ -30,7 +31,7 @@ export class Message {
   frameVersion = 0
   /** Whether the store keeps the message for persistent sessions. */
   persistent = false
-  /** Fields that only a cluster needs. One more field in each message would make a single broker 1 % slower. */
+  /** Fields that only a cluster or an output needs. One more field in each message would make a single broker 1 % slower. */
   #clusterData: MessageOrigin | undefined = undefined
   #isOwnCopy = false
 
@@ -98,6 +99,15 @@ export class Message {
 
   set serial(serial: number) {
     if (serial !== this.serial) (this.#clusterData ??= new MessageOrigin()).serial = serial
+  }
+
+  /** Who has published it, if an output may need that: a result of `senderNote`. */
+  get sender(): string | undefined {
+    return this.#clusterData?.sender
+  }
+
+  set sender(sender: string | undefined) {
+    if (sender !== this.sender) (this.#clusterData ??= new MessageOrigin()).sender = sender
   }
 
   get payloadLength(): number {

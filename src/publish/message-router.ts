@@ -1,6 +1,7 @@
 import type { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { isDestinationKey } from '../destinations/address.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
+import type { Senders } from '../destinations/output/senders.ts'
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
@@ -26,6 +27,7 @@ export interface RouterParts extends Pick<
   | 'warnings'
 > {
   readonly fullQueues: FullQueues
+  readonly senders: Senders
   readonly absentDestinations: AbsentDestinations
 }
 
@@ -151,9 +153,10 @@ export class MessageRouter {
     durability: Durability,
     repeatedBy: RepeatedBy,
   ): Lsn {
-    const { tree, ledger, cluster, packetTrace, activity } = this.#parts
+    const { tree, ledger, cluster, packetTrace, activity, senders } = this.#parts
     if (packetTrace.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, repeatedBy)
+    if (senders.areNoted) senders.note(message)
     if (this.#clustered && repeatedBy !== 'publisher') this.#parts.absentDestinations.keepUnrefused(message)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies

@@ -1,7 +1,15 @@
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 
 /** Features that exchange data between nodes. The numbers are on the wire and on disk, and are never reused. */
-export const ChannelKind = { queues: 0, deduplication: 1, transactions: 2, tunnels: 3, moves: 6, transfers: 7 } as const
+export const ChannelKind = {
+  queues: 0,
+  deduplication: 1,
+  transactions: 2,
+  tunnels: 3,
+  outputs: 4,
+  moves: 6,
+  transfers: 7,
+} as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 
 /** Connects a feature with the same feature on the other nodes of the cluster. */

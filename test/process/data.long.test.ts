@@ -53,8 +53,8 @@ describe('start refuses a data directory', () => {
       ],
       [
         'of a newer version',
-        (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: 6, more: 1 })),
-        (data) => `${data} was written by a newer version (format 6; this one reads up to 5); use that version`,
+        (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: 7, more: 1 })),
+        (data) => `${data} was written by a newer version (format 7; this one reads up to 6); use that version`,
       ],
       [
         'without its index',

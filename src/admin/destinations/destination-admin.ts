@@ -5,7 +5,7 @@ import type { Broker } from '../../broker/broker.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import { topicPrefixOf, withTenantFilter } from '../../destinations/address.ts'
-import type { Definition } from '../../destinations/definition.ts'
+import type { ClientDefinition } from '../../destinations/definition.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
@@ -67,7 +67,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     return this.#hosted(name).destination as Kind
   }
 
-  async declare(name: string, definition: Definition): Promise<SourceDetails> {
+  async declare(name: string, definition: ClientDefinition): Promise<SourceDetails> {
     this.#refuseConfigured(name)
     this.#refuseFullDisk()
     this.#refuseMoving(name)

@@ -8,6 +8,7 @@ import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
+import type { ClientDefinition } from '../../destinations/definition.ts'
 
 export function summaryOf({ destination, state, isLeaving }: HostedDestination, node: string): SourceSummary {
   const { address, definition, messages, bytes, received } = destination
@@ -35,7 +36,7 @@ export function detailsOf(hosted: HostedDestination, node: string): SourceDetail
     createdAt: timeText(state.createdSeconds * 1000),
     storedBytes: destination.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
     ...(destination instanceof MessageStream && { firstOffset: destination.offsetOf('earliest') }),
-    settings: settingsOf(state.definition),
+    settings: settingsOf(state.definition as ClientDefinition),
     clients: members.slice(0, maxConsumers).map(({ request, inFlight, window }) => ({
       client: clientIdOf(request.client),
       node: request.node || node,

@@ -187,7 +187,7 @@ export class NodeQueue implements StreamLink {
   // ── link ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
   linkUp(): void {
-    this.#frames = new PublishWriter()
+    this.#frames = new PublishWriter(this.#context.peers.self)
     this.#isDead = this.isEvicted = false
     this.#announceStreams()
     for (const stream of this.streams) stream.resume()

@@ -13,13 +13,13 @@ import { WireError } from '../transport/wire.ts'
 // A `publish` frame:
 //
 //   flags u8 · more u8 · [position] · serial varint · topic · [expiry in ms varint] · [properties] · [stamp] · [publisher]
-//   · [count varint · groups] · payload · [origin · serial varint]
+//   · [count varint · groups] · payload · [origin · serial varint · [sender note]]
 //
 //   position   QoS 1 and 2 only: stream varint, an index into the `streams` frame · seq varint · seq - resendFrom varint
 //   topic      a number that this link has assigned, or the next number and the name that it is assigned to, or 0 and the name.
 //              In a queue that moves to another node (`entry-frame.ts`): only the name
 //   serial     0 for a message that was published on a third node: its origin and serial follow at the end, where earlier releases
-//              ignore them
+//              ignore them. They also precede a sender note
 
 const Flags = { qos: 3, retain: 4, dup: 8, plain: 16, stored: 32, expires: 64, properties: 128 } as const
 const More = { durability: 3, groups: 4, stamp: 8, publisher: 16 } as const
@@ -70,10 +70,12 @@ export interface PublishRecipients {
 export class PublishWriter {
   readonly #topics = new Map<Topic, number>()
   readonly #isEntry: boolean
+  readonly #self: NodeId | undefined
 
-  /** @param isEntry the message is part of an `entry` frame, which contains its origin */
-  constructor(isEntry = false) {
-    this.#isEntry = isEntry
+  /** @param self this node; undefined: the message is part of an `entry` frame, which contains its origin */
+  constructor(self: NodeId | undefined) {
+    this.#isEntry = self === undefined
+    this.#self = self
   }
 
   write(
@@ -121,9 +123,11 @@ export class PublishWriter {
       for (const group of recipients.groups) writer.text(group)
     }
     writer.block(message.source, message.payloadStart, message.payloadEnd)
-    if (origin === undefined) return
-    writer.text(origin)
+    const sender = this.#isEntry ? undefined : message.sender
+    if (origin === undefined && sender === undefined) return
+    writer.text(origin ?? this.#self!)
     writer.varint(serial)
+    if (sender !== undefined) writer.text(sender)
   }
 
   #topic(writer: RecordWriter, topic: Topic): void {
@@ -205,6 +209,7 @@ export class PublishReader implements PublishRecipients {
     const isOfSender = reader.left === 0
     this.message.origin = isOfSender ? this.origin : reader.text()
     this.message.serial = isOfSender ? serial : reader.varint()
+    if (reader.left > 0) this.message.sender = reader.text()
     this.message.stamp = stamp
   }
 

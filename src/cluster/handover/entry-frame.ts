@@ -17,7 +17,7 @@ const withIds = 0x80
 export class EntryWriter {
   readonly #self: NodeId
   // Without topic numbers: these belong to a link, but a queue may be sent again from its beginning.
-  readonly #publish = new PublishWriter(true)
+  readonly #publish = new PublishWriter(undefined)
 
   constructor(self: NodeId) {
     this.#self = self

@@ -9,7 +9,8 @@ import {
   type PacketRun,
   type Ticket,
 } from '../consumer.ts'
-import { noSuchDestination, type Destinations } from '../destinations.ts'
+import { noSuchDestination } from '../address.ts'
+import type { Destinations } from '../destinations.ts'
 
 /** Where the messages of a feed go. */
 export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'takeRun'> {

@@ -25,6 +25,8 @@ export interface LogOwner {
   /** A tail with more offsets or bytes is packed into segments. */
   readonly tailLimit: { readonly offsets: number; readonly bytes: number }
   readonly definition: { readonly compress: boolean }
+  /** Segments have the retain flag and the sender note of each message, and are never sent as they are. */
+  readonly keepsSenders: boolean
   /** The message that was read last, as consumers get it. */
   present(message: Message, offset: number, failures: number): Message
   /** More messages are durable, or a read from the disk has ended. */
@@ -155,6 +157,26 @@ export class MessageLog {
     this.tail.startAt(offset, 0)
     this.#lastLsn = this.#store.sync()
     this.#wake()
+  }
+
+  /** The messages from an offset on. The bytes of a part of a segment are estimated. Visits all segments. */
+  sizeFrom(from: number): { messages: number; bytes: number } {
+    const { tail } = this
+    const size = { messages: 0, bytes: 0 }
+    for (const segment of this.segments) {
+      const { first, end, messages, bytes } = segment.summary
+      if (end <= from || messages === 0) continue
+      let left = messages
+      for (let offset = first; offset < from; offset++) if (segment.contains(offset)) left--
+      size.messages += left
+      size.bytes += Math.round((bytes * left) / messages)
+    }
+    for (let offset = Math.max(from, tail.head); offset < tail.next; offset++) {
+      if (!tail.has(offset)) continue
+      size.messages++
+      size.bytes += tail.sizeAt(offset)
+    }
+    return size
   }
 
   has(offset: number): boolean {
@@ -381,8 +403,9 @@ export class MessageLog {
 
   /** Adds the message that was read last. @returns its arrival time */
   #encode(encoder: SegmentEncoder, first: number, offset: number, message: Message): number {
-    const presented = this.#owner.present(message, offset, 0)
-    encoder.add(offset - first, presented, this.atMs, this.#context.properties.lastBytes)
+    const owner = this.#owner
+    if (owner.keepsSenders) encoder.addWithSender(offset - first, message, this.atMs)
+    else encoder.add(offset - first, owner.present(message, offset, 0), this.atMs, this.#context.properties.lastBytes)
     return this.atMs
   }
 

@@ -9,9 +9,12 @@ import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 //   content   encoding u8 · PUBLISH packets · a row for each · number of rows u32     encoding 1: the rest is deflated
 //   row       offset in the segment u16 · QoS u8 · bytes of properties that the broker added u8 · bytes of the packet u32
 //             · arrival time f64 · expiry in the store's time f64
+//
+// In the buffer of an output, the QoS has the retain flag beside it, and the sender note follows the packet and counts as part of it.
 
 const Encoding = { plain: 0, deflate: 1 } as const
 const Row = { index: 0, qos: 2, added: 3, length: 4, atMs: 8, expiry: 16, bytes: 24 } as const
+const Flags = { qos: 3, retain: 4 } as const
 const publishHeader = 0x30
 
 /** Most offsets of a segment. */
@@ -40,9 +43,20 @@ export class SegmentEncoder {
   add(index: number, message: Message, atMs: number, addedBytes: number): void {
     const start = this.#packets.at
     this.#addPacket(message)
+    this.#addRow(index, message, message.qos, atMs, addedBytes, start)
+  }
+
+  addWithSender(index: number, message: Message, atMs: number): void {
+    const start = this.#packets.at
+    this.#addPacket(message)
+    if (message.sender !== undefined) this.#packets.text(message.sender)
+    this.#addRow(index, message, message.qos | (message.retain ? Flags.retain : 0), atMs, 0, start)
+  }
+
+  #addRow(index: number, message: Message, flags: number, atMs: number, addedBytes: number, start: number): void {
     const rows = this.#rows
     rows.u16(index)
-    rows.u8(message.qos)
+    rows.u8(flags)
     rows.u8(addedBytes)
     rows.u32(this.#packets.at - start)
     rows.f64(atMs)
@@ -84,6 +98,8 @@ export class SegmentContent {
   readonly #rows: Uint32Array
   readonly #packets: Uint32Array
   readonly #reader = new RecordReader()
+  /** Of the packet whose topic was read last. */
+  #payloadEnd = 0
 
   constructor(content: Uint8Array, offsets: number) {
     const rest = Buffer.from(content.buffer, content.byteOffset + 1, content.length - 1)
@@ -111,7 +127,7 @@ export class SegmentContent {
 
   topic(index: number, topics: TopicTable): Topic {
     const reader = this.#reader.over(this.#bytes, this.#packets[index]! + 1, this.#endOf(index))
-    reader.varint()
+    this.#payloadEnd = reader.varint() + reader.at
     const length = (reader.u8() << 8) | reader.u8()
     return topics.at(this.#bytes, reader.at, (reader.at += length))
   }
@@ -126,8 +142,12 @@ export class SegmentContent {
     const ownStart = reader.at + bytes[row + Row.added]!
     const properties = ownStart < payloadStart ? bytes.subarray(ownStart, payloadStart) : undefined
     const expiresAtMs = this.#view.getFloat64(row + Row.expiry, true) - offsetMs
-    const qos = bytes[row + Row.qos] as QoS
-    return new Message(topic, qos, false, bytes, payloadStart, reader.end, properties, expiresAtMs)
+    const qos = (bytes[row + Row.qos]! & Flags.qos) as QoS
+    const retain = (bytes[row + Row.qos]! & Flags.retain) !== 0
+    const message = new Message(topic, qos, retain, bytes, payloadStart, this.#payloadEnd, properties, expiresAtMs)
+    reader.at = this.#payloadEnd
+    if (reader.left > 0) message.sender = reader.text()
+    return message
   }
 
   #index(rowsEnd: number): void {

@@ -21,6 +21,7 @@ export class DestinationArrival implements LogOwner {
   /** Segments have no serials, so nothing is packed before the cut. */
   readonly tailLimit = { offsets: Infinity, bytes: Infinity }
   readonly definition = { compress: false }
+  readonly keepsSenders = true
   readonly address: string
   readonly attempt: MoveAttempt
   #phase: 'copying' | 'completing' | 'complete' | 'appending' | 'over' = 'copying'
@@ -101,7 +102,7 @@ export class DestinationArrival implements LogOwner {
   // ── the owner of the held messages ─────────────────────────────────────────────────────────────────────────────
 
   present(message: Message): Message {
-    return this.#context.destinations.properties.to(message, 0)
+    return message
   }
 
   readable(): void {}
@@ -170,8 +171,9 @@ export class DestinationArrival implements LogOwner {
     const { tables } = destination.context
     for (const [at, end] of ends.entries()) destination.logs[at]!.skipTo(end)
     for (const [key, row] of rows.failures) tables.failures.set(key, row)
+    for (const [key, row] of rows.outputs ?? []) tables.outputs.set(key, row)
+    destination.arrivals?.adopt(periods!)
     if (destination instanceof MessageStream) {
-      destination.arrivals.adopt(periods!)
       for (const [key, row] of rows.offsets) destination.restoreReader(key, row)
     } else for (const dispatcher of destination.dispatchers) dispatcher.restoreFailures()
     // The state is the last record: a crash before it discards the copy.
@@ -245,6 +247,7 @@ export class DestinationArrival implements LogOwner {
 
 /** Limits must not remove messages from a copy that is not complete. */
 function withoutRemovals(definition: Definition, logs: number): Definition {
+  if (definition.kind === 'buffer') return { ...definition, maxBytes: undefined, keepSeconds: undefined }
   const unlimited = { maxMessages: undefined, maxBytes: undefined }
   return definition.kind === 'queue'
     ? { ...definition, ...unlimited, lastValue: false, priorities: logs > 1 }

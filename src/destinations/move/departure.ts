@@ -3,7 +3,6 @@ import { writeBody } from '../../store/records/message.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { segmentOffsets } from '../log/segment-content.ts'
-import { MessageStream } from '../stream/stream.ts'
 import type { MoveAttempt } from '../tables.ts'
 import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
 import { SerialMarks } from './serial-marks.ts'
@@ -110,7 +109,8 @@ export class DestinationDeparture {
   }
 
   #isSettled(): boolean {
-    return this.hosted.destination.dispatchers.every(({ inFlight }) => inFlight === 0)
+    const { dispatchers, outputs } = this.hosted.destination
+    return dispatchers.every(({ inFlight }) => inFlight === 0) && ![...outputs.readers].some((one) => one.isBusy())
   }
 
   /** Waits for the messages that were published before the other nodes knew the subscription of the new node. */
@@ -118,6 +118,7 @@ export class DestinationDeparture {
     const { channel } = this.#context
     this.#enter('fencing')
     this.hosted.attachments.interrupt()
+    this.hosted.destination.outputs.interrupt()
     if (!channel.reachesAll()) return this.#fail('a node of the cluster is not reachable')
     channel.whenForwarded(() => {
       if (this.#phase === 'fencing') this.#cut()
@@ -164,12 +165,12 @@ export class DestinationDeparture {
 
   #sendEnd(): void {
     const { destination } = this.hosted
-    const { offsets, failures } = destination.context.tables
+    const { offsets, failures, outputs } = destination.context.tables
     const prefix = `${destination.address}/`
     const rowsOf = <T>(table: Table<T>): [string, T][] => [...table].filter(([key]) => key.startsWith(prefix))
     destination.flush()
-    const rows = { offsets: rowsOf(offsets), failures: rowsOf(failures) }
-    const periods = destination instanceof MessageStream ? destination.arrivals.exported() : undefined
+    const rows = { offsets: rowsOf(offsets), failures: rowsOf(failures), outputs: rowsOf(outputs) }
+    const periods = destination.arrivals?.exported()
     this.#send({ type: 'end', ends: this.#ends, rows, periods })
   }
 
@@ -202,6 +203,7 @@ export class DestinationDeparture {
     if (this.#isDecided) hosted.update({ departure: undefined, id: this.#context.newId() })
     this.#enter('over')
     if (hosted.isLeaving) hosted.attachments.interrupt()
+    if (hosted.isLeaving) hosted.destination.outputs.interrupt()
     hosted.isLeaving = false
     hosted.intercept = undefined
     this.#send({ type: 'abort' })

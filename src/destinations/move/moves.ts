@@ -1,6 +1,7 @@
 import { ChannelKind } from '../../services/channel.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
+import { outputOfAddress } from '../address.ts'
 import type { Definition } from '../definition.ts'
 import { rankedNodes } from '../hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
@@ -81,11 +82,20 @@ export class Moves {
 
   /** Moves a destination to the node that its definition names. Call it regularly. */
   follow(hosted: HostedDestination): void {
-    const { channel, services } = this.#context
+    const { channel, services, outputNodes } = this.#context
     const { definition, isRetired } = hosted.state
-    const { node = channel.self } = definition
+    const { node = this.#nodeWithOutput(hosted) } = definition
     if (node === channel.self || isRetired || services.cluster.draining || services.cluster.isDraining(node)) return
-    if (this.reaches(node) && this.#mayBegin(hosted, retryMs.named)) this.#begin(hosted, node, false)
+    if (this.reaches(node) && outputNodes.fits(hosted.destination, node) && this.#mayBegin(hosted, retryMs.named))
+      this.#begin(hosted, node, false)
+  }
+
+  /** This node, unless it has the buffer of an output that only other nodes have in their configuration. */
+  #nodeWithOutput({ destination: { address } }: HostedDestination): string {
+    const { channel, outputNodes } = this.#context
+    const name = outputOfAddress(address)
+    const nodes = name === undefined ? [] : outputNodes.reachable(outputNodes.nodesOf(name))
+    return nodes.includes(channel.self) ? channel.self : (rankedNodes(nodes, address)[0] ?? channel.self)
   }
 
   /** Call it before a destination is deleted. */
@@ -119,9 +129,13 @@ export class Moves {
   #targetOf(hosted: HostedDestination): string | undefined {
     const { address, definition } = hosted.destination
     const holders = this.#context.directory.nodesOf(address)
-    const free = this.#drainTargets.filter((node) => !holders.includes(node))
+    const free = this.#fittingTargets(hosted).filter((node) => !holders.includes(node))
     const nodes = rankedNodes(free, address).sort((a, b) => +(b === definition.node) - +(a === definition.node))
     return nodes[(nodes.indexOf(this.#failures.get(hosted)?.node ?? '') + 1) % nodes.length]
+  }
+
+  #fittingTargets({ destination }: HostedDestination): string[] {
+    return this.#drainTargets.filter((node) => this.#context.outputNodes.fits(destination, node))
   }
 
   #describe(): string[] {
@@ -135,6 +149,7 @@ export class Moves {
     const departure = this.#departures.get(hosted.destination.address)
     const failure = this.#failures.get(hosted)
     if (this.#drainTargets.length === 0) return 'no reachable node has a release that can take it'
+    if (this.#fittingTargets(hosted).length === 0) return 'no reachable node has its output in the configuration'
     if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
     if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`
     if (departure !== undefined) return `it is moving to node ${departure.attempt.node}`

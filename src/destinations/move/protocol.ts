@@ -3,7 +3,8 @@ import type { BrokerServices } from '../../services/services.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { HostContext, HostedDestination } from '../hosted-destination.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
-import type { DestinationState, FailureRow, MoveAttempt, StoredOffset } from '../tables.ts'
+import type { OutputNodes } from '../output/output-nodes.ts'
+import type { DestinationState, FailureRow, MoveAttempt, OutputRow, StoredOffset } from '../tables.ts'
 import type { SerialMarks } from './serial-marks.ts'
 
 // A move is a commit in two phases. The old node stores all messages until the end, so it can continue after a failure.
@@ -47,6 +48,8 @@ export type MoveStep =
 interface MovedRows {
   readonly offsets: readonly (readonly [string, StoredOffset])[]
   readonly failures: readonly (readonly [string, FailureRow])[]
+  /** Earlier releases do not send it. */
+  readonly outputs?: readonly (readonly [string, OutputRow])[]
 }
 
 /** A frame begins with this as JSON. */
@@ -55,6 +58,7 @@ export type MoveFrame = MoveStep & { readonly address: string; readonly id: stri
 export interface MoveContext extends HostContext {
   readonly services: Pick<BrokerServices, 'host' | 'cluster'>
   readonly channel: Channel
+  readonly outputNodes: OutputNodes
   /** A text that is unique in the cluster and over restarts. */
   readonly newId: () => string
   /** The destinations that this node serves, by address. */

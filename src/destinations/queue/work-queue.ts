@@ -23,6 +23,7 @@ const searchPauseFactor = 10
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
 export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
   /** Messages that are consumed soon are not worth packing. */
+  readonly arrivals = undefined
   readonly tailLimit = { offsets: 60_000, bytes: Infinity }
   readonly dispatcher: Dispatcher
   keyOf!: KeyOf

@@ -1,5 +1,6 @@
 import type { Channel } from '../../services/channel.ts'
 import { isClockSet } from '../../store/store-time.ts'
+import { outputOfAddress } from '../address.ts'
 import type { FullQueues } from '../full-queues.ts'
 import type { DestinationState } from '../tables.ts'
 
@@ -24,6 +25,8 @@ const isOfMove = (rank: number): boolean => rank === Rank.arriving || rank === R
 export class Directory {
   /** Grows with each change. */
   version = 0
+  /** The addresses of the buffers of outputs. */
+  readonly buffers = new Set<string>()
   readonly #channel: Channel
   readonly #full: FullQueues
   /** Ranks by address and node, including this node. */
@@ -86,6 +89,8 @@ export class Directory {
     else ranks.set(node, value)
     if (ranks.size === 0) this.#ranks.delete(key)
     else this.#ranks.set(key, ranks)
+    if (ranks.size === 0) this.buffers.delete(key)
+    else if (outputOfAddress(key) !== undefined) this.buffers.add(key)
     this.version++
   }
 

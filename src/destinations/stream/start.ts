@@ -1,4 +1,6 @@
 import type { StartTime, StreamStart } from '../consumer.ts'
+import type { ArrivalTimes } from '../log/arrival-times.ts'
+import type { LogContext, MessageLog } from '../log/message-log.ts'
 
 export const startRule =
   'earliest, latest, an offset, a Unix time in milliseconds or microseconds, or a time like 2030-01-31T14:00:00Z'
@@ -21,10 +23,19 @@ export function parseStart(given: string): StreamStart | undefined {
   return Number.isNaN(atMs) ? undefined : { atMs }
 }
 
+/** The offset of a place in a stream. May wait for the disk. */
+export function offsetOf(
+  { log, arrivals, context }: { log: MessageLog; arrivals: ArrivalTimes; context: LogContext },
+  start: StreamStart,
+): number {
+  if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
+  return 'offset' in start ? log.seek(start.offset) : arrivals.offsetAt(timeOf(start, context.clock.wall()))
+}
+
 /** Allows for the time in which a request travels between nodes. */
 const transitMs = 1000
 
 /** The Unix time by the clock of this node. A time that is later than its age allows is from a clock that is ahead of this one. */
-export function timeOf({ atMs, agoMs }: StartTime, wallMs: number): number {
+function timeOf({ atMs, agoMs }: StartTime, wallMs: number): number {
   return agoMs === undefined || atMs <= Math.ceil(wallMs - agoMs) ? atMs : Math.floor(wallMs - agoMs) - transitMs
 }

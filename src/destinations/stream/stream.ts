@@ -16,7 +16,7 @@ import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { StreamReader } from './reader.ts'
-import { timeOf } from './start.ts'
+import { offsetOf } from './start.ts'
 
 const offsetName = propertyName('stream-offset')
 /** In microseconds, as in EMQX. */
@@ -106,9 +106,7 @@ export class MessageStream extends Destination<StreamDefinition> {
 
   /** The offset of a place in the stream. May wait for the disk. */
   offsetOf(start: StreamStart): number {
-    const { log } = this
-    if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
-    return 'offset' in start ? log.seek(start.offset) : this.arrivals.offsetAt(timeOf(start, this.context.clock.wall()))
+    return offsetOf(this, start)
   }
 
   /** The key under which the offset of a consumer is stored. Undefined: it ends with the consumer. */
@@ -164,6 +162,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   readable(): void {
     this.#maintain()
     for (const { dispatcher } of this.readers) if (dispatcher.members.all.length > 0) dispatcher.wake()
+    this.outputs.readable()
   }
 
   tick(nowMs: number): void {
@@ -264,6 +263,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       } else this.#trimDueMs = arrivedMs + maxAgeSeconds * 1000
     }
     if (removedTo > 0) for (const reader of this.readers) reader.removedBefore(removedTo)
+    if (removedTo > 0) this.outputs.removedBefore(removedTo)
     return steps === stepsPerRun
   }
 }

@@ -189,7 +189,9 @@ export function withoutBrokerProperties(message: Message): Message {
   const own = message.properties && withoutUserProperties(message.properties, brokerProperties)
   if (own === message.properties) return message
   const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
-  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, own, expiresAtMs, publisher)
+  const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, own, expiresAtMs, publisher)
+  copy.sender = message.sender
+  return copy
 }
 
 function noRoom(why: string): MqttError {

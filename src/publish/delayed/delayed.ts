@@ -303,6 +303,7 @@ export class DelayedMessages extends StoredMessages {
     return {
       clientId: publisher?.client ?? sessionKey(tenant, undefined, ''),
       tenant: tenant && this.#context.tenants.get(tenant),
+      username: publisher?.username,
       owner: publisher && ownerOfPublisher(publisher),
     }
   }

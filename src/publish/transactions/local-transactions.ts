@@ -42,7 +42,7 @@ interface TransactionContext extends RecentKeysContext, StoredContext {
     then: (verdict: PublishVerdict) => void,
   ): void
   hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
-  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): Lsn
+  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, publisher: string | undefined): Lsn
   sendCheck(message: Message): void
   /** Whether a drain is moving the transaction with this key to another node. */
   isMoving(key: string): boolean
@@ -278,19 +278,20 @@ export class LocalTransactions {
     for (let seq = published; seq < messages; seq++)
       this.#context.store.atomically(() => {
         transaction.change({ published: seq + 1 })
-        this.#publish(transaction, transaction.message(seq))
+        this.#publish(transaction, transaction.copyOf(seq, true))
       })
     this.#end(transaction, '+')
   }
 
-  /** @param message undefined: it is damaged */
-  #publish(transaction: Transaction, message: Message | undefined): void {
+  /** @param copy undefined: it is damaged */
+  #publish(transaction: Transaction, copy: ReturnType<Transaction['copyOf']>): void {
     const { deduplication, queues } = this.#context
-    if (message === undefined) {
+    if (copy === undefined) {
       queues.ledger.copies++
       return queues.ledger.lose('damaged', transaction, undefined)
     }
-    const publish = (): Lsn => this.#context.publish(message, transaction.current)
+    const { message, note } = copy
+    const publish = (): Lsn => this.#context.publish(message, transaction.current, note)
     const key = deduplication.keyOf(message, transaction, scopeOf)
     if (key === undefined) publish()
     else if (deduplication.original(key) === undefined) deduplication.remember(key, scopeOf(transaction), publish)

@@ -17,6 +17,8 @@ import type { PublishSteps } from '../publish-steps.ts'
 import { MovableKind } from '../transfer/movable.ts'
 import type { StateTransfer } from '../transfer/state-transfer.ts'
 import type { BrokerServices } from '../../services/services.ts'
+import type { Senders } from '../../destinations/output/senders.ts'
+import { parsePublisher } from '../../services/stored/stored-publisher.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
@@ -31,7 +33,7 @@ export type TransactionalParts = Pick<
   | 'tenants'
   | 'wheel'
   | 'gate'
->
+> & { readonly senders: Senders }
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
@@ -109,7 +111,7 @@ export class PublishTransactional {
         steps.admission.authorizeStored(origin, publisher, message, then),
       hasRoomFor: (half, producer) =>
         !store.full && steps.refusal(this.#sentBy(half, producer), undefined) === undefined,
-      publish: (half, producer) => this.#deliver(half, producer),
+      publish: (half, producer, note) => this.#deliver(half, producer, note),
       sendCheck: (message) => void steps.admission.submit('tx-check', message),
       isMoving: (key) => transfer.isMoving(key),
     })
@@ -244,8 +246,11 @@ export class PublishTransactional {
     else refusals.reject(from, message, packetId, fault.message, fault.reason)
   }
 
-  #deliver(half: Message, producer: Producer): Lsn {
+  #deliver(half: Message, producer: Producer, note: string | undefined): Lsn {
+    const { senders } = this.#parts
     const message = this.#sentBy(half, producer).keep()
+    const publisher = senders.areNoted ? parsePublisher(note) : undefined
+    if (publisher) senders.note(message, { clientId: publisher.client, username: publisher.username })
     this.#parts.observer.published?.(message, clientIdOf(producer.client))
     return this.#steps.route(message, undefined, 0)
   }

@@ -12,6 +12,7 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 //   body        flags u8 · size that counts in limits varint · topic · [expiry f64] · [properties] · [publisher] · [stamp]
 //               · [origin] · payload
 //   stamp       ms varint · count varint · node         from format 2 on
+//   publisher   the client id if the message is retained · [NUL · sender note]          the note from format 6 on
 //   origin      node ('': this one) · serial varint                                                         from format 2 on
 //   recipients  blocks of 64: ( session: zigzag varint from the one before, from 0 at the start of a block · flags u8
 //               · seq u16 · [seq >> 16 varint] · [ids] · [filter] · [arrival varint] · [note] )…   the last two from format 5 on
@@ -30,7 +31,9 @@ const blockRecipients = 64
 export function writeBody(writer: RecordWriter, message: Message, offsetMs: number): void {
   const { properties, expiresAtMs } = message
   const expires = expiresAtMs !== Infinity
-  const publisher = message.retain ? publisherOf(message) : undefined
+  const { sender } = message
+  const clientId = message.retain ? publisherOf(message) : undefined
+  const publisher = sender === undefined ? clientId : `${clientId ?? ''}\0${sender}`
   const stamp = message.retain ? message.stamp : undefined
   writer.u8(
     message.qos |
@@ -174,6 +177,8 @@ export class MessageReader {
   #propertiesEnd = 0
   #publisherStart = -1
   #publisherEnd = 0
+  /** The sender note is between `#publisherEnd` and this. */
+  #senderEnd = 0
   #stampAt = -1
   #originAt = -1
   /** Names of nodes. All stamps of a node share one string. */
@@ -283,6 +288,8 @@ export class MessageReader {
   message(topics: TopicTable, offsetMs: number): Message {
     const message = this.#message(topics, offsetMs, undefined)
     if (this.#originAt >= 0) this.#readOrigin(message)
+    if (this.#senderEnd > this.#publisherEnd)
+      message.sender = this.#reader.buffer.toString('utf8', this.#publisherEnd + 1, this.#senderEnd)
     return message.payloadLength < directWriteBytes ? message : message.keep()
   }
 
@@ -398,12 +405,20 @@ export class MessageReader {
     this.#propertiesStart = flags & Body.properties ? this.#skipBlock() : -1
     this.#propertiesEnd = reader.at
     this.#publisherStart = flags & Body.publisher ? this.#skipBlock() : -1
-    this.#publisherEnd = reader.at
+    this.#publisherEnd = this.#senderEnd = reader.at
+    if (this.#publisherStart >= 0) this.#findSender(bytes)
     this.#stampAt = flags & Body.stamp ? this.#skipStamp() : -1
     this.#originAt = flags & Body.origin ? this.#skipOrigin() : -1
     this.payloadStart = this.#skipBlock()
     this.payloadEnd = reader.at
     this.session = this.#inBlock = 0
+  }
+
+  #findSender(bytes: Uint8Array): void {
+    let at = this.#publisherStart
+    while (at < this.#senderEnd && bytes[at] !== 0) at++
+    this.#publisherEnd = at
+    if (at === this.#publisherStart && at < this.#senderEnd) this.#publisherStart = -1
   }
 
   #readOrigin(message: Message): void {

@@ -43,6 +43,8 @@ export const tableNumbers = {
   'transfer-receipts': 41,
   /** Which stream each group and persistent reader of the cluster has read. */
   'known-readers': 35,
+  /** How far each output has read its buffer or stream. */
+  'output-positions': 50,
   /** The last message that each output to a topic has published. */
   republished: 59,
 } as const

@@ -1,0 +1,73 @@
+import { type Channel, ChannelKind, type OpenChannel } from '../../services/channel.ts'
+import { outputOfAddress } from '../address.ts'
+import type { Destination } from '../destination.ts'
+
+/** What a node announces under the name of an output. */
+export const OutputClaim = {
+  none: 0,
+  configured: 1,
+  /** It also has a retired part of the buffer with messages that are not sent. Those are sent first. */
+  finishing: 2,
+} as const
+
+/** Which nodes have which outputs in their configuration. */
+export class OutputNodes {
+  readonly #channel: Channel
+  /** By output and node, including this node. */
+  readonly #claims = new Map<string, Map<string, number>>()
+
+  constructor(open: OpenChannel) {
+    this.#channel = open(ChannelKind.outputs, {
+      frame() {},
+      announced: (node, name, claim) => this.#set(node, name, claim),
+    })
+  }
+
+  /** Whether any node has an output. */
+  get any(): boolean {
+    return this.#claims.size > 0
+  }
+
+  announce(name: string, claim: number): void {
+    const { self } = this.#channel
+    if (claim === (this.#claims.get(name)?.get(self) ?? OutputClaim.none)) return
+    this.#channel.announce(name, claim)
+    this.#set(self, name, claim)
+  }
+
+  /** The nodes that have the output, reachable or not. */
+  nodesOf(name: string): string[] {
+    return [...(this.#claims.get(name)?.keys() ?? [])]
+  }
+
+  /** The reachable node whose retired part is sent now. */
+  finisherOf(name: string): string | undefined {
+    const claims = this.#claims.get(name)
+    return this.reachable(this.nodesOf(name).filter((node) => claims!.get(node) === OutputClaim.finishing)).sort()[0]
+  }
+
+  /** Those of the nodes that are reachable, and have a release with outputs. */
+  reachable(nodes: readonly string[]): string[] {
+    const { self } = this.#channel
+    return nodes.filter((node) => node === self || this.#channel.nodes().includes(node))
+  }
+
+  /** Whether the outputs of a buffer or stream can continue on a node. One that no node has any more needs only its release. */
+  fits({ address, outputs }: Destination, node: string): boolean {
+    const own = outputOfAddress(address)
+    return (own === undefined ? outputs.names : [own]).every((name) =>
+      this.#claims.has(name) ? this.#claims.get(name)!.has(node) : this.reachable([node]).length > 0,
+    )
+  }
+
+  #set(node: string, name: string, claim: number): void {
+    const claims = this.#claims.get(name) ?? new Map<string, number>()
+    if (claim === OutputClaim.none) claims.delete(node)
+    else claims.set(node, claim)
+    if (claims.size === 0) this.#claims.delete(name)
+    else this.#claims.set(name, claims)
+    this.changed()
+  }
+
+  changed = (): void => {}
+}

@@ -1,0 +1,64 @@
+import type { Table } from '../../store/tables/table.ts'
+import type { OutputRow } from '../tables.ts'
+
+const unread: OutputRow = { offset: 0, atMs: 0, sent: 0, generation: 0, isPaused: false, rejected: [], dropped: 0 }
+
+/** An output that reads a destination on this node now. */
+export interface OutputReader {
+  /** It waits for an answer of its destination. A move gives it some seconds. */
+  isBusy(): boolean
+  onReadable(): void
+  /** The destination moves or is deleted. */
+  interrupt(): void
+}
+
+/** How far each output has read one buffer or stream. */
+export class OutputPositions {
+  readonly readers = new Set<OutputReader>()
+  readonly #rows: Table<OutputRow>
+  readonly #prefix: string
+
+  constructor(rows: Table<OutputRow>, address: string) {
+    this.#rows = rows
+    this.#prefix = `${address}/output/`
+  }
+
+  get names(): string[] {
+    const prefix = this.#prefix
+    return [...this.#rows.keys()].filter((key) => key.startsWith(prefix)).map((key) => key.slice(prefix.length))
+  }
+
+  of(name: string): OutputRow {
+    return this.#rows.get(this.#prefix + name) ?? unread
+  }
+
+  update(name: string, changes: Partial<OutputRow>): void {
+    const row = { ...this.of(name), ...changes }
+    this.#rows.set(this.#prefix + name, { ...row, rejected: row.rejected.filter((offset) => offset >= row.offset) })
+  }
+
+  /** A limit has removed the messages before an offset. */
+  removedBefore(end: number): void {
+    for (const name of this.names) {
+      const { offset, dropped } = this.of(name)
+      if (offset < end) this.update(name, { offset: end, dropped: dropped + end - offset })
+    }
+  }
+
+  readable(): void {
+    for (const reader of this.readers) reader.onReadable()
+  }
+
+  interrupt(): void {
+    for (const reader of this.readers) reader.interrupt()
+  }
+
+  delete(name: string): void {
+    this.#rows.delete(this.#prefix + name)
+  }
+
+  deleteAll(): void {
+    this.interrupt()
+    for (const name of this.names) this.delete(name)
+  }
+}

@@ -1,0 +1,33 @@
+// Who has published a message, as outputs need it. It travels beside the message, so clients can neither set nor read it.
+//
+//   [\u0001] OUTPUT \0 CLIENT \0 USER        \u0001: the message had the retain flag, and this copy has not
+
+export interface Sender {
+  /** The output or bridge that has published it. Each field is empty if there is none. */
+  readonly output: string
+  readonly client: string
+  readonly user: string
+}
+
+const retainedMark = '\u0001'
+
+/** The value for `Message.sender`. Only the user can contain U+0000. */
+export function senderNote(output: string, client: string, user: string): string {
+  return `${output}\0${client}\0${user}`
+}
+
+export function parseSenderNote(note: string | undefined = '\0\0'): Sender {
+  const first = note.indexOf('\0')
+  const second = note.indexOf('\0', first + 1)
+  const output = note.slice(wasRetained(note) ? 1 : 0, first)
+  return { output, client: note.slice(first + 1, second), user: note.slice(second + 1) }
+}
+
+/** For a copy that must not replace the retained message again. */
+export function markRetained(note: string | undefined = '\0\0'): string {
+  return retainedMark + note
+}
+
+export function wasRetained(note: string | undefined): boolean {
+  return note !== undefined && note.startsWith(retainedMark)
+}

@@ -1,0 +1,198 @@
+import { bufferAddress } from '../destinations/address.ts'
+import type { StreamStart } from '../destinations/consumer.ts'
+import { hashOf } from '../destinations/hash.ts'
+import type { HostedDestination } from '../destinations/hosted-destination.ts'
+import type { MessageLog } from '../destinations/log/message-log.ts'
+import { BufferStream } from '../destinations/output/buffer-stream.ts'
+import type { OutputReader } from '../destinations/output/positions.ts'
+import { offsetOf } from '../destinations/stream/start.ts'
+import type { MessageStream } from '../destinations/stream/stream.ts'
+import type { OutputRow } from '../destinations/tables.ts'
+import { Message } from '../mqtt/message.ts'
+import { parseSenderNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
+import type { OutputRecord } from './sink.ts'
+import type { OutputSource, Progress, Rejection } from './source.ts'
+
+/** About what a dead letter adds to a message, besides the topic and the reason. */
+const letterBytes = 512
+
+export interface BufferFigures {
+  /** Of the messages that are not confirmed. */
+  readonly lagMessages: number
+  readonly lagBytes: number
+  /** The age of the oldest one. */
+  readonly lagMs: number
+  /** With the confirmed messages that are kept. */
+  readonly storedBytes: number
+  readonly maxBytes: number | undefined
+  /** It refuses messages. */
+  readonly isFull: boolean
+  /** Messages that a limit has removed before they were confirmed. */
+  readonly dropped: number
+}
+
+/** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
+export class OutputBuffer implements OutputSource, OutputReader {
+  readonly name: string
+  readonly hosted: HostedDestination
+  /** Called when `read` may have more. Do not read during the call, but schedule it. */
+  onReadable = (): void => {}
+  /** Whether batches wait for an answer. Before a move, they get some seconds for it. */
+  isBusy = (): boolean => false
+  interrupt = (): void => {}
+  readonly #stream: BufferStream | MessageStream
+  readonly #log: MessageLog
+  readonly #idPrefix: string
+
+  constructor(name: string, hosted: HostedDestination) {
+    this.name = name
+    this.hosted = hosted
+    this.#stream = hosted.destination as BufferStream | MessageStream
+    this.#log = this.#stream.log
+    this.#idPrefix = hashOf(`${name} ${hosted.state.id}`).toString(36)
+  }
+
+  /** A limit may move the offset forward at any time. */
+  get progress(): Progress {
+    const { generation, offset, atMs, sent, rejected } = this.#row
+    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected }
+  }
+
+  get isPaused(): boolean {
+    return this.#row.isPaused
+  }
+
+  set isPaused(isPaused: boolean) {
+    this.#update({ isPaused })
+  }
+
+  /** Only durable messages are read, so an offset never names two messages. */
+  get end(): number {
+    return this.#log.durable
+  }
+
+  /** Before a move it gives nothing, unless it `blocks`, so that the output becomes idle. */
+  read(from: number, blocks: boolean): OutputRecord | undefined {
+    const log = this.#log
+    if (this.hosted.isLeaving && !blocks) return undefined
+    for (let offset = log.seek(from); offset < log.durable; offset = log.seek(offset + 1)) {
+      const message = log.read(offset, blocks)
+      if (message !== undefined) return this.#record(message, offset)
+      if (!blocks) break
+    }
+    return undefined
+  }
+
+  save({ generation, offset, atMs, sent, rejected }: Progress): void {
+    // Messages that are gone must not be counted as dropped again.
+    this.#update({ generation, offset: Math.max(offset, this.#log.seek(0)), atMs, sent, rejected })
+    if (this.#stream instanceof BufferStream) this.#stream.trim()
+  }
+
+  reject(rejections: readonly Rejection[], progress: Progress): void {
+    const stream = this.#stream
+    const { deadLetters, queues } = stream.context
+    queues.store.atomically(() => {
+      for (const { offset, why } of rejections) {
+        const message = this.#messageAt(offset)?.keep()
+        if (message === undefined) continue
+        stream.lose('refused-by-client', message)
+        deadLetters.add('refused-by-client', bufferAddress(this.name), message, 1, why)
+      }
+      this.save(progress)
+    })
+  }
+
+  displacesLetters(rejections: readonly Rejection[]): boolean {
+    let bytes = 0
+    for (const { offset, why } of rejections) {
+      const message = this.#messageAt(offset)
+      if (message !== undefined) bytes += message.bytes + message.topic.bytes.length + why.length + letterBytes
+    }
+    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.name), rejections.length, bytes)
+  }
+
+  whenDurable(then: () => void): void {
+    this.#stream.whenRecorded(then)
+  }
+
+  offsetOf(start: StreamStart): number {
+    return Math.min(offsetOf(this.#stream, start), this.end)
+  }
+
+  /** Adds a message for this output alone. False: its buffer is full or moves, or it reads a named stream. */
+  add(message: Message): boolean {
+    const { hosted } = this
+    const { store } = this.#stream.context.queues
+    if (!this.#stream.keepsSenders || hosted.isFull || hosted.isMoving || store.full) return false
+    if (this.#stream.append(message)) store.endMessage(message)
+    hosted.checkFull()
+    return true
+  }
+
+  /** May wait for the disk. */
+  figures(): BufferFigures {
+    const log = this.#log
+    const { arrivals, definition } = this.#stream
+    const { offset, dropped } = this.#row
+    const { messages, bytes } = log.sizeFrom(offset)
+    const oldest = this.read(offset, true)
+    const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, oldest.atMs))) : 0
+    const sizes = { storedBytes: log.bytes, maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
+    return { lagMessages: messages, lagBytes: bytes, lagMs, ...sizes, dropped }
+  }
+
+  get #row(): OutputRow {
+    return this.#stream.outputs.of(this.name)
+  }
+
+  #update(changes: Partial<OutputRow>): void {
+    this.#stream.outputs.update(this.name, changes)
+  }
+
+  #messageAt(offset: number): Message | undefined {
+    return this.#log.has(offset) ? this.#log.read(offset, true) : undefined
+  }
+
+  /** A named stream keeps no publishers, so its messages are shown without them, wherever they are stored. */
+  #record(stored: Message, offset: number): OutputRecord {
+    const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
+    const { keepsSenders } = this.#stream
+    const note = keepsSenders ? stored.sender : undefined
+    const retain = keepsSenders && (stored.retain || wasRetained(note))
+    const message =
+      retain === stored.retain
+        ? stored
+        : new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    message.sender = note
+    return new StoredRecord(message, offset, this.#log.atMs, this.#idPrefix)
+  }
+}
+
+class StoredRecord implements OutputRecord {
+  readonly message: Message
+  readonly offset: number
+  readonly atMs: number
+  readonly #idPrefix: string
+  #sender: Sender | undefined = undefined
+
+  constructor(message: Message, offset: number, atMs: number, idPrefix: string) {
+    this.message = message
+    this.offset = offset
+    this.atMs = atMs
+    this.#idPrefix = idPrefix
+  }
+
+  get client(): string {
+    return (this.#sender ??= parseSenderNote(this.message.sender)).client
+  }
+
+  get user(): string {
+    return (this.#sender ??= parseSenderNote(this.message.sender)).user
+  }
+
+  /** With the time, because a store that was restored from a backup uses offsets again. */
+  id(): string {
+    return `${this.#idPrefix}-${this.atMs.toString(36)}-${this.offset}`
+  }
+}

@@ -1,0 +1,158 @@
+import type { Broker } from '../broker/broker.ts'
+import { bufferAddress, outputOfAddress } from '../destinations/address.ts'
+import type { BufferStreamDefinition } from '../destinations/definition.ts'
+import type { Destinations } from '../destinations/destinations.ts'
+import type { HostedDestination } from '../destinations/hosted-destination.ts'
+import type { BufferStream } from '../destinations/output/buffer-stream.ts'
+import { OutputClaim } from '../destinations/output/output-nodes.ts'
+import { OutputBuffer } from './buffer.ts'
+import type { BufferDefinition } from './definition.ts'
+
+export interface BufferListener {
+  /** The output must run on this node now. */
+  start(buffer: OutputBuffer): void
+  /** It must stop at once, and must not use the buffer any more. */
+  stop(buffer: OutputBuffer): void
+}
+
+/**
+ * Decides which outputs run on this node: those whose buffer or stream is here.
+ *
+ * After a partition, two nodes may have a part. The output then sends the rest of the retired part first, and continues with the other.
+ */
+export class OutputBuffers {
+  readonly #broker: Broker
+  readonly #destinations: Destinations
+  readonly #listener: BufferListener
+  /** By name. */
+  readonly #running = new Map<string, OutputBuffer>()
+  #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
+
+  constructor(broker: Broker, listener: BufferListener) {
+    this.#broker = broker
+    this.#destinations = broker.destinations
+    this.#listener = listener
+  }
+
+  /** Call it before the first client connects, and after each reload. Outputs start with the next tick of the broker. */
+  configure(definitions: readonly BufferDefinition[]): void {
+    const destinations = this.#destinations
+    const before = this.#definitions
+    this.#definitions = new Map(definitions.map((definition) => [definition.name, definition]))
+    for (const name of before.keys())
+      if (!this.#definitions.has(name)) destinations.outputNodes.announce(name, OutputClaim.none)
+    for (const { name } of definitions)
+      if (!before.has(name)) destinations.outputNodes.announce(name, OutputClaim.configured)
+    for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
+    const own = definitions.filter(({ stream }) => stream === undefined)
+    destinations.configureBuffers(new Map(own.map((one) => [bufferAddress(one.name), streamDefinition(one)])))
+    destinations.onTick = () => this.#tick()
+  }
+
+  /** The node that has the buffer or stream of an output, reachable or not; empty without a cluster. */
+  nodeOf(name: string): string | undefined {
+    const { outputNodes, directory } = this.#destinations
+    return outputNodes.finisherOf(name) ?? directory.nodesOf(this.#addressOf(name))[0]
+  }
+
+  /** The buffer of a configured output if it is on this node, also while the output does not run. */
+  stored(name: string): OutputBuffer | undefined {
+    const hosted = this.#hostedOf(name)
+    return this.#running.get(name) ?? (hosted && new OutputBuffer(name, hosted))
+  }
+
+  /** The buffers on this node that no output of its configuration has. */
+  removed(): OutputBuffer[] {
+    const { buffers, configured } = this.#destinations
+    return buffers
+      .filter(({ destination }) => !configured.has(destination.address))
+      .map((hosted) => new OutputBuffer(outputOfAddress(hosted.destination.address)!, hosted))
+  }
+
+  /** Deletes a buffer of `removed` with its messages. False: there is none. */
+  delete(name: string): boolean {
+    const address = bufferAddress(name)
+    return !this.#destinations.configured.has(address) && this.#destinations.delete(address)
+  }
+
+  stop(): void {
+    this.#destinations.onTick = () => {}
+    for (const buffer of this.#running.values()) this.#stop(buffer)
+  }
+
+  #tick(): void {
+    if (!this.#broker.parts.cluster.ready) return
+    for (const name of this.#definitions.keys()) {
+      const hosted = this.#hostedOf(name)
+      const running = this.#running.get(name)
+      const isFinishing = hosted?.state.isRetired === true && hasUnsent(hosted, name)
+      this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
+      const isDue = hosted !== undefined && this.#isTurnOf(hosted, name)
+      if (running === undefined && isDue && !hosted.isMoving) this.#start(new OutputBuffer(name, hosted))
+      else if (running !== undefined && !isDue) this.#stop(running)
+    }
+    if (this.#destinations.buffers.length > 0) for (const buffer of this.removed()) this.#closeRemoved(buffer)
+  }
+
+  #isTurnOf({ destination, state }: HostedDestination, name: string): boolean {
+    const { outputNodes, directory, self } = this.#destinations
+    const finisher = outputNodes.finisherOf(name)
+    if (finisher !== undefined) return finisher === self
+    // An outranked part is retired in a moment. During a move, the other node has only a copy.
+    return !state.isRetired && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self
+  }
+
+  /** While another node has the output, the buffer goes on filling, and moves there. */
+  #closeRemoved({ name, hosted }: OutputBuffer): void {
+    const { state, destination } = hosted
+    const definition = state.definition as BufferStreamDefinition
+    const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
+    if (isWanted || hosted.isMoving) return
+    if (!(destination as BufferStream).hasUnsent) return void this.delete(name)
+    if (definition.filters.length === 0) return
+    hosted.update({ definition: { ...definition, filters: [], node: undefined } })
+    this.#broker.parts.host.log.warn(
+      { output: name },
+      'an output is no longer in the configuration: its unsent messages stay until it is configured again or deleted',
+    )
+  }
+
+  #start(buffer: OutputBuffer): void {
+    const { outputs } = buffer.hosted.destination
+    this.#running.set(buffer.name, buffer)
+    buffer.interrupt = () => this.#stop(buffer)
+    outputs.readers.add(buffer)
+    // The row tells moves and retention that the stream has this output.
+    if (!outputs.names.includes(buffer.name)) buffer.save(buffer.progress)
+    this.#listener.start(buffer)
+  }
+
+  #stop(buffer: OutputBuffer): void {
+    this.#running.delete(buffer.name)
+    buffer.hosted.destination.outputs.readers.delete(buffer)
+    this.#listener.stop(buffer)
+  }
+
+  #hostedOf(name: string): HostedDestination | undefined {
+    return this.#definitions.has(name) ? this.#destinations.hosted.get(this.#addressOf(name)) : undefined
+  }
+
+  #addressOf(name: string): string {
+    const stream = this.#definitions.get(name)?.stream
+    return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
+  }
+}
+
+function hasUnsent({ destination: { logs, outputs } }: HostedDestination, name: string): boolean {
+  return logs[0]!.seek(outputs.of(name).offset) < logs[0]!.end
+}
+
+function streamDefinition({
+  filters,
+  maxBytes,
+  overflow,
+  keepSeconds,
+  node,
+}: BufferDefinition): BufferStreamDefinition {
+  return { kind: 'buffer', filters, maxBytes, overflow, keepSeconds, node, compress: false }
+}
