@@ -143,8 +143,7 @@ test('only the content of a message is rejected, and mistakes of the setup block
     create function refuse() returns trigger language plpgsql as
       $$ begin if new.n = 13 then raise 'unlucky'; end if; return new; end $$;
     create trigger refuse before insert on checked for each row execute function refuse();
-    create table by_time (time timestamptz) partition by range (time);
-    create table by_value (n int) partition by list (n);
+    create table by_time (time timestamptz, n int) partition by range (time);
     create table strict (n int, other int not null, id serial);
     create table altered (n int);
     create view shown as select n from altered`)
@@ -174,11 +173,12 @@ test('only the content of a message is rejected, and mistakes of the setup block
   expect(await column(database, 'select n from checked')).toEqual([1, 5, 6, 7])
 
   const n = { columns: { n: 'payload' } }
-  const byTime = await new Writer(url, 'by_time', { columns: { time: 'time' } }).opened()
+  const byTime = await new Writer(url, 'by_time', { columns: { time: 'time', n: 'payload' } }).opened()
   expect(await byTime.send('1')).toEqual(failed('blocked', 'no partition'))
-  await query('create table other_times partition of by_time default')
+  await query(`create table by_value partition of by_time default partition by list (abs(n));
+    create table ones partition of by_value for values in (1)`)
   expect(await byTime.send('1')).toEqual(confirmed)
-  expect(await (await new Writer(url, 'by_value', n).opened()).send('1')).toEqual(failed('rejected', 'no partition'))
+  expect(await byTime.send('2')).toEqual(failed('rejected', 'no partition'))
   expect(await new Writer(url, 'strict', n).open()).toEqual(failed('blocked', 'column other of public.strict needs'))
   expect(await new Writer(url, 'strict').open()).toEqual(failed('blocked', 'has no column time'))
   expect(await new Writer(url, 'nowhere.t').open()).toEqual(failed('blocked', 'schema "nowhere" does not exist'))

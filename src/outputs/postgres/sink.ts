@@ -9,7 +9,7 @@ import { type Batch, type OpenResult, type Position, RecordError, type SendResul
 import { failureOf, isCausedByContent, reasonOf } from './failures.ts'
 import { insertRows } from './insert.ts'
 import { movePosition, positionsName, readPosition } from './positions.ts'
-import { prepareTable, type TargetTable } from './table.ts'
+import { partitionKey, prepareTable, type TargetTable } from './table.ts'
 import { type Cell, type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
 
 export interface PostgresSinkSettings extends PostgresAccess {
@@ -142,9 +142,15 @@ export class PostgresSink implements Sink {
         return { type: 'retry', why: 'the position in the database has changed', isBroken: true }
       if (JSON.stringify(now.table) !== JSON.stringify(table))
         return { type: 'retry', why: `the table ${table.name} has changed`, isBroken: true }
-      const lacksPartition = error.routine === 'ExecFindPartition' && !table.isPartitionedByContent
-      return { type: lacksPartition ? 'blocked' : 'rejected', why: reasonOf(error) }
+      return { type: (await this.#lacksPartition(client, table, error)) ? 'blocked' : 'rejected', why: reasonOf(error) }
     }
+  }
+
+  /** Whether a partition is missing that any message would need, such as that for a new month. */
+  async #lacksPartition(client: pg.Client, { columns }: TargetTable, error: pg.DatabaseError): Promise<boolean> {
+    if (error.routine !== 'ExecFindPartition') return false
+    const key = await partitionKey(client, error.schema ?? '', error.table ?? '')
+    return this.#shape.columns.every(({ isArrivalTime }, at) => isArrivalTime || !key.includes(columns[at]!))
   }
 
   async #inspect(client: pg.Client, stream: string): Promise<{ table: TargetTable; position: Position | undefined }> {

@@ -14,14 +14,11 @@ export interface TargetTable {
   readonly types: readonly ColumnType[]
   /** COPY does not work with views and row-level security, and ignores rules. */
   readonly takesCopy: boolean
-  /** A message can select a partition that nobody has planned. */
-  readonly isPartitionedByContent: boolean
 }
 
 interface CatalogColumn extends ColumnType {
   readonly column: string
   readonly isRequired: boolean
-  readonly isPartitionKey: boolean
   // The same in all rows.
   readonly name: string
   readonly schema: string
@@ -41,8 +38,7 @@ const catalogColumns = `
       when e.typcategory = 'S' then 'text' else 'other' end as kind,
     attnotnull and not atthasdef and attidentity = '' and t.typdefault is null and not relhasrules
       and not exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 7
-        and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))) as "isRequired",
-    exists (select from pg_partitioned_table where partrelid = c.oid and attnum = any (partattrs)) as "isPartitionKey"
+        and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))) as "isRequired"
   from pg_class c
     join pg_namespace n on n.oid = relnamespace
     join pg_attribute on attrelid = c.oid and attnum > 0 and not attisdropped
@@ -75,6 +71,15 @@ export async function prepareTable(client: pg.Client, path: readonly string[], s
   return table
 }
 
+/** The quoted columns in the partition key of a table, also those in its expressions. */
+export async function partitionKey(client: pg.Client, schema: string, table: string): Promise<string[]> {
+  const text = `select attname from pg_depend join pg_attribute on (attrelid, attnum) = (objid, objsubid)
+      join pg_class c on c.oid = objid join pg_namespace n on n.oid = relnamespace
+    where classid = 'pg_class'::regclass and refobjid = objid and deptype = 'i' and nspname = $1 and relname = $2`
+  const { rows } = await client.query<{ attname: string }>(text, [schema, table])
+  return rows.map(({ attname }) => pg.escapeIdentifier(attname))
+}
+
 function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable {
   const { name, schema, takesCopy } = found[0]!
   const named = (wanted: string): CatalogColumn | undefined => found.find(({ column }) => column === wanted)
@@ -93,7 +98,6 @@ function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable 
     columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
     types: filled.map(({ kind, isArray }) => ({ kind, isArray })),
     takesCopy,
-    isPartitionedByContent: filled.some((column, at) => column.isPartitionKey && !shape.columns[at]!.isArrivalTime),
   }
 }
 
