@@ -5,8 +5,6 @@
 // it sends at most 60,000 bytes for each read, which limits its window to about 700 messages.
 // The column "commit" is the time of an insert of 4 KiB, while a broker without a replica has the same load.
 import { randomBytes } from 'node:crypto'
-import { chmodSync, readdirSync } from 'node:fs'
-import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
@@ -15,7 +13,8 @@ import { Client } from './cluster.client.mjs'
 import { startCluster } from './cluster.nodes.mjs'
 import { godwit } from './contenders.mjs'
 import { godwitGenerator, mqloadGenerator } from './generators.mjs'
-import { freePorts, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
+import { startPostgres } from './postgres.mjs'
+import { freePorts, removeFolder, startServer, temporaryFolder } from './processes.mjs'
 import { failOverFleet } from './replica.fleet.mjs'
 import { median } from './report.mjs'
 
@@ -47,7 +46,7 @@ const rows = [
 const folder = temporaryFolder()
 const [port] = await freePorts(1)
 const url = `postgres://godwit@127.0.0.1:${port}/postgres`
-const server = await startPostgres()
+const server = await startPostgres(folder, port)
 try {
   print('', 'replica', 'no replica', 'commit')
   for (const [at, [kind, title, measure, measureCommit]] of rows.entries()) {
@@ -76,34 +75,6 @@ try {
 } finally {
   await server.stop('SIGQUIT')
   removeFolder(folder)
-}
-
-async function startPostgres() {
-  const version = Math.max(...readdirSync('/usr/lib/postgresql').map(Number))
-  // PostgreSQL refuses to run as root.
-  const user = process.getuid() === 0 ? ['setpriv', '--reuid=postgres', '--regid=postgres', '--clear-groups'] : []
-  const command = (name, ...args) => [
-    ...user,
-    `/usr/lib/postgresql/${version}/bin/${name}`,
-    '-D',
-    path.join(folder, 'data'),
-    ...args,
-  ]
-  chmodSync(folder, 0o1777)
-  const { code, stderr } = await runToEnd(
-    undefined,
-    command('initdb', '-U', 'godwit', '-A', 'trust', '--no-locale'),
-    60,
-  )
-  if (code !== 0) throw new Error(`initdb has failed: ${stderr}`)
-  const started = await startServer(
-    undefined,
-    command('postgres', '-h', '127.0.0.1', '-p', `${port}`, '-k', ''),
-    port,
-    folder,
-  )
-  while (started.isAlive() && !started.log().includes('ready to accept')) await delay(20)
-  return started
 }
 
 async function withBroker(config, measure) {

@@ -40,7 +40,10 @@ export interface Postgres {
   /** Sends the signal to all its processes. */
   readonly signal: (signal: NodeJS.Signals) => void
   readonly kill: () => Promise<void>
-  /** After `kill`. */
+  readonly stop: () => Promise<void>
+  /** What it has logged since its last start. */
+  readonly log: () => string
+  /** After `kill` or `stop`. */
   readonly start: () => Promise<void>
 }
 
@@ -106,9 +109,23 @@ export async function startPostgres(certificates?: Certificates): Promise<Postgr
     signal('SIGKILL')
     await server.code
   }
+  const stop = async (): Promise<void> => {
+    server.signal('SIGINT')
+    await server.code
+  }
   await start()
   const url = `postgres://godwit@127.0.0.1:${port}/postgres`
-  return { url, port, folder, query: (text) => query(port, text), signal, kill, start }
+  return {
+    url,
+    port,
+    folder,
+    query: (text) => query(port, text),
+    signal,
+    kill,
+    stop,
+    start,
+    log: () => server.err.text,
+  }
 }
 
 /** Each process of PostgreSQL has a group of its own. The first one is stopped meanwhile, so that it starts no others. */
@@ -116,12 +133,17 @@ function signalAll(server: Program, signal: NodeJS.Signals): void {
   const children = `/proc/${server.pid}/task/${server.pid}/children`
   if (!existsSync(children)) return
   server.signal('SIGSTOP')
-  for (const pid of readFileSync(children, 'utf8').split(' ').filter(Boolean))
-    if (existsSync(`/proc/${pid}`)) process.kill(Number(pid), signal)
+  const pids = readFileSync(children, 'utf8').split(' ').filter(Boolean)
+  for (const pid of pids)
+    try {
+      process.kill(Number(pid), signal)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+    }
   server.signal(signal)
 }
 
-export interface SmallDisk {
+interface SmallDisk {
   readonly fill: () => void
   readonly free: () => void
 }

@@ -60,12 +60,13 @@ export class PostgresSink implements Sink {
   open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void {
     let primary: PostgresPrimary
     try {
-      primary = new PostgresPrimary(this.#settings, this.#clock, async ({ client }) => {
+      primary = new PostgresPrimary(this.#settings, this.#clock, ({ client }) => {
         client.once('end', () => {
           // A batch that is not answered reports the failure itself.
           if (this.#session === session && session.table && session.unanswered === 0)
             lost('the connection to the database has ended')
         })
+        return Promise.resolve()
       })
     } catch (error) {
       // Variables such as PGSSLMODE are part of the URL.

@@ -12,12 +12,12 @@ test.each(['', 'table: Plant.Readings', `table: '"a.b"."c d"'`, 'columns: { a: p
 )
 
 test.each([
-  [file('table: a.b.c'), 'outputs.readings.table: must be a name like'],
-  [file(`table: ${'é'.repeat(32)}`), 'outputs.readings.table: must be a name like'],
-  [file('columns: {}'), 'outputs.readings.columns: must have a column'],
+  [file('table: a.b.c'), 'must be a name like'],
+  [file(`table: ${'é'.repeat(32)}`), 'must be a name like'],
+  [file('columns: {}'), 'outputs.readings.columns: {}: must have a column'],
   [file('columns: [a]'), 'outputs.readings.columns: must be a map'],
   [file(`columns: { ${'a'.repeat(64)}: topic }`), 'must be a name of up to 63 bytes'],
-  [file('columns: { a: paylod }'), 'outputs.readings.columns.a: is not a valid expression'],
+  [file('columns: { a: paylod }'), 'outputs.readings.columns.a: "paylod": is not a valid expression'],
   [file('onConflict: update'), 'outputs.readings.onConflict: must be reject, skip'],
   [file('passwordFile: absent'), 'outputs.readings.passwordFile: cannot read'],
   [file('', 'postgres://app:secret@db/iot?sslmode=yes'), 'outputs.readings.to: has the parameter sslmode'],
