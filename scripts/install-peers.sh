@@ -4,9 +4,9 @@
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
 set -euo pipefail
 
-packages=(iproute2 mosquitto mosquitto-clients nats-server prometheus python3-paho-mqtt strace)
-services=(mosquitto nats-server prometheus)
-programs=(ip tc mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
+packages=(influxdb iproute2 mosquitto mosquitto-clients nats-server prometheus python3-paho-mqtt strace)
+services=(influxdb mosquitto nats-server prometheus)
+programs=(influxd ip tc mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
 module=paho.mqtt.client
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server patroni pgbouncer postgresql python3-etcd)

@@ -208,7 +208,7 @@ export interface DigestFunctions {
   same(a: Bytes, b: Bytes): boolean
 }
 
-export interface HttpAnswer {
+export interface PostAnswer {
   readonly status: number
   readonly body: Bytes
   /** From `Retry-After`; at most 10 minutes. */
@@ -218,11 +218,11 @@ export interface HttpAnswer {
 /** Posts to a receiver whose status decides, such as a webhook. */
 export interface HttpSender {
   /** Rejects when no status arrives in time. Of a large, slow or incomplete body it gives the start. */
-  send(body: Bytes, headers: Readonly<Record<string, string>>): Promise<HttpAnswer>
+  send(body: Bytes, headers: Readonly<Record<string, string>>): Promise<PostAnswer>
 }
 
 /** An HTTP service, such as the one for log-ins. */
 export interface HttpService {
   /** Posts JSON. Rejects when the answer is late or too large. */
-  post(json: string): Promise<HttpAnswer>
+  post(json: string): Promise<PostAnswer>
 }

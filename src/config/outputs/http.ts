@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { wholeNumber } from '../../api/fields.ts'
-import type { Endpoint } from '../../outputs/http/http-sink.ts'
+import type { HttpTarget } from '../../outputs/http/http-sink.ts'
 import { version } from '../../version.ts'
 import { isHeader, parseHeaders } from '../http-headers.ts'
 import { fileName } from '../schema-parts.ts'
@@ -47,13 +47,13 @@ export function urlOf(to: string, example: string, entry: EntryContext): URL | u
 }
 
 /** @param scheme the word before the token in `Authorization` */
-export function endpointOf(
+export function targetOf(
   url: URL,
   shownUrl: string,
   scheme: string,
   values: HttpValues,
   entry: EntryContext,
-): Endpoint {
+): HttpTarget {
   const headers = new Map<string, string>()
   const secrets = shownUrl === url.href ? [] : [url.pathname, url.search.slice(1)]
   const add = (key: string | string[], name: string, value: string): void => {

@@ -4,7 +4,7 @@ import { compileExpression, type Expression } from '../../outputs/expression.ts'
 import { nameOf } from '../../outputs/http/line-protocol.ts'
 import { expression } from '../expression.ts'
 import { nonEmptyText } from '../schema-parts.ts'
-import { endpointOf, httpShape, urlOf } from './http.ts'
+import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
 
 const example = 'influxdb://HOST:8086/DATABASE'
@@ -41,7 +41,7 @@ export const influxdbKind = outputKind({
     const given = urlOf(values.to, example, entry)
     const url = given && writeUrl(given, values, entry)
     if (!url) return undefined
-    const endpoint = endpointOf(url, url.href, 'Token', values, entry)
+    const target = targetOf(url, url.href, 'Token', values, entry)
     const settings = {
       measurement: compileExpression(values.measurement ?? JSON.stringify(entry.name)),
       tags: compiled('tags', values.tags ?? { topic: 'topic' }, entry),
@@ -56,7 +56,7 @@ export const influxdbKind = outputKind({
       batch: 5000,
       async loadSink() {
         const { influxdbSink } = await import('../../outputs/http/influxdb.ts')
-        return () => influxdbSink(endpoint, settings)
+        return () => influxdbSink(target, settings)
       },
     }
   },

@@ -2,7 +2,7 @@ import { compileExpression } from '../../outputs/expression.ts'
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
 import { mayBeSecret, shownUrl, hidden } from '../secrets.ts'
-import { endpointOf, httpShape, urlOf } from './http.ts'
+import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
 
 const example = 'https://HOST/PATH'
@@ -29,7 +29,7 @@ export const webhookKind = outputKind({
     if (!url) return undefined
     const isPathSecret = url !== server || mayBeSecret(url.pathname)
     const to = isPathSecret ? `${url.origin}/${hidden}` : url.origin + url.pathname + shownUrl(url.search)
-    const endpoint = endpointOf(url, to, 'Bearer', values, entry)
+    const target = targetOf(url, to, 'Bearer', values, entry)
     const settings = {
       body: values.body === undefined ? undefined : compileExpression(values.body),
       isBatched: (values.batch ?? 1) > 1,
@@ -40,7 +40,7 @@ export const webhookKind = outputKind({
       batch: 1,
       async loadSink() {
         const { webhookSink } = await import('../../outputs/http/webhook.ts')
-        return ({ host }) => webhookSink(endpoint, settings, host.clock)
+        return ({ host }) => webhookSink(target, settings, host.clock)
       },
     }
   },

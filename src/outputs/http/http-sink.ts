@@ -1,8 +1,8 @@
-import type { Bytes, HttpAnswer } from '../../host.ts'
+import type { Bytes, PostAnswer } from '../../host.ts'
 import { HttpClient } from '../../platform/http/client.ts'
 import type { Batch, OpenResult, OutputRecord, SendResult, Sink } from '../sink.ts'
 
-export interface Endpoint {
+export interface HttpTarget {
   readonly url: string
   /** `url` without secrets. */
   readonly shownUrl: string
@@ -14,7 +14,7 @@ export interface Endpoint {
   readonly secrets: readonly string[]
 }
 
-export interface HttpRequest {
+export interface OutgoingRequest {
   readonly headers: Readonly<Record<string, string>>
   readonly body: Bytes
 }
@@ -28,7 +28,7 @@ export interface Part {
 export interface HttpFormat<P extends Part> {
   /** @throws RecordError */
   part(record: OutputRecord): P
-  request(parts: readonly P[]): HttpRequest
+  request(parts: readonly P[]): OutgoingRequest
   /** Overrides the meaning of a status that is no success. */
   failure?(status: number, text: string): Failure | undefined
 }
@@ -42,17 +42,17 @@ const shownCharacters = 300
 /** Posts each batch as one request. Only one is under way, because a receiver may handle parallel ones in any order. */
 export class HttpSink<P extends Part> implements Sink {
   readonly window = 1
-  readonly #endpoint: Endpoint
+  readonly #target: HttpTarget
   readonly #format: HttpFormat<P>
   #client: HttpClient | undefined
 
-  constructor(endpoint: Endpoint, format: HttpFormat<P>) {
-    this.#endpoint = endpoint
+  constructor(target: HttpTarget, format: HttpFormat<P>) {
+    this.#target = target
     this.#format = format
   }
 
   open(done: (result: OpenResult) => void): void {
-    const { url, ca, timeoutMs } = this.#endpoint
+    const { url, ca, timeoutMs } = this.#target
     const client = (this.#client = new HttpClient({ url, ca, timeoutMs, sockets: 1 }))
     void Promise.resolve().then(() => {
       if (client === this.#client) done({ type: 'open' })
@@ -81,22 +81,22 @@ export class HttpSink<P extends Part> implements Sink {
     this.#client = undefined
   }
 
-  #send({ body, headers }: HttpRequest, done: (result: SendResult) => void): void {
+  #send({ body, headers }: OutgoingRequest, done: (result: SendResult) => void): void {
     const client = this.#client!
     void client
-      .send(body, { ...headers, ...this.#endpoint.headers })
+      .send(body, { ...headers, ...this.#target.headers })
       .then((answer) => this.#resultOf(answer), resultOfError)
       .then((result) => {
         if (client === this.#client) done(result)
       })
   }
 
-  #resultOf({ status, body, retryAfterMs }: HttpAnswer): SendResult {
+  #resultOf({ status, body, retryAfterMs }: PostAnswer): SendResult {
     if (status >= 200 && status < 300) return { type: 'confirmed' }
     if (status < 400) return { type: 'blocked', why: `HTTP ${status}: redirects are not followed; give the final URL` }
     const text = Buffer.from(body).toString()
     const type = this.#format.failure?.(status, text) ?? failureOf(status)
-    const shown = this.#endpoint.secrets
+    const shown = this.#target.secrets
       .reduce((rest, secret) => rest.replaceAll(secret, '(hidden)'), text)
       .replace(/[\s\p{C}]+/gu, ' ')
       .trim()
@@ -104,16 +104,16 @@ export class HttpSink<P extends Part> implements Sink {
     return type === 'retry' ? { type, why, afterMs: retryAfterMs } : { type, why }
   }
 
-  #preview({ headers, body }: HttpRequest): string {
+  #preview({ headers, body }: OutgoingRequest): string {
     const shown = new Map(Object.entries(headers))
-    for (const [name, value] of Object.entries(this.#endpoint.headers))
+    for (const [name, value] of Object.entries(this.#target.headers))
       shown.set(name, /^(content-type|user-agent)$/.test(name) ? value : '(hidden)')
     // With a signature, anyone could have a sample accepted as a real message.
     if (shown.has('webhook-signature')) shown.set('webhook-signature', '(hidden)')
     const text = Buffer.from(body).toString()
     const lines = [...shown].map(([name, value]) => `${name}: ${value}`)
     const content = Buffer.from(text).equals(body) ? text : `(${body.length} bytes that are no text)`
-    return [`POST ${this.#endpoint.shownUrl}`, ...lines, '', content].join('\n')
+    return [`POST ${this.#target.shownUrl}`, ...lines, '', content].join('\n')
   }
 }
 

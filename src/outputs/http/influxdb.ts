@@ -1,7 +1,7 @@
 import { compileExpression, type Expression, type Value } from '../expression.ts'
 import { isList } from '../json.ts'
 import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
-import { type Endpoint, type Failure, HttpSink } from './http-sink.ts'
+import { type HttpTarget, type Failure, HttpSink } from './http-sink.ts'
 import { fieldValueOf, isScalar, measurementOf, nameOf, type Scalar, textOf, timestampOf } from './line-protocol.ts'
 
 /** How a message becomes a point. */
@@ -20,8 +20,8 @@ const maxFields = 1000
 const maxNameLength = 256
 const wholePayload = compileExpression('payload')
 
-export function influxdbSink(endpoint: Endpoint, settings: PointSettings): Sink {
-  return new HttpSink(endpoint, {
+export function influxdbSink(target: HttpTarget, settings: PointSettings): Sink {
+  return new HttpSink(target, {
     part: (record) => ({ content: lineOf(record, settings) }),
     request: (parts) => ({
       headers: { 'content-type': 'text/plain; charset=utf-8' },

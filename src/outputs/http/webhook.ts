@@ -4,7 +4,7 @@ import { digests } from '../../platform/passwords/digests.ts'
 import { compileExpression, type Expression } from '../expression.ts'
 import { asBuffer, parseJson, toJson } from '../json.ts'
 import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
-import { type Endpoint, type HttpRequest, HttpSink, type Part } from './http-sink.ts'
+import { type HttpTarget, type OutgoingRequest, HttpSink, type Part } from './http-sink.ts'
 
 export interface WebhookSettings {
   /** Undefined: the whole message as JSON. */
@@ -26,8 +26,8 @@ interface WebhookPart extends Content {
 const types = { json: 'application/json', text: 'text/plain; charset=utf-8', bytes: 'application/octet-stream' }
 const properties = compileExpression('properties')
 
-export function webhookSink(endpoint: Endpoint, settings: WebhookSettings, clock: Pick<Clock, 'wall'>): Sink {
-  return new HttpSink<WebhookPart>(endpoint, {
+export function webhookSink(target: HttpTarget, settings: WebhookSettings, clock: Pick<Clock, 'wall'>): Sink {
+  return new HttpSink<WebhookPart>(target, {
     part: (record) => ({ id: record.id(), ...contentOf(record, settings) }),
     request: (parts) => requestOf(settings.isBatched ? joined(parts) : parts[0]!, settings.keys, clock.wall()),
   })
@@ -79,7 +79,7 @@ function joined(parts: readonly WebhookPart[]): WebhookPart {
 }
 
 /** With the headers of Standard Webhooks 1.0. The timestamp is that of the attempt. */
-function requestOf({ id, type, content }: WebhookPart, keys: readonly Bytes[], wallMs: number): HttpRequest {
+function requestOf({ id, type, content }: WebhookPart, keys: readonly Bytes[], wallMs: number): OutgoingRequest {
   const body = typeof content === 'string' ? Buffer.from(content) : content
   const timestamp = String(Math.floor(wallMs / 1000))
   const sign = (key: Bytes): string => {

@@ -1,6 +1,6 @@
 import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
-import type { Bytes, HttpAnswer, HttpSender, HttpService } from '../../host.ts'
+import type { Bytes, PostAnswer, HttpSender, HttpService } from '../../host.ts'
 import { readWhole } from '../read-whole.ts'
 import { retryAfterMs } from './retry-after.ts'
 
@@ -46,11 +46,11 @@ export class HttpClient implements HttpService, HttpSender {
     this.#singleUseAgent = isSecure ? new HttpsAgent(tls) : new HttpAgent()
   }
 
-  post(json: string): Promise<HttpAnswer> {
+  post(json: string): Promise<PostAnswer> {
     return this.#exchange(Buffer.from(json), jsonHeaders, wholeBody)
   }
 
-  send(body: Bytes, headers: Headers): Promise<HttpAnswer> {
+  send(body: Bytes, headers: Headers): Promise<PostAnswer> {
     return this.#exchange(body, headers, startOfBody)
   }
 
@@ -61,7 +61,7 @@ export class HttpClient implements HttpService, HttpSender {
     this.#singleUseAgent.destroy()
   }
 
-  #exchange(body: Bytes, headers: Headers, read: (response: IncomingMessage) => Promise<Bytes>): Promise<HttpAnswer> {
+  #exchange(body: Bytes, headers: Headers, read: (response: IncomingMessage) => Promise<Bytes>): Promise<PostAnswer> {
     return new Promise((resolve, reject) => {
       let request: ClientRequest
       let late: Error | undefined
