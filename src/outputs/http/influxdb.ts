@@ -33,7 +33,8 @@ export function influxdbSink(target: HttpTarget, settings: PointSettings): Sink 
 
 /** InfluxDB answers 400 to a bad point and to a bad URL. The first kind of answer quotes the point, so it is recognised first. */
 function failure(status: number, text: string): Failure | undefined {
-  if (status !== 400) return status === 500 && /field type conflict/.test(text) ? 'rejected' : undefined
+  if (status === 500 && /field type conflict/.test(text)) return 'rejected'
+  if (status !== 400) return text.startsWith('{"error":"retention policy not found') ? 'blocked' : undefined
   if (/partial write|unable to parse|parsing failed|type conflict|line protocol/i.test(text)) return 'rejected'
   return !text.startsWith('{') || /\b(database|db|bucket|org|organization)\b/i.test(text) ? 'blocked' : 'rejected'
 }
