@@ -6,16 +6,29 @@ import { caseCount, givenSeed } from '../support/size.ts'
 import { Influxd } from './influxd.ts'
 
 const confirmed = { type: 'confirmed' }
-const recordsOf = (...payloads: string[]): OutputRecord[] => payloads.map((payload, offset) => recordOf(payload, { offset }))
+const recordsOf = (...payloads: string[]): OutputRecord[] =>
+  payloads.map((payload, offset) => recordOf(payload, { offset }))
 
 test('messages of one millisecond are points of their own, a retry adds none, and 20 and 20.5 have one type', async () => {
   const server = await Influxd.create()
   const sink = await sinkOf({ to: server.to, integers: ['n'] })
-  const records = recordsOf('{"v":20,"n":1}', '{"v":20.5,"time":7}', '{"v":1e21}', '{"v":-1e-7}', '{"v":12345678901234567890}')
+  const records = recordsOf(
+    '{"v":20,"n":1}',
+    '{"v":20.5,"time":7}',
+    '{"v":1e21}',
+    '{"v":-1e-7}',
+    '{"v":12345678901234567890}',
+  )
   expect([await send(sink, ...records), await send(sink, ...records.slice(1))]).toEqual([confirmed, confirmed])
   const rows = await server.query('select * from "out"')
   expect(rows.map(({ v }) => v)).toEqual([20, 20.5, 1e21, -1e-7, Number(12345678901234567890n)])
-  expect(rows[1]).toEqual({ _: 'out', time: '2023-11-14T22:13:20.123000001Z', topic: 'plant/7', v: 20.5, payload_time: 7 })
+  expect(rows[1]).toEqual({
+    _: 'out',
+    time: '2023-11-14T22:13:20.123000001Z',
+    topic: 'plant/7',
+    v: 20.5,
+    payload_time: 7,
+  })
   const types = await server.query('show field keys')
   expect(types.map(({ fieldType }) => fieldType)).toEqual(['integer', 'float', 'float'])
 })
@@ -26,8 +39,27 @@ test(`any text comes back as it was, or is refused, and adds no point, tag or fi
   const server = await Influxd.create()
   const sink = await sinkOf({ to: server.to, measurement: 'client', tags: { tag: 'user' } })
   const random = new SeededRandom(seed)
-  const pieces = ['a', 'ü', '😀', ' ', ',', '=', '"', "'", '\\', '#', '\n', '\r', '\t', '\0', '1i', ' x=1', '\nm x=1 1\n']
-  const text = (): string => Array.from({ length: 1 + random.below(4) }, () => pieces[random.below(pieces.length)]).join('')
+  const pieces = [
+    'a',
+    'ü',
+    '😀',
+    ' ',
+    ',',
+    '=',
+    '"',
+    "'",
+    '\\',
+    '#',
+    '\n',
+    '\r',
+    '\t',
+    '\0',
+    '1i',
+    ' x=1',
+    '\nm x=1 1\n',
+  ]
+  const text = (): string =>
+    Array.from({ length: 1 + random.below(4) }, () => pieces[random.below(pieces.length)]).join('')
   const records: OutputRecord[] = []
   const wanted: object[] = []
   for (let offset = 0; records.length < caseCount(150, 150, 500); offset++) {
@@ -51,7 +83,10 @@ test('a type conflict rejects only the batches with the bad message, also in the
   const server = await Influxd.create('max-body-size = 10000')
   const sink = await sinkOf({ to: server.to })
   const records = recordsOf('{"v":1}', '{"v":"database"}', '{"v":3}')
-  expect(await send(sink, ...records)).toMatchObject({ type: 'rejected', why: expect.stringContaining('conflict') as string })
+  expect(await send(sink, ...records)).toMatchObject({
+    type: 'rejected',
+    why: expect.stringContaining('conflict') as string,
+  })
   const types = []
   for (const record of records) types.push((await send(sink, record)).type)
   expect(types).toEqual(['confirmed', 'rejected', 'confirmed'])
