@@ -155,8 +155,7 @@ export class Checker {
 
   #isPromised(publication: Publication): boolean {
     if (publication.isEmpty || publication.refused || !this.#simulation.survives(publication)) return false
-    // With two sessions of its publisher, one of them may treat the packet id as a duplicate.
-    if (publication.qos === 2 && !publication.isWill && publication.session.isUncertain) return false
+    if (mayPassForDuplicate(publication)) return false
     if (publication.expirySeconds !== undefined && publication.expirySeconds < persistentSeconds) return false
     return publication.isWill
       ? publication.isDue && !publication.isWithdrawn && !this.#simulation.losses.wills.has(publication)
@@ -182,6 +181,7 @@ export class Checker {
           !alike(publication) &&
           publication.ackedSeq < Infinity &&
           !publication.isWill &&
+          !mayPassForDuplicate(publication) &&
           this.#simulation.survives(publication) &&
           !losses.retained.has(publication) &&
           !(publication.isEmpty && candidates.some((candidate) => losses.broughtBack.has(candidate))),
@@ -199,6 +199,11 @@ export class Checker {
   #fail(rule: string, what: string): never {
     return this.#simulation.fail(rule, what)
   }
+}
+
+/** With two sessions of its publisher, one of them may still hold its packet id. It is then acknowledged and not routed. */
+function mayPassForDuplicate({ qos, isWill, session }: Publication): boolean {
+  return qos === 2 && !isWill && session.isUncertain
 }
 
 /** Two independent sessions of its publisher may each have published it. */
