@@ -71,7 +71,6 @@ function positionsOf(broker: Broker): Table<Position> {
  */
 export class TopicSink implements Sink {
   readonly window = 1
-  loops = 0
   readonly #settings: TopicSettings
   readonly #context: SinkContext
   readonly #topics: TopicTable
@@ -79,11 +78,16 @@ export class TopicSink implements Sink {
   #epoch = 0
   /** Of the last batch. The next one waits for it, so that the disk sets the pace. */
   #lsn = 0
+  #loops = 0
 
   constructor(settings: TopicSettings, context: SinkContext) {
     this.#settings = settings
     this.#context = context
     this.#topics = context.broker?.parts.topics ?? new TopicTable()
+  }
+
+  get warning(): string | undefined {
+    return this.#loops === 0 ? undefined : `messages in a loop, which were not published again: ${this.#loops}`
   }
 
   open(done: (result: OpenResult) => void): void {
@@ -197,7 +201,7 @@ export class TopicSink implements Sink {
   }
 
   #countLoop(): undefined {
-    if (this.loops++ === 0)
+    if (this.#loops++ === 0)
       this.#context.host.log.warn(
         {},
         'a message has come back to the output that published it, and is not published again',

@@ -1,0 +1,123 @@
+import { expect, test } from 'vitest'
+import { z } from 'zod'
+import type { EntryContext } from '../../src/config/outputs/kind.ts'
+import { topicKind } from '../../src/config/outputs/topic.ts'
+import { queueDefaults } from '../../src/destinations/definition.ts'
+import type { Host } from '../../src/host.ts'
+import { Message } from '../../src/mqtt/message.ts'
+import { TopicTable } from '../../src/mqtt/topic.ts'
+import type { CreateSink } from '../../src/outputs/definition.ts'
+import { type OutputRecord, RecordError, type SendResult, type Sink } from '../../src/outputs/sink.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+
+const topics = new TopicTable()
+
+function record(topic: string, payload: string, offset = 0, retain = false): OutputRecord {
+  const message = new Message(topics.named(topic), 2, retain, Buffer.from(payload))
+  return { message, offset, atMs: 1000 + offset, client: 'c', user: '', id: () => 'id' }
+}
+
+function load(values: object): Promise<CreateSink> {
+  const wrong = (_: unknown, message: string): never => {
+    throw new Error(message)
+  }
+  const checked = { ...z.object(topicKind.shape).parse(values), to: 'topic' }
+  return topicKind.destination(checked, { name: 'copy', wrong } as unknown as EntryContext)!.loadSink()
+}
+
+async function preview(values: object, sample: OutputRecord): Promise<string[]> {
+  const batch = (await load(values))({ host: {} as Host, broker: undefined }).batch()
+  batch.add(sample)
+  return batch.preview()
+}
+
+/** Sends the records on node a with a new sink. The result is filled in later. */
+function send(cluster: TestCluster, create: CreateSink, records: OutputRecord[], generation = 0) {
+  const { broker, process } = cluster.machine('a')
+  const host = { clock: broker.parts.clock, log: broker.parts.log } as Host
+  const attempt: { sink: Sink; result?: SendResult } = { sink: create({ host, broker }) }
+  const batch = attempt.sink.batch()
+  for (const each of records) batch.add(each)
+  const end = { stream: 's', generation, offset: records.length, atMs: 0 }
+  process.enter(() => batch.send(end, (result) => (attempt.result = result)))
+  return attempt
+}
+
+const numbers = Array.from({ length: 6 }, (_, at) => String(at))
+const numbered = numbers.map((text, at) => record('in', text, at))
+
+test.for<[object, OutputRecord, string]>([
+  [{ topic: "'b/' + levels[1]" }, record('a/7', 'x'), 'b/7 (QoS 2) x'],
+  [{ topic: "'b'", payload: 'payload.s', qos: 0, retain: true }, record('a', '{"s":"on"}'), 'b (QoS 0, retained) on'],
+  [{ topic: "'b'", payload: "{'f': payload * 1.8 + 32}" }, record('a', '20'), 'b (QoS 2) {"f":68}'],
+  [{ topic: "'b'", payload: 'payload.s' }, record('a', '', 0, true), 'b (QoS 2, retained) '],
+  [{ topic: "'$queue/jobs'" }, record('a', 'x'), '$queue/jobs (QoS 2) x'],
+])('%j', async ([values, sample, expected]) => expect(await preview(values, sample)).toEqual([expected]))
+
+test.for([
+  ...['$SYS/x', '$events/connected/c', '$tenant/other/x', '$queue/q', '$delayed/1/x', '$dlq/x', '$tx/1/x'],
+  ...['', 'a/+', 'a/#', 'a\0', '1', '/'.repeat(200), 'a'.repeat(70_000)],
+])('a client cannot choose the topic %#', async (text) => {
+  for (const topic of ['a', '$tenant/north/a'])
+    await expect(preview({ topic: 'payload' }, record(topic, text))).rejects.toThrow(RecordError)
+})
+
+test.for(["'$SYS/x'", "'$queue/' + levels[1]", "'$queue/$extend'", "'a/#'", 'size(topic)'])('%s is no topic', (topic) =>
+  expect(() => load({ topic })).toThrow(),
+)
+
+test('a message stays in its tenant', async () => {
+  const cluster = new TestCluster(['a'])
+  send(cluster, await load({ topic: "'out'" }), [record('$tenant/north/in', 'x', 0, true)])
+  cluster.run(100)
+  const { retained } = cluster.machine('a').broker
+  expect([retained.get('$tenant/north/out')?.payloadLength, retained.get('out')]).toEqual([1, undefined])
+})
+
+test.for(['a', 'b'])('after a crash at any moment, a subscriber on node %s gets each message once', async (node) => {
+  const create = await load({ topic: "'out'" })
+  for (const ms of [0, 0.5, 1, 2, 3, 5, 50]) {
+    const cluster = new TestCluster(['a', 'b'])
+    cluster.persistentSubscriber(node, 's', 'out').disconnect()
+    cluster.run(300)
+    send(cluster, create, numbered.slice(0, 4))
+    cluster.run(ms)
+    cluster.crash('a', 'power')
+    cluster.restart('a')
+    cluster.until(() => cluster.machine('a').ready)
+    const again = send(cluster, create, numbered)
+    cluster.run(3000)
+    const subscriber = cluster.client(node, 's', { clean: false, expirySeconds: 10_000 })
+    cluster.run(300)
+    expect([again.result, subscriber.texts], `after ${ms} ms`).toEqual([{ type: 'confirmed' }, numbers])
+  }
+})
+
+test('after a rewind, messages are published again', async () => {
+  const cluster = new TestCluster(['a'])
+  const subscriber = cluster.persistentSubscriber('a', 's', 'out')
+  const create = await load({ topic: "'out'" })
+  for (const generation of [0, 0, 1]) {
+    send(cluster, create, numbered, generation)
+    cluster.run(100)
+  }
+  expect(subscriber.texts).toEqual([...numbers, ...numbers])
+})
+
+test('a missing queue blocks, and a full one is tried again without a repeated message', async () => {
+  const cluster = new TestCluster(['a'])
+  const create = await load({ topic: "'$queue/jobs'" })
+  const attempt = (): string | undefined => {
+    const sent = send(cluster, create, numbered)
+    cluster.run(500)
+    return sent.result?.type
+  }
+  expect(attempt()).toBe('blocked')
+  const { broker, process } = cluster.machine('a')
+  process.enter(() => broker.destinations.declare('$queue/jobs', { ...queueDefaults, maxMessages: 4 }, 'api'))
+  cluster.run(100)
+  expect([attempt(), attempt()]).toEqual(['retry', 'retry'])
+  const consumer = cluster.persistentSubscriber('a', 's', '$queue/jobs', 1)
+  cluster.run(500)
+  expect([attempt(), consumer.texts]).toEqual(['confirmed', numbers])
+})
