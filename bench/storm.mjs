@@ -1,6 +1,6 @@
 // A fleet of persistent clients that reconnects at once, with passwords.
 //
-//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|pbkdf2] [--seconds N] [--main FILE]
+//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|pbkdf2] [--seconds N] [--presence] [--main FILE]
 //
 // The fleet connects three times: to a new broker, while its old connections are open, and after a restart of the broker. Like
 // MQTT.js, a client waits 30 s for CONNACK and tries again after 1 s. One more client measures the time to its PINGRESP, on a thread
@@ -43,6 +43,7 @@ async function main() {
       users: text('fleet'),
       hash: text('argon2id'),
       seconds: text('900'),
+      presence: { type: 'boolean', default: false },
       main: text(own),
     },
   })
@@ -59,7 +60,10 @@ async function main() {
     lines += `${user}:${await hashes[values.hash]()}\n`
   const folder = temporaryFolder()
   writeFileSync(path.join(folder, 'passwd'), lines, { mode: 0o600 })
-  writeFileSync(path.join(folder, 'auth.yaml'), 'auth: { mosquitto: { password_file: passwd } }\n')
+  writeFileSync(
+    path.join(folder, 'auth.yaml'),
+    `auth: { mosquitto: { password_file: passwd } }\n${values.presence ? 'presence: true\n' : ''}`,
+  )
   const [port] = await freePorts(1)
   const command = [...godwit(path.resolve(values.main)).command({ port, folder }), '--config', 'auth.yaml']
 

@@ -222,6 +222,7 @@ class BrokerNode implements RunningNode {
       rates: config.rates,
       tenants: config.tenants,
       deadLetters: config.deadLetters,
+      presence: config.presence,
       destinations: config.destinations,
       memory: config.memory && { ...config.memory, gauge: nodeMemory() },
       cluster: parts.cluster?.node ?? alone,
@@ -370,6 +371,7 @@ class BrokerNode implements RunningNode {
       rates: next.rates,
       tenants: next.tenants,
       deadLetters: next.deadLetters,
+      presence: next.presence,
       destinations: next.destinations,
       memoryLimitBytes: next.memory?.limitBytes,
     })

@@ -54,7 +54,10 @@ export class RequestMessageReader {
     if (origin === 'replay' && isAboutDeadLetters(named.shown)) return named
     const address = admission.address(origin, named)
     if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
-    if (isReserved(address.topic, false, tenant !== undefined))
+    if (
+      isReserved(address.topic, false, tenant !== undefined) ||
+      (origin === 'admin' && admission.eventDenial(address))
+    )
       throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
     const missing = origin === 'admin' ? admission.missingDestination(address) : undefined
     if (missing) throw malformed(`topic: ${missing.message}`)

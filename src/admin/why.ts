@@ -93,6 +93,8 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
     }
   const address = broker.admission.address('publish', topic)
   if (address instanceof MqttError) return yield { check: 'publish', result: 'no', found: address.message }
+  const reserved = broker.admission.eventDenial(address)
+  if (reserved) return yield { check: 'publish', result: 'no', found: reserved.message }
   yield publishPermission(publisher, address, retain)
   const missing = broker.admission.missingDestination(address)
   if (missing)

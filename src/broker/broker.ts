@@ -39,6 +39,7 @@ import { DisconnectHistory } from './monitoring/disconnects.ts'
 import { readStats } from './monitoring/stats.ts'
 import type { BrokerCoreOptions } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
+import { Presence } from './presence/presence.ts'
 import type { MessageRouter } from '../publish/message-router.ts'
 import { PublishHandler } from '../publish/publish-handler.ts'
 import { noRates } from '../services/rates.ts'
@@ -65,7 +66,7 @@ export interface OwnMessage {
 /** What a reload of the configuration changes besides log-ins and permissions. */
 export interface BrokerSettings extends Pick<
   BrokerCoreOptions,
-  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'destinations'
+  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'presence' | 'destinations'
 > {
   /** Default: unlimited. */
   readonly memoryLimitBytes?: number | undefined
@@ -101,6 +102,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly #router: MessageRouter
   readonly #subscribing: SubscribeHandler
   readonly #wills: Wills
+  readonly #presence: Presence
   readonly #sys: SysTopics
   readonly #packetTrace: Tracing
   readonly #options: BrokerCoreOptions
@@ -145,7 +147,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
     publishing.extendDeadlines = (client, seconds) => consuming.feedsOf(client)?.extend(seconds) === true
     this.#subscribing = new SubscribeHandler(parts, consuming)
-    this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, consuming })
+    const presence = (this.#presence = new Presence(parts, admission))
+    presence.configure(options.presence)
+    this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, presence, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
@@ -368,6 +372,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })
     host.log.debug({ client: from.clientId, remote: from.remote }, reason)
     events.disconnected(from, reason)
+    this.#presence.closed(session.clientId, error)
   }
 
   /** A session has ended: removes its subscriptions. */
@@ -463,6 +468,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.destinations.tick(nowMs)
     this.parts.absentDestinations.tick()
     this.consuming.tick()
+    this.#presence.tick(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
     this.#sys.publish(this.stats())
@@ -478,6 +484,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     Object.assign(parts.limits, limits, { overflow: durabilityPolicy.overflow })
     this.#context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
+    this.#presence.configure(settings.presence)
     this.destinations.configure(settings.destinations)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)

@@ -38,6 +38,8 @@ export interface BrokerCoreOptions {
   readonly observer: Observer
   /** Default: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
+  /** Publishes events when clients connect and disconnect. Default: false. */
+  readonly presence?: boolean | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
   /** Default: messages are not traced. */

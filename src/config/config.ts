@@ -71,6 +71,7 @@ export interface Config {
   readonly tracing?: TracingConfig | undefined
   /** Undefined: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
+  readonly presence?: boolean | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
   /** Outputs and bridges. */
@@ -177,6 +178,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     tenants: values?.tenants ?? noTenants,
     tracing,
     deadLetters: file?.values.deadLetters,
+    presence: file?.values.presence,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     outputs: outputs.length > 0 ? outputs : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },

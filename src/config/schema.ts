@@ -342,6 +342,10 @@ export const fileSchema = object(
     deadLetters: deadLettersSchema
       .optional()
       .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),
+    presence: z
+      .boolean('must be true or false')
+      .optional()
+      .describe('Publishes to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`. Default: false.'),
     tracing: tracingSchema
       .optional()
       .describe('Sends traces of messages to an OpenTelemetry collector. Changes need a restart.'),

@@ -11,6 +11,7 @@ import type { Pace } from './pace.ts'
 import { checkPayloadFormat, type PacketDecoder, type ProtocolVersion } from './packets.ts'
 import { forwardedProperties } from './properties.ts'
 import { malformed, protocolError } from './reader.ts'
+import type { ProducerState } from './producer-offset.ts'
 import { asError, connackCodes, connackReasons, connectReasons, disconnectReasons } from './reason.ts'
 import { MqttError, Reason, reasonName, allowedReason } from './reason.ts'
 import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
@@ -74,6 +75,8 @@ export class Connection<S> implements StreamEvents {
   version: ProtocolVersion = 4
   /** An MQTT 3.x client that has identified itself as a bridge of another broker. */
   bridge = false
+  /** Undefined: the client does not number its messages. */
+  producer: ProducerState | undefined = undefined
   username: string | undefined = undefined
   keepAliveSeconds = 0
   /** The client has asked for a new session. */

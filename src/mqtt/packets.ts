@@ -14,6 +14,7 @@ import {
   PropertyPlace,
   type PropertyLimits,
 } from './properties.ts'
+import { producerOffsetProperty, producerOffsetVersion } from './producer-offset.ts'
 import { malformed, protocolError, ByteReader } from './reader.ts'
 import { MqttError, publishReasons, Reason } from './reason.ts'
 import { ReferenceDecoder } from './reference-decoder.ts'
@@ -55,6 +56,8 @@ export interface ConnectPacket {
   readonly maximumPacketBytes: number
   readonly topicAliasMaximum: number
   readonly wantsResponseInformation: boolean
+  /** A bridge of another godwit: see producer-offset.ts. */
+  readonly numbersMessages: boolean
   readonly wantsProblemInformation: boolean
   /** Whether the client has set the option explicitly; it is on by default. */
   readonly asksForProblemInformation: boolean
@@ -171,6 +174,7 @@ export class PacketDecoder {
       receiveMaximum: requested?.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
       maximumPacketBytes: requested?.maximumPacketSize ?? Infinity,
       topicAliasMaximum: requested?.topicAliasMaximum ?? 0,
+      numbersMessages: requested?.userProperties?.[producerOffsetProperty] === producerOffsetVersion,
       wantsResponseInformation: requested?.requestResponseInformation === true,
       wantsProblemInformation: requested?.requestProblemInformation !== false,
       asksForProblemInformation: requested?.requestProblemInformation === true,

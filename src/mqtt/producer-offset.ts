@@ -1,3 +1,6 @@
+import type { Message } from './message.ts'
+import { userPropertyOf } from './user-properties.ts'
+
 // A bridge numbers its messages for another godwit, which drops those that it has already.
 //
 //   CONNECT   user property `producer-offset: 1`
@@ -17,4 +20,41 @@ export const producerOffsetVersion = '1'
 export function formatProducerOffset(offset: number, atMs: number, producer?: string): string {
   const numbers = `${offset} ${Math.floor(atMs)}`
   return producer === undefined ? numbers : `${numbers} ${producer}`
+}
+
+const valuePattern = /^(\d{1,15}) (-?\d{1,15})(?: (.{1,1000}))?$/s
+const propertyName = Buffer.from(producerOffsetProperty)
+
+/** What one connection has told about its messages. */
+export class ProducerState {
+  producer = ''
+  /** Of the producer's mark; undefined: not computed yet. */
+  key: string | undefined = undefined
+  scope = ''
+  /** The message that is being handled has an offset. */
+  isNumbered = false
+  offset = 0
+  atMs = 0
+  /** A message was refused. A later one would move the mark past it. */
+  hasGap = false
+
+  /** Reads the property of the next message. False: it is not valid. */
+  read({ properties, qos }: Message): boolean {
+    const value = qos === 1 ? userPropertyOf(properties, propertyName) : undefined
+    this.isNumbered = value !== undefined
+    if (value === undefined) return true
+    const [, offset, atMs, producer = this.producer] = valuePattern.exec(value) ?? []
+    if (offset === undefined || producer === '') return false
+    if (producer !== this.producer) this.key = undefined
+    if (producer !== this.producer || Number(offset) <= this.offset) this.hasGap = false
+    this.producer = producer
+    this.offset = Number(offset)
+    this.atMs = Number(atMs)
+    return true
+  }
+
+  /** The message that is being handled is refused. */
+  refused(): void {
+    this.hasGap ||= this.isNumbered
+  }
 }

@@ -59,6 +59,7 @@ export class PublishHandler {
   readonly #once: PublishOnce
   readonly #delayed: PublishDelayed
   readonly #transactional: PublishTransactional
+  readonly #again = (from: Client, sent: Message, packetId: number): void => this.publish(from, sent, packetId)
 
   constructor(parts: PublishParts) {
     this.#parts = parts
@@ -105,6 +106,7 @@ export class PublishHandler {
 
   /** A client has sent PUBLISH. */
   publish(from: Client, sent: Message, packetId: number): void {
+    if (from.producer !== undefined && !this.#once.readOffset(from, sent, packetId, this.#again)) return
     // A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10].
     const before = sent.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
     const isWithinRate = from.allowance === undefined || from.allowance.admits(sent)
@@ -191,6 +193,7 @@ export class PublishHandler {
   }
 
   #accept(from: Client, message: Message, packetId: number): void {
+    if (from.producer?.isNumbered === true) return this.#once.publishNumbered(from, message, packetId)
     if (message.properties !== undefined && this.#acceptOnce(from, message, packetId)) return
     const { observer, ledger, store, limits, memory, fullQueues } = this.#parts
     const session = from.session!

@@ -63,7 +63,9 @@ export class PublishRefusals {
     )
   }
 
-  #count({ session, clientId }: Client, message: Message, reason: Reason, problem: MessageProblem | undefined): void {
+  #count(from: Client, message: Message, reason: Reason, problem: MessageProblem | undefined): void {
+    const { session, clientId } = from
+    from.producer?.refused()
     this.#parts.ledger.refuse(reason, clientId, message, problem)
     if (session === undefined) return
     session.published++

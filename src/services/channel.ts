@@ -7,6 +7,7 @@ export const ChannelKind = {
   transactions: 2,
   tunnels: 3,
   outputs: 4,
+  presence: 5,
   moves: 6,
   transfers: 7,
 } as const

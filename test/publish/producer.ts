@@ -1,4 +1,4 @@
-import mqttPacket, { type IPublishPacket, type Packet } from 'mqtt-packet'
+import mqttPacket, { type IConnectPacket, type IPublishPacket, type Packet } from 'mqtt-packet'
 import type { StreamEvents } from '../../src/host.ts'
 import type { TestCluster } from '../cluster/support/test-cluster.ts'
 import type { InProcessClient } from '../support/in-process-broker.ts'
@@ -62,7 +62,7 @@ export class Producer {
   readonly #stream: StreamEvents
   #packetId = 0
 
-  constructor(cluster: TestCluster, node: string, username?: string) {
+  constructor(cluster: TestCluster, node: string, username?: string, connect: Partial<IConnectPacket> = {}) {
     this.#cluster = cluster
     const { broker, process } = cluster.machine(node)
     const parser = mqttPacket.parser({ protocolVersion: 5 })
@@ -80,7 +80,14 @@ export class Producer {
       destroy() {},
     })
     const clientId = `producer-${cluster.random.below(1e9)}`
-    this.#write({ cmd: 'connect', clientId, protocolVersion: 5, keepalive: 0, ...(username && { username }) })
+    this.#write({
+      cmd: 'connect',
+      clientId,
+      protocolVersion: 5,
+      keepalive: 0,
+      ...(username && { username }),
+      ...connect,
+    })
     cluster.until(() => this.reasons.get(0) === 0)
   }
 

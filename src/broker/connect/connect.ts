@@ -2,6 +2,7 @@ import type { IConnackPacket } from 'mqtt-packet'
 import type { Clock, Log } from '../../host.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
+import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../mqtt/producer-offset.ts'
 import { MqttError, Reason, reasonName } from '../../mqtt/reason.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -11,6 +12,7 @@ import { type Client, holdUntilAnswered, holdWhileConnected } from '../../servic
 import type { SessionDecision } from '../../services/cluster-port.ts'
 import type { Limits } from '../../services/limits.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
+import type { Presence } from '../presence/presence.ts'
 import type { Wills } from './wills.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -33,6 +35,7 @@ interface HandshakeParts extends Pick<
   readonly access: Access
   readonly authentication: ClientAuthentication
   readonly wills: Wills
+  readonly presence: Presence
   readonly consuming: ConsumerRegistry
 }
 
@@ -181,7 +184,7 @@ export class ConnectHandshake {
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
 
   #openSession(client: Client, packet: ConnectPacket, authenticationData: Uint8Array | undefined, epoch: number): void {
-    const { limits, sessions, store, gate, cluster } = this.#parts
+    const { limits, sessions, store, gate, cluster, presence } = this.#parts
     const sessionId = this.#sessionIdOf(client)
     // Checked again: another client may have connected with this client id while answers were awaited.
     if (this.#refuses(client, sessionId)) return
@@ -202,12 +205,12 @@ export class ConnectHandshake {
     const { session, present, ended } = sessions.open(sessionId, packet.clean, expirySeconds)
     if (epoch === 0) session.epoch++
     else if (!present) session.epoch = epoch
-    const recorded = this.#assign(session, client, packet, present)
+    const recorded = Math.max(this.#assign(session, client, packet, present), presence.opened(client))
     // On a full disk a resumed session does not wait for its record, but a new one waits until the end of the old one is on disk.
     const lsn = skipsWaiting(store) && ended === 0 ? 0 : Math.max(recorded, ended)
     const properties =
       client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
-    const wait = present || !session.persistent ? undefined : cluster.sessionBarrier()
+    const wait = presence.barrier(present || !session.persistent ? undefined : cluster.sessionBarrier())
     this.#reportConnected(client, present)
     holdUntilAnswered<void>(
       client,
@@ -223,6 +226,7 @@ export class ConnectHandshake {
     session.username = client.username
     session.rights = permissions.of(client)
     client.session = session
+    if (packet.numbersMessages) client.producer = new ProducerState()
     client.keepAliveSeconds = keepAliveOf(packet, limits)
     throttle.begin(client)
     sessions.attach(session, client)
@@ -246,6 +250,7 @@ export class ConnectHandshake {
     watchdogs.get(client)?.connectAccepted(host.clock.now())
     client.session!.attach(client, receiveMaximum)
     if (present) this.#parts.consuming.resume(client)
+    if (client.state === 'connected') this.#parts.presence.connected(client)
   }
 }
 
@@ -287,6 +292,7 @@ function connackProperties(
     ...(expirySeconds !== packet.sessionExpirySeconds && { sessionExpiryInterval: expirySeconds }),
     ...(keepAliveSeconds !== packet.keepAliveSeconds && { serverKeepAlive: keepAliveSeconds }),
     ...(packet.wantsResponseInformation && { responseInformation: `response/${encodeURIComponent(clientId)}` }),
+    ...(packet.numbersMessages && { userProperties: { [producerOffsetProperty]: producerOffsetVersion } }),
     ...(authenticationMethod !== undefined && { authenticationMethod }),
     ...(authenticationData && { authenticationData: Buffer.from(authenticationData) }),
   }

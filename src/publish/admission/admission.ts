@@ -1,7 +1,9 @@
 import { HookTimeoutError } from '../../access/hooks.ts'
 import { addressOfTopic } from '../../destinations/address.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
+import { isAboutEvents } from '../../mqtt/event-topic.ts'
 import { Message } from '../../mqtt/message.ts'
+import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
 import type { Topic } from '../../mqtt/topic.ts'
 import { withoutUserProperties } from '../../mqtt/user-properties.ts'
@@ -11,7 +13,7 @@ import type { RepeatedBy } from '../../services/cluster-port.ts'
 import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
 import { type Durability, whyFull } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
-import { type Address, invalidTopic, isForDestination, storedAddress } from './address.ts'
+import { type Address, invalidTopic, isForDestination, reservedTopic, storedAddress } from './address.ts'
 import { addressFor, type Origin, origins, republishedBy } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
@@ -35,7 +37,9 @@ export interface Router {
 type StoredOrigin = Extract<Origin, 'delayed' | 'commit' | 'tx-check'>
 
 /** User properties with which the broker marks its own messages. Those of queues and streams are in `AddedProperties`. */
-const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy].map((name) => Buffer.from(name))
+const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy, producerOffsetProperty].map((name) =>
+  Buffer.from(name),
+)
 
 /**
  * The steps by which every message enters the broker, whatever its origin.
@@ -50,6 +54,8 @@ export class Admission {
   readonly publishers: Publishers
   /** Whether the cluster has a queue or stream with this address, or will have it. */
   hasDestination: (address: string) => boolean = () => false
+  /** Presence is on, so only the broker publishes to `$events/…`. */
+  reservesEvents = false
   readonly #parts: AdmissionParts
   readonly #router: Router
   readonly #refusals: PublishRefusals
@@ -81,6 +87,10 @@ export class Admission {
     return invalidTopic('there is no queue or stream with this address')
   }
 
+  eventDenial({ topic }: Address): MqttError | undefined {
+    return this.reservesEvents && isAboutEvents(topic.shown) ? reservedTopic : undefined
+  }
+
   /** Checks the permissions, and asks the host program. `then` gets the reason of a refusal. */
   authorize(
     origin: Origin,
@@ -92,7 +102,8 @@ export class Admission {
     const { hooks } = this.#parts
     const { qos, retain } = message
     const will = origin === 'will'
-    const denial = (): MqttError | undefined => publishDenial(publisher, address, publishActions(retain, will))
+    const denial = (): MqttError | undefined =>
+      this.eventDenial(address) ?? publishDenial(publisher, address, publishActions(retain, will))
     const denied = denial()
     // After the permissions, so that a client learns nothing about queues that it may not use.
     const missing = denied ?? this.missingDestination(address)

@@ -23,6 +23,7 @@ export const origins = {
   'tx-check': { kinds: ['plain'], whenFull: 'skip' },
   // These come from the broker or its operator, so only the permissions of their recipients are checked.
   'dead-letter': { kinds: ['plain'], whenFull: 'skip' },
+  presence: { kinds: ['plain'], whenFull: 'skip' },
   admin: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   library: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */

@@ -1,5 +1,6 @@
 import { Act } from '../../access/rules.ts'
 import { isAboutDeadLetters } from '../../mqtt/dead-letter-topic.ts'
+import { isAboutEvents } from '../../mqtt/event-topic.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import { type ParsedFilter, parseFilter, type TopicFilter } from '../../mqtt/topic.ts'
@@ -77,8 +78,8 @@ export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: Parsed
   return undefined
 }
 
-/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters. */
+/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters and events. */
 function isReservedFilter(filter: string, hasTenant: boolean): boolean {
-  if (hasTenant) return filter.startsWith('$') && !isAboutDeadLetters(filter)
+  if (hasTenant) return filter.startsWith('$') && !isAboutDeadLetters(filter) && !isAboutEvents(filter)
   return isTenantTopic(filter) || isPropertyEntry(filter)
 }

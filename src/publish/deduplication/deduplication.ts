@@ -8,6 +8,7 @@ import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import { convertMessageIds } from '../format-4.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
+import { ProducerMarks } from './producer-marks.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 
 interface DeduplicationContext extends RecentKeysContext, NodeCallsContext, StoredContext {
@@ -33,10 +34,11 @@ const idsPerCall = 1000
  *
  *   message and row of its id ─ synced ─▶ other nodes: ( key (text) · seconds left (f64) )…
  *
- * With -Infinity seconds, the text is the scope (tenant and user) of the following keys.
+ * With -Infinity seconds, the text is the scope (tenant and user) of the following keys. With NaN, it is for `ProducerMarks`.
  */
 export class Deduplication {
   readonly movable: MovableKeys
+  readonly marks: ProducerMarks
   readonly #context: DeduplicationContext
   readonly #known: RecentKeys
   readonly #calls: NodeCalls
@@ -48,12 +50,10 @@ export class Deduplication {
     this.#known = new RecentKeys('message-ids', context, () => context.limits.deduplicationIds)
     this.movable = new MovableKeys(['message id', 'message ids'], this.#known)
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
-      called: (reader, answer) => {
-        this.#receive(reader)
-        answer(0)
-      },
+      called: (reader, answer) => this.#receive(reader, () => answer(0)),
       linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.size),
     })
+    this.marks = new ProducerMarks(context.store, this.#calls, context.limits)
     context.stored.onRestore('\0dedup/', (sessions) => {
       this.#known.restore()
       convertMessageIds(sessions, context, this.#known)
@@ -145,13 +145,15 @@ export class Deduplication {
     }
   }
 
-  #receive(reader: RecordReader): void {
+  #receive(reader: RecordReader, answer: () => void): void {
     const { nowSeconds } = this.#known
     for (let scope = ''; reader.left > 0;) {
       const key = reader.text()
       const seconds = Math.min(reader.f64(), this.#context.limits.deduplicationSeconds)
+      if (Number.isNaN(seconds)) return this.marks.called(key, answer)
       if (seconds === -Infinity) scope = key
       else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }
+    answer()
   }
 }

@@ -2,7 +2,9 @@ import type { Message } from '../../mqtt/message.ts'
 import { Deduplication } from './deduplication.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type Lsn, whyFull } from '../../store/port.ts'
-import type { Client } from '../../services/client.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import { type Client, holdWhileConnected } from '../../services/client.ts'
 import { RemoteAckCounter } from '../../services/cluster-port.ts'
 import type { PublishSteps } from '../publish-steps.ts'
 import type { BrokerServices } from '../../services/services.ts'
@@ -12,7 +14,9 @@ export type PublishOnceParts = Pick<
   'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities'
 >
 
-/** Handles PUBLISH packets with the user properties `producer-id` and `message-id`. */
+const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user property producer-offset is not valid')
+
+/** Handles PUBLISH packets with the user properties `producer-id` and `message-id`, or `producer-offset`. */
 export class PublishOnce {
   readonly deduplication: Deduplication
   readonly #parts: PublishOnceParts
@@ -36,13 +40,68 @@ export class PublishOnce {
   /** Delivers an authorized message, unless it is a duplicate. */
   publish(from: Client, message: Message, packetId: number, key: string): void {
     if (this.answerDuplicate(from, message, packetId, key)) return
+    if (this.#hasRoom(from, message, packetId))
+      this.accept(from, message, packetId, key, () => this.#steps.route(message, from, packetId))
+  }
+
+  /**
+   * The first step for each message of a client that numbers them.
+   * @param again handles the message from the start
+   * @returns false if the message is refused, or is passed to `again`
+   */
+  readOffset(
+    from: Client,
+    message: Message,
+    packetId: number,
+    again: (from: Client, message: Message, packetId: number) => void,
+  ): boolean {
+    const state = from.producer!
+    if (!state.read(message)) from.fail(invalidOffset)
+    else if (!state.isNumbered) return true
+    else if (state.hasGap) this.#steps.refusals.reject(from, message, packetId, 'an earlier message was refused')
+    else if (state.key !== undefined) return true
+    else this.#fetchMark(from, message.keep(), packetId, again)
+    return false
+  }
+
+  #fetchMark(from: Client, message: Message, packetId: number, again: Parameters<this['readOffset']>[3]): void {
+    const state = from.producer!
+    state.scope = this.scopeOf(from)
+    const key = (state.key = fingerprint(`${state.scope}\0${state.producer}`))
+    holdWhileConnected<void>(
+      from,
+      (answer) => this.deduplication.marks.fetch(key, () => answer()),
+      () => again(from, message, packetId),
+    )
+  }
+
+  /** Delivers an authorized message with an offset, unless it is a repeat. */
+  publishNumbered(from: Client, message: Message, packetId: number): void {
+    const steps = this.#steps
+    const { marks } = this.deduplication
+    const state = from.producer!
+    // The original may still wait for the disk.
+    if (marks.covers(state.key!, state))
+      return steps.acknowledge(from, message, packetId, steps.highestDurability, this.#parts.store.sync())
+    const id = this.keyOf(from, message)
+    if (id !== undefined) return this.publish(from, message, packetId, id)
+    if (!this.#hasRoom(from, message, packetId)) return
+    const lsn = marks.advance(state.key!, state.scope, state, () => steps.route(message, from, packetId))
+    steps.acknowledge(from, message, packetId, steps.highestDurability, lsn)
+  }
+
+  /** Counts the message as published, or refuses it. */
+  #hasRoom(from: Client, message: Message, packetId: number): boolean {
     const { store, observer } = this.#parts
     const session = from.session!
     const why = store.full ? whyFull(store) : this.#steps.refusal(message, session)
-    if (why !== undefined) return this.#steps.refusals.reject(from, message, packetId, why)
+    if (why !== undefined) {
+      this.#steps.refusals.reject(from, message, packetId, why)
+      return false
+    }
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
-    this.accept(from, message, packetId, key, () => this.#steps.route(message, from, packetId))
+    return true
   }
 
   /** False: the message is no duplicate. */

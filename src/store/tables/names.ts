@@ -47,6 +47,12 @@ export const tableNumbers = {
   'output-positions': 50,
   /** The last message that each output to a topic has published. */
   republished: 59,
+  /** The clients that are connected, for presence events after a crash. */
+  presence: 57,
+  /** How far the messages of each bridge from another broker were accepted. */
+  'producer-marks': 58,
+  /** The sequence number of presence events, and the nodes that were reported as lost. */
+  'presence-state': 67,
 } as const
 
 export type TableName = keyof typeof tableNumbers

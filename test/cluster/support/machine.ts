@@ -113,6 +113,7 @@ export class Machine {
         tenants,
       }),
       destinations: options.destinations,
+      presence: options.presence,
       hooks: {},
       observer: {},
       version: 'test',

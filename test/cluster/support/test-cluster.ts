@@ -28,6 +28,7 @@ export interface TestClusterOptions {
   readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
   /** The queues and streams in the configuration of each node. */
   readonly destinations?: BrokerCoreOptions['destinations']
+  readonly presence?: boolean
   /** Maximum difference of the wall clocks. */
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */

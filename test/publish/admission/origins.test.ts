@@ -70,6 +70,15 @@ const rows: Record<Origin, Row> = {
       return () => byLibrary(site, Buffer.alloc(200))
     },
   },
+  presence: {
+    isOfClient: false,
+    topic: '$events/connected/eve',
+    async prepare(site) {
+      site.settings = { presence: true }
+      await site.reload()
+      return () => site.connect('eve')
+    },
+  },
   admin: {
     isOfClient: false,
     prepare({ broker, prefix }) {
@@ -117,7 +126,7 @@ describe.each(schemes)('with %s', (scheme) => {
     const publish = await row.prepare(site)
     const [door, spy] = [await site.connect('door'), await site.connect('spy')]
     expect(await door.subscribe(row.topic ?? 'door/#')).toBe(0)
-    for (const filter of ['#', '+/+/door/open', '$dlq/#', '$dlq/+/door/#']) await spy.subscribe(filter)
+    for (const filter of ['#', '+/+/door/open', '$dlq/#', '$dlq/+/door/#', '$events/#']) await spy.subscribe(filter)
     if (isRevoked) await site.revoke()
     await publish()
     await site.clock.advance('1s')

@@ -24,7 +24,7 @@ export const rule = (effect: string, user: User, topics: string[], actions = all
 
 const rules = (isRevoked: boolean) => [
   rule('allow', 'eve', [isRevoked ? 'other' : 'door/#']),
-  rule('allow', 'door', everything),
+  rule('allow', 'door', [...everything, '$events/#']),
   rule('allow', 'spy', everything),
   rule('deny', 'spy', ['door/#'], ['receive']),
 ]
@@ -35,6 +35,7 @@ topic write ${isRevoked ? 'other' : 'door/#'}
 user door
 topic #
 topic $dlq/#
+topic $events/#
 user spy
 topic read #
 topic read $dlq/#
@@ -120,10 +121,10 @@ export class Site {
       hooks: { auth: { users } },
       tenants: { auth: { users }, permissions: rules(isRevoked), tenants: { north: {} } },
     }[this.scheme]
-    const { auth, permissions, tenants, deadLetters, destinations } = this.files.config(
+    const { auth, permissions, tenants, deadLetters, destinations, presence } = this.files.config(
       JSON.stringify({ ...settings, deadLetters: {}, ...this.settings }),
     )
-    return { auth, permissions, tenants, deadLetters, destinations }
+    return { auth, permissions, tenants, deadLetters, destinations, presence }
   }
 
   #hooks(): Hooks {

@@ -1,0 +1,204 @@
+import { NodeCalls, type NodeCallsContext } from '../../publish/node-calls.ts'
+import { ChannelKind } from '../../services/channel.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { Table } from '../../store/tables/table.ts'
+import type { Visit } from './event.ts'
+import type { EventSequence } from './event-sequence.ts'
+
+// Each call between nodes is: last sequence number (f64) · caller (text) · changes (JSON).
+type Change =
+  | readonly [type: 'online', key: string, visit: Visit]
+  /** A `disconnected` event was published for a client of `node`. */
+  | readonly [type: 'offline', key: string, node: string]
+  /** Forget the caller's clients. Those that are online follow. */
+  | readonly [type: 'reset']
+  /** The caller has reported the clients of the called node as disconnected. */
+  | readonly [type: 'lost']
+  /** Answer when all events that were published so far have arrived. */
+  | readonly [type: 'settle']
+
+interface PeersContext extends NodeCallsContext {
+  readonly sequence: EventSequence
+  /** Has a row for each node that does not know yet that it was reported as lost. */
+  readonly state: Table<number>
+  isMember(node: string): boolean
+  /** The clients of this node. */
+  online(): Iterable<readonly [key: string, visit: Visit]>
+  /** Another node may have published an outdated event about these clients. */
+  outdated(keys: Iterable<string>): void
+}
+
+interface Peer {
+  readonly online: Map<string, Visit>
+  /** Clients that were reported as disconnected while the node could not be reached. */
+  readonly reported: Set<string>
+  reachedMs: number
+}
+
+/** A node that does not answer delays CONNACK by this time, twice at most. */
+const settleMs = 1000
+const lostAfterMs = 10_000
+/** Nodes report a lost one in the order of their names, so usually only the first does. */
+const rankMs = 2000
+const changesPerCall = 200
+
+/** Knows the clients of other nodes, and keeps the events of this node behind theirs. */
+export class PresencePeers {
+  readonly #context: PeersContext
+  readonly #calls: NodeCalls
+  readonly #peers = new Map<string, Peer>()
+  readonly #telling = new Set<string>()
+  #unsent: Change[] = []
+  /** For the next round of `settle`. */
+  #waiting: (() => void)[] = []
+  #isSettling = false
+
+  constructor(context: PeersContext) {
+    this.#context = context
+    this.#calls = new NodeCalls(ChannelKind.presence, context, {
+      called: (reader, answer) => this.#called(reader, () => answer(0)),
+      linked: (node) => this.#sendAll(node),
+    })
+  }
+
+  get self(): string {
+    return this.#calls.channel.self
+  }
+
+  /** Tells the other nodes, at the end of the turn. */
+  tell(change: Change): void {
+    if (this.self !== '' && this.#unsent.push(change) === 1) this.#context.clock.endOfTurn(() => this.#flush())
+  }
+
+  /**
+   * Calls `then` when the reachable nodes have all events that any of them has published, and their sequence numbers are known here.
+   * All callers during one round share the next one.
+   */
+  settle(then: () => void): void {
+    if (this.self === '') return then()
+    this.#waiting.push(then)
+    if (this.#isSettling) return
+    this.#isSettling = true
+    this.#context.clock.endOfTurn(() => this.#round())
+  }
+
+  isOnline(key: string): boolean {
+    const reachable = this.#calls.channel.nodes()
+    return reachable.some((node) => this.#peers.get(node)?.online.has(key))
+  }
+
+  /** The clients of nodes that have been unreachable for some time. Each is given once. */
+  *lostClients(): Generator<readonly [key: string, visit: Visit, node: string], void> {
+    const { clock, state } = this.#context
+    if (this.#peers.size === 0 && state.size <= 1) return
+    const reachable = this.#calls.channel.nodes()
+    for (const node of reachable) if (state.has(node)) this.#tellLost(node)
+    const afterMs = lostAfterMs + rankMs * reachable.filter((node) => node < this.self).length
+    for (const [node, peer] of this.#peers) {
+      if (reachable.includes(node)) peer.reachedMs = clock.now()
+      if (clock.now() - peer.reachedMs < afterMs) continue
+      for (const [key, visit] of peer.reported.size < peer.online.size ? peer.online : []) {
+        if (peer.reported.has(key)) continue
+        if (!state.has(node)) state.set(node, 1)
+        peer.reported.add(key)
+        yield [key, visit, node]
+      }
+      if (this.#context.isMember(node)) continue
+      this.#peers.delete(node)
+      state.delete(node)
+    }
+  }
+
+  #tellLost(node: string): void {
+    if (this.#telling.has(node)) return
+    this.#telling.add(node)
+    this.#calls.call(node, Infinity, this.#writerOf([['lost']]), (code) => {
+      this.#telling.delete(node)
+      if (code !== undefined) this.#context.state.delete(node)
+    })
+  }
+
+  #round(): void {
+    const { channel } = this.#calls
+    const { wheel, clock } = this.#context
+    const waiting = this.#waiting
+    this.#waiting = []
+    let left = 2
+    const done = (): void => {
+      if (--left !== 0) return
+      timer.discard()
+      for (const then of waiting) then()
+      this.#isSettling = this.#waiting.length > 0
+      if (this.#isSettling) clock.endOfTurn(() => this.#round())
+    }
+    const timer = wheel.at(clock.now() + settleMs, () => {
+      left = 1
+      done()
+    })
+    this.#calls.callAll(channel.nodes(), settleMs, this.#writerOf([['settle']]), done)
+    channel.whenForwarded(done)
+  }
+
+  #sendAll(node: string): void {
+    const online = Array.from(this.#context.online(), ([key, visit]): Change => ['online', key, visit])
+    this.#send([node], [['reset'], ...online])
+  }
+
+  #flush(): void {
+    const changes = this.#unsent
+    this.#unsent = []
+    this.#send([...this.#calls.linked()], changes)
+  }
+
+  #send(nodes: readonly string[], changes: readonly Change[]): void {
+    for (let at = 0; at < changes.length; at += changesPerCall) {
+      const write = this.#writerOf(changes.slice(at, at + changesPerCall))
+      for (const node of nodes) this.#calls.call(node, 0, write, () => {})
+    }
+  }
+
+  #writerOf(changes: readonly Change[]): (writer: RecordWriter) => void {
+    const text = JSON.stringify(changes)
+    return (writer) => {
+      writer.f64(this.#context.sequence.last)
+      writer.text(this.self)
+      writer.text(text)
+    }
+  }
+
+  #called(reader: RecordReader, answer: () => void): void {
+    const [last, from] = [reader.f64(), reader.text()]
+    const changes = JSON.parse(reader.text()) as Change[]
+    const [first] = changes
+    // Nodes without presence send only this, and store nothing for it.
+    if (changes.length !== 1 || first?.[0] !== 'reset') this.#context.sequence.observe(last)
+    for (const change of changes) this.#apply(from, change)
+    if (first?.[0] !== 'settle') return answer()
+    this.#flush()
+    this.#calls.call(from, 0, this.#writerOf([]), () => {})
+    this.#calls.channel.whenForwarded(answer)
+  }
+
+  #apply(from: string, change: Change): void {
+    const context = this.#context
+    let peer = this.#peers.get(from)
+    if (change[0] === 'online') {
+      peer ??= { online: new Map(), reported: new Set(), reachedMs: context.clock.now() }
+      this.#peers.set(from, peer)
+      peer.online.set(change[1], change[2])
+      peer.reported.delete(change[1])
+    } else if (change[0] === 'offline') {
+      const [, key, node] = change
+      const host = this.#peers.get(node)
+      if (node === from) {
+        host?.online.delete(key)
+        host?.reported.delete(key)
+      } else if (host?.online.has(key)) host.reported.add(key)
+      context.outdated([key])
+    } else if (change[0] === 'reset') {
+      this.#peers.delete(from)
+      // What the node has published about them without a link arrives now.
+      context.outdated(peer?.online.keys() ?? [])
+    } else if (change[0] === 'lost') context.outdated(Array.from(context.online(), ([key]) => key))
+  }
+}
