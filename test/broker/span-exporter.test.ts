@@ -21,7 +21,7 @@ function exporterWith(...answers: Answer[]) {
     },
     clock: { now: () => nowMs, wall: () => nowMs, every: (_, run) => ((tick = run), () => {}), endOfTurn() {} },
     random: { below: () => 0, bytes: (count) => new Uint8Array(count) },
-    log: { warn: (fields: object) => void warnings.push(fields) } as Log,
+    log: { warn: (fields: object) => void warnings.push(fields) } as unknown as Log,
     resource: {},
   })
   const add = (count: number): void => {

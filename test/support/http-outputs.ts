@@ -31,7 +31,7 @@ export function outputGiven(settings: object, files: Record<string, string> = {}
 
 /** The open sink of an output, as the configuration makes it. */
 export async function sinkOf(settings: object, files?: Record<string, string>, wall = Date.now): Promise<Sink> {
-  const create = await load(outputGiven(settings, files)).outputs[0]!.loadSink()
+  const create = await load(outputGiven(settings, files)).outputs![0]!.loadSink()
   const sink = create({ host: { clock: { wall } } as Host, broker: undefined })
   onTestFinished(() => sink.close())
   await new Promise((done) => sink.open(done, () => {}, 's'))
