@@ -255,7 +255,7 @@ export class OutputReader {
       this.#suspectEnd = draft.end.offset
       this.#discard(false)
     } else {
-      if (!this.#reject([{ offset: draft.first, why: result.why }], 0, this.#source.progress)) return
+      if (!this.#complete(draft, [{ offset: draft.first, why: result.why }])) return
       this.#suspectEnd = 0
       this.#discard(false)
     }
@@ -267,8 +267,8 @@ export class OutputReader {
     const before = this.#source.progress
     const { offset, atMs } = draft.end.offset > before.offset ? draft.end : before
     const rejected = before.rejected.length === 0 ? before.rejected : before.rejected.filter((at) => at >= offset)
-    const progress = { ...before, offset, atMs, rejected, sent: draft.count > 0 ? draft.batchEnd : before.sent }
     const accepted = draft.count - rejections.length
+    const progress = { ...before, offset, atMs, rejected, sent: accepted > 0 ? draft.batchEnd : before.sent }
     if (rejections.length === 0) this.#source.save(progress)
     else if (!this.#reject(rejections, accepted, progress)) return false
     this.#remember(accepted, 0)
