@@ -35,6 +35,8 @@ import { type ConfigurationSource, Reloads } from './node/reloads.ts'
 import { policySetOf } from './node/policy-set.ts'
 import { type OpenStore, openStore } from './node/store.ts'
 import type { OpenTracing } from './node/tracing.ts'
+import { type LoadedOutput, loadOutputs } from './outputs/definition.ts'
+import { Outputs } from './outputs/outputs.ts'
 import { nodeHost } from './platform/host.ts'
 import { nodeMemory } from './platform/memory.ts'
 import { PendingConnections } from './platform/net/pending-connections.ts'
@@ -128,12 +130,14 @@ interface NodeParts extends OpenStore {
   readonly role: 'node' | 'stand-in'
   readonly access: NodeAccess
   readonly tracing: OpenTracing | undefined
+  readonly outputs: readonly LoadedOutput[]
 }
 
 /** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
 async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, standIn?: StandIn): Promise<NodeParts> {
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
   const entryPages = new QueueEntryPages()
+  const outputs = await loadOutputs(config.outputs)
   const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
@@ -154,7 +158,7 @@ async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, sta
     }
     const access = new NodeAccess(config, hostOf('access'), hasher, data)
     const role = standIn ? 'stand-in' : 'node'
-    const parts: NodeParts = { ...opened, topics, entryPages, data, cluster, role, access, tracing }
+    const parts: NodeParts = { ...opened, topics, entryPages, data, cluster, role, access, tracing, outputs }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
   } catch (error) {
     await tracing?.close()
@@ -180,6 +184,7 @@ class BrokerNode implements RunningNode {
   readonly #connectionRates: ConnectionRates
   readonly #pending: PendingConnections
   readonly #clientListeners: ClientListeners
+  readonly #outputs: Outputs
   readonly #alarms: Alarms
   readonly #delays: LoopDelays
   #admin: OpenAdmin | undefined
@@ -231,8 +236,10 @@ class BrokerNode implements RunningNode {
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
     const { storeStats: store, replication: replica } = parts
-    this.#alarms = new Alarms({ broker, log: host.log, store, replica, cluster: parts.cluster?.node })
+    const outputs = (this.#outputs = new Outputs(broker))
+    this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster: parts.cluster?.node })
     this.#delays = new LoopDelays(clock)
+    outputs.configure(parts.outputs)
     broker.restore(parts.recovered)
     this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending, config })
     this.#logs = options.logLevels
@@ -290,6 +297,7 @@ class BrokerNode implements RunningNode {
     )
     void this.failed.then((error) => {
       const isReplaced = error.name === 'ReplicaError'
+      this.#outputs.stop()
       // That is the usual end of a stand-in.
       if (isReplaced && this.#parts.role === 'stand-in') return
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
@@ -325,7 +333,7 @@ class BrokerNode implements RunningNode {
     })
     const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
     const watched = { measured: this.#measured(), alarms: this.#alarms, replica: this.#parts.replication }
-    const shared = { broker, control, refusals, version, ...watched }
+    const shared = { broker, control, refusals, version, outputs: this.#outputs, ...watched }
     const listeners = (): readonly string[] => this.#clientListeners.urls
     const dashboard = (this.#dashboard ??= createDashboard({ ...shared, nodes, listeners, api: () => this.api }))
     return {
@@ -360,6 +368,7 @@ class BrokerNode implements RunningNode {
   readonly reload = async (next: Config): Promise<void> => {
     const { broker } = this
     // Reads all files first: on an error nothing has changed.
+    const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
     changeListeners()
     this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
@@ -375,6 +384,7 @@ class BrokerNode implements RunningNode {
       destinations: next.destinations,
       memoryLimitBytes: next.memory?.limitBytes,
     })
+    this.#outputs.configure(outputs)
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
     const policySet = policySetOf(next, this.#hooks)
     broker.replacePermissions(policySet)
@@ -397,7 +407,7 @@ class BrokerNode implements RunningNode {
   async #drain(graceMs: number): Promise<void> {
     const closing = this.#clientListeners.close()
     this.broker.drain()
-    await this.#clientListeners.empty(graceMs)
+    await Promise.all([this.#clientListeners.empty(graceMs), this.#outputs.settle()])
     await (this.#stopped ??= this.#stop())
     await closing
   }
@@ -410,6 +420,7 @@ class BrokerNode implements RunningNode {
 
   async #stop(): Promise<void> {
     const { cluster, access, tracing, closeStore } = this.#parts
+    this.#outputs.stop()
     this.#alarms.stop()
     this.#delays.stop()
     this.#clientListeners.disconnectAll()

@@ -39,9 +39,11 @@ export interface OutputStats {
   readonly sent: number
   /** They did not meet `when`. */
   readonly skipped: number
+  /** Those of `skipped` for which `when` has failed, for example because the payload is not JSON. */
+  readonly undecided: number
   readonly retries: number
   readonly deadLetters: number
-  /** Removed before they were sent, by `overflow: drop-oldest` or by the retention of the stream. */
+  /** Removed before they were sent, by their expiry, `overflow: drop-oldest` or the retention of the stream. */
   readonly dropped: number
 }
 

@@ -27,6 +27,7 @@ export class Draft {
   skipped = 0
   /** Those of them for which `when` has failed. */
   undecided = 0
+  expired = 0
   readonly rejections: Rejection[] = []
   /** After the last message that was read. */
   readonly end: { -readonly [Name in keyof Position]: Position[Name] }
@@ -51,18 +52,20 @@ export class Draft {
   }
 
   /** Extends a batch that is sent by the following range, which has no message to send. */
-  append({ end, skipped, undecided }: Draft): void {
+  append({ end, skipped, undecided, expired }: Draft): void {
     Object.assign(this.end, end)
     this.skipped += skipped
     this.undecided += undecided
+    this.expired += expired
   }
 
   /** @param isLetter it has become a dead letter in an earlier attempt */
-  add(record: OutputRecord, isLetter: boolean): void {
+  add(record: OutputRecord, isLetter: boolean, nowMs: number): void {
     const { offset } = record
     this.end.offset = offset + 1
     this.end.atMs = record.atMs
     if (isLetter) return
+    if (record.message.expiresAtMs <= nowMs) return void this.expired++
     const verdict = verdictOf(this.#when, record)
     if (verdict !== 'met') {
       this.skipped++

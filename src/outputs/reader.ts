@@ -4,7 +4,7 @@ import type { Tasks } from '../services/tasks.ts'
 import { Attempts, Timer } from './attempts.ts'
 import type { LoadedOutput } from './definition.ts'
 import { Draft } from './draft.ts'
-import { resumedProgress } from './resume.ts'
+import { resumedProgress, rewound } from './resume.ts'
 import type { Blocked, OpenResult, Retry, SendResult, Sink } from './sink.ts'
 import type { OutputSource, Progress, Rejection } from './source.ts'
 
@@ -39,7 +39,7 @@ export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
  * After a failure, all batches are discarded and read again from `progress.offset`.
  */
 export class OutputReader {
-  readonly counts = { sent: 0, skipped: 0, undecided: 0, deadLetters: 0 }
+  readonly counts = { sent: 0, skipped: 0, undecided: 0, expired: 0, deadLetters: 0 }
   readonly attempts: Attempts
   /** Call it when the source has more to read. */
   readonly wake: () => void
@@ -81,6 +81,11 @@ export class OutputReader {
     return this.#link === 'open'
   }
 
+  /** Batches wait for their answers. */
+  get isBusy(): boolean {
+    return this.#sent.length > 0
+  }
+
   /** Closes the current sink when it has answered, and continues with another one. @param done called when it is closed */
   use(target: Target | undefined, done: () => void = () => {}): void {
     this.#change = { target, done: [...(this.#change?.done ?? []), done] }
@@ -102,12 +107,9 @@ export class OutputReader {
     this.wake()
   }
 
-  /** The new generation makes the position in the destination invalid. */
   rewind(to: StreamStart): void {
-    const { stream, generation } = this.#source.progress
-    const offset = this.#source.offsetOf(to)
     this.#close()
-    this.#source.save({ stream, generation: generation + 1, offset, atMs: 0, sent: offset, rejected: [] })
+    this.#source.save(rewound(this.#source, to))
     this.#suspectEnd = 0
     this.#sync()
     if (this.#change !== undefined) this.#applyChange()
@@ -210,15 +212,15 @@ export class OutputReader {
     const { clock } = this.#host
     const source = this.#source
     const letters = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
-    const endMs = clock.now() + slice.ms
+    const startMs = clock.now()
     for (let step = 1; !draft.isFull(this.#size); step++) {
       const record = source.read(draft.end.offset, false)
       if (record === undefined) {
         if (draft.count > 0) this.#linger.start(lingerMs)
         break
       }
-      draft.add(record, letters?.has(record.offset) === true)
-      if (step >= slice.messages || (step % 4 === 0 && clock.now() >= endMs)) return false
+      draft.add(record, letters?.has(record.offset) === true, startMs)
+      if (step >= slice.messages || (step % 4 === 0 && clock.now() >= startMs + slice.ms)) return false
     }
     return true
   }
@@ -274,6 +276,7 @@ export class OutputReader {
     this.#remember(accepted, 0)
     this.counts.sent += accepted
     this.counts.skipped += draft.skipped
+    this.counts.expired += draft.expired
     this.counts.undecided += draft.undecided
     return true
   }

@@ -1,3 +1,4 @@
+import type { StreamStart } from '../destinations/consumer.ts'
 import type { Position } from './sink.ts'
 import type { OutputSource, Progress } from './source.ts'
 
@@ -17,6 +18,13 @@ export function resumedProgress(source: OutputSource, theirs: Position): Progres
   if (!isInHistory(source, theirs)) return undefined
   const { offset, atMs } = theirs
   return { ...progress, offset, atMs, sent: offset, rejected: progress.rejected.filter((at) => at >= offset) }
+}
+
+/** The new generation makes the position in the destination invalid. */
+export function rewound(source: OutputSource, to: StreamStart): Progress {
+  const { stream, generation } = source.progress
+  const offset = source.offsetOf(to)
+  return { stream, generation: generation + 1, offset, atMs: 0, sent: offset, rejected: [] }
 }
 
 /** A store that was restored from a backup has other messages at the same offsets, or none yet. */

@@ -74,7 +74,12 @@ export class World {
   publish(...contents: readonly Content[]): this {
     const { records } = this.source
     for (const content of contents)
-      records.push({ content, offset: records.length, atMs: Math.floor(this.clock.wall()) } as ModelRecord)
+      records.push({
+        content,
+        message: { expiresAtMs: Infinity },
+        offset: records.length,
+        atMs: Math.floor(this.clock.wall()),
+      } as ModelRecord)
     this.reader?.wake()
     return this
   }
@@ -104,7 +109,9 @@ class ModelSource implements OutputSource {
   first = 0
   maxLetters = Infinity
   /** Changes that may not be durable yet, after the last one that is. */
-  states: Stored[] = [{ progress: { stream: 's', generation: 0, offset: 0, atMs: 0, sent: 0, rejected: [] }, letters: [] }]
+  states: Stored[] = [
+    { progress: { stream: 's', generation: 0, offset: 0, atMs: 0, sent: 0, rejected: [] }, letters: [] },
+  ]
   #crashes = 0
   readonly #world: World
 

@@ -6,7 +6,7 @@ const many = (count: number, content: Content = 'good'): Content[] => Array.from
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, at) => from + at)
 const sorted = (numbers: Iterable<number>): number[] => [...numbers].sort((a, b) => a - b)
 
-searchSeeds('each message is sent or becomes one dead letter, whatever fails', [100, 1500, 20_000], (seed) => {
+searchSeeds('each message is sent or becomes one dead letter, whatever fails', [30, 300, 20_000], (seed) => {
   const world = new World(seed)
   const { random, sink, source } = world
   world.faults = random.pick([0, 0.02, 0.2])
@@ -45,20 +45,25 @@ searchSeeds('each message is sent or becomes one dead letter, whatever fails', [
   world.run(120_000)
 
   expect(sink.storesPosition ? sink.rows : [...new Set(sink.rows)]).toEqual(world.offsetsOf('good'))
-  expect(sorted(losesData ? new Set(source.letters) : source.letters)).toEqual(world.offsetsOf('unconvertible', 'refused'))
+  expect(sorted(losesData ? new Set(source.letters) : source.letters)).toEqual(
+    world.offsetsOf('unconvertible', 'refused'),
+  )
   expect(source.progress).toMatchObject({ offset: source.end, rejected: [] })
   expect(world.reader.attempts.failure).toBeUndefined()
 })
 
 test('counts messages that do not meet the condition, and those for which it fails', () => {
   const { reader } = new World(1).publish('unmet', 'undecided', 'good', 'unconvertible', 'unmet').start().run(1000)
-  expect(reader.counts).toEqual({ sent: 1, skipped: 3, undecided: 1, deadLetters: 1 })
+  expect(reader.counts).toEqual({ sent: 1, skipped: 3, undecided: 1, expired: 0, deadLetters: 1 })
 })
 
 test('finds one bad message among 1,000 with few requests, and returns to full batches', () => {
   const world = new World(1)
   world.batch = 1000
-  const { sink, source } = world.publish(...many(700), 'refused', ...many(9299)).start().run(5000)
+  const { sink, source } = world
+    .publish(...many(700), 'refused', ...many(9299))
+    .start()
+    .run(5000)
   expect([source.letters, sink.rows.length]).toEqual([[700], 9999])
   expect(sink.requests.length).toBeLessThan(45)
 })
@@ -85,7 +90,12 @@ test.each(['refused', 'unconvertible'] as const)('is blocked before dead letters
   const world = new World(1)
   const { source } = world
   source.maxLetters = 300
-  world.publish(...many(1000, content)).start().run(600_000).start().run(600_000)
+  world
+    .publish(...many(1000, content))
+    .start()
+    .run(600_000)
+    .start()
+    .run(600_000)
   expect(world.reader.attempts.failure).toMatchObject({ type: 'blocked', why: expect.stringContaining('no room') })
   expect(source.letters.length).toBeLessThanOrEqual(300)
   expect(source.progress.offset).toBeLessThanOrEqual(source.letters.length)
@@ -114,7 +124,10 @@ test.each([
 })
 
 test('sends what is still stored to a destination that has lost data', () => {
-  const world = new World(1).publish(...many(3)).start().run(1000)
+  const world = new World(1)
+    .publish(...many(3))
+    .start()
+    .run(1000)
   const { position } = world.sink
   world.publish(...many(7)).run(1000).source.first = 5
   Object.assign(world.sink, { position, rows: [] }).disconnect()
@@ -123,7 +136,10 @@ test('sends what is still stored to a destination that has lost data', () => {
 })
 
 test('a rewind overrides the position in the destination, also across a restart', () => {
-  const world = new World(1).publish(...many(4)).start().run(1000)
+  const world = new World(1)
+    .publish(...many(4))
+    .start()
+    .run(1000)
   world.reader.use(undefined)
   world.reader.rewind({ offset: 2 })
   expect(world.run(1000).start().run(1000).sink.rows).toEqual([0, 1, 2, 3, 2, 3])

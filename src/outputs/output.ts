@@ -1,0 +1,129 @@
+import type { Broker } from '../broker/broker.ts'
+import type { StreamStart } from '../destinations/consumer.ts'
+import type { Host, Log } from '../host.ts'
+import type { OutputBuffer } from './buffer.ts'
+import type { HostedOutput, OutputStats } from './control.ts'
+import type { LoadedOutput } from './definition.ts'
+import { OutputReader, type Target } from './reader.ts'
+import type { OutputRecord } from './sink.ts'
+import { rewound } from './resume.ts'
+
+/** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
+export class Output implements HostedOutput {
+  buffer: OutputBuffer
+  #definition: LoadedOutput | undefined
+  #running: { readonly reader: OutputReader; target: Target } | undefined = undefined
+  readonly #broker: Broker
+  readonly #host: Host
+  readonly #delete: () => void
+
+  constructor(buffer: OutputBuffer, definition: LoadedOutput | undefined, broker: Broker, remove: () => void) {
+    this.buffer = buffer
+    this.#definition = definition
+    this.#broker = broker
+    this.#host = hostOf(broker.parts.host, buffer.name)
+    this.#delete = remove
+  }
+
+  get isRunning(): boolean {
+    return this.#running !== undefined
+  }
+
+  start(): void {
+    const { buffer } = this
+    const { tasks } = buffer.hosted.destination.context
+    const reader = new OutputReader({ host: this.#host, tasks, source: buffer })
+    this.#running = { reader, target: this.#newTarget() }
+    buffer.onReadable = reader.wake
+    buffer.isBusy = () => reader.isBusy
+    this.#apply()
+  }
+
+  /** A change of the settings or of their files replaces the sink. */
+  configure(definition: LoadedOutput | undefined): void {
+    const isSame = definition?.fingerprint === this.#definition?.fingerprint
+    this.#definition = definition
+    const running = this.#running
+    if (isSame || running === undefined) return
+    const { sink } = running.target
+    running.target = this.#newTarget()
+    this.#apply(() => sink.dispose?.())
+  }
+
+  /** Sends no more, and calls `done` when the batches that are sent have their answers, or after a short time. */
+  settle(done: () => void): void {
+    if (this.#running === undefined) done()
+    else this.#running.reader.use(undefined, done)
+  }
+
+  stop(): void {
+    this.#running?.reader.stop()
+    this.#running?.target.sink.dispose?.()
+    this.#running = undefined
+  }
+
+  pause(): void {
+    this.buffer.isPaused = true
+    this.#apply()
+  }
+
+  resume(): void {
+    if (!this.buffer.isPaused) return this.#running?.reader.retry()
+    this.buffer.isPaused = false
+    this.#apply()
+  }
+
+  rewind(to: StreamStart): void {
+    if (this.#running === undefined) this.buffer.save(rewound(this.buffer, to))
+    else this.#running.reader.rewind(to)
+  }
+
+  read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void {
+    const { buffer } = this
+    let record = buffer.read(from === undefined ? buffer.progress.offset : buffer.offsetOf(from), true)
+    while (record !== undefined && each(record)) record = buffer.read(record.offset + 1, true)
+  }
+
+  delete(): void {
+    this.#delete()
+  }
+
+  stats(): OutputStats {
+    const { name, progress } = this.buffer
+    const { kind = '', to = '', filters = [], stream } = this.#definition ?? {}
+    const { reader, target } = this.#running ?? {}
+    const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
+    const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
+    const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
+    return {
+      ...{ name, kind, to, filters, stream, state: this.#state(), offset: progress.offset, ...lag },
+      ...{ problem: failure?.why, warning: target?.sink.warning, failingMs },
+      ...{ sent, skipped, undecided, retries, deadLetters, dropped: dropped + expired },
+      maxBytes: stream === undefined ? maxBytes : undefined,
+    }
+  }
+
+  #state(): OutputStats['state'] {
+    if (this.#definition === undefined) return 'removed'
+    if (this.buffer.isPaused) return 'paused'
+    const reader = this.#running?.reader
+    const failure = reader?.attempts.failure
+    if (failure !== undefined) return failure.type === 'blocked' ? 'blocked' : 'retrying'
+    return reader?.isOpen === true ? 'running' : 'connecting'
+  }
+
+  #apply(done?: () => void): void {
+    this.#running?.reader.use(this.buffer.isPaused ? undefined : this.#running.target, done)
+  }
+
+  #newTarget(): Target {
+    const { createSink, when, batch } = this.#definition!
+    return { sink: createSink({ host: this.#host, broker: this.#broker }), when, batch }
+  }
+}
+
+/** Its log lines have the name of the output. */
+function hostOf(host: Host, output: string): Host {
+  const at = (level: keyof Log) => (fields: object, message: string) => host.log[level]({ output, ...fields }, message)
+  return { ...host, log: { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') } }
+}

@@ -1,0 +1,72 @@
+import type { Broker } from '../broker/broker.ts'
+import { bufferAddress } from '../destinations/address.ts'
+import type { OutputBuffer } from './buffer.ts'
+import { OutputBuffers } from './buffers.ts'
+import type { OutputControl } from './control.ts'
+import type { LoadedOutput } from './definition.ts'
+import { Output } from './output.ts'
+import type { Sink } from './sink.ts'
+
+/** The outputs and bridges of a node. */
+export class Outputs implements OutputControl {
+  configured: ReadonlyMap<string, LoadedOutput> = new Map()
+  readonly #broker: Broker
+  readonly #buffers: OutputBuffers
+  readonly #outputs = new Map<string, Output>()
+  #isStopping = false
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+    this.#buffers = new OutputBuffers(broker, {
+      start: (buffer) => this.#isStopping || this.#outputOf(buffer).start(),
+      stop: ({ name }) => this.#outputs.get(name)?.stop(),
+    })
+  }
+
+  get hosted(): ReadonlyMap<string, Output> {
+    const buffers = this.#buffers
+    const here = [...this.configured.keys()].filter(
+      (name) => this.#outputs.get(name)?.isRunning === true || buffers.nodeOf(name) === this.#broker.destinations.self,
+    )
+    const stored = [...buffers.removed(), ...here.flatMap((name) => buffers.stored(name) ?? [])]
+    const hosted = new Map(stored.map((buffer) => [buffer.name, this.#outputOf(buffer)]))
+    for (const name of this.#outputs.keys()) if (!hosted.has(name)) this.#outputs.delete(name)
+    return hosted
+  }
+
+  /** Call it before the first client connects, and at each reload. */
+  configure(definitions: readonly LoadedOutput[]): void {
+    this.configured = new Map(definitions.map((definition) => [definition.name, definition]))
+    // This stops those that are removed, or have another stream now.
+    this.#buffers.configure(definitions)
+    for (const [name, output] of this.#outputs) output.configure(this.configured.get(name))
+  }
+
+  addressOf(name: string): string {
+    const stream = this.configured.get(name)?.stream
+    return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
+  }
+
+  previewSink(name: string): Promise<Sink> {
+    return Promise.resolve(this.configured.get(name)!.createSink({ host: this.#broker.parts.host, broker: undefined }))
+  }
+
+  /** Before `stop`: waits briefly for the answers to sent batches, so that the next start does not repeat them. */
+  async settle(): Promise<void> {
+    this.#isStopping = true
+    await Promise.all([...this.#outputs.values()].map((output) => new Promise<void>((done) => output.settle(done))))
+  }
+
+  stop(): void {
+    this.#buffers.stop()
+  }
+
+  #outputOf(buffer: OutputBuffer): Output {
+    const { name } = buffer
+    const remove = (): void => void this.#buffers.delete(name)
+    const output = this.#outputs.get(name) ?? new Output(buffer, this.configured.get(name), this.#broker, remove)
+    this.#outputs.set(name, output)
+    if (!output.isRunning) output.buffer = buffer
+    return output
+  }
+}
