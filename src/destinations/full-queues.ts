@@ -1,3 +1,4 @@
+import { parseSenderNote } from '../mqtt/sender-note.ts'
 import { topicMatches } from '../mqtt/topic.ts'
 import { outputOfAddress, topicOfAddress } from './address.ts'
 
@@ -16,11 +17,17 @@ export class FullQueues {
     this.any = this.#queues.size > 0
   }
 
-  /** The address of a full queue that would get a message on this topic. */
-  matching(topic: string): string | undefined {
-    for (const { address, filter } of this.#queues.values())
-      if ((topic === topicOfAddress(address) && outputOfAddress(address) === undefined) || topicMatches(filter, topic))
+  /**
+   * The address of a full queue that would get a message on this topic.
+   * @param sender as in `Message`. An output does not get its own messages, and must not wait for its own buffer.
+   */
+  matching(topic: string, sender?: string): string | undefined {
+    for (const { address, filter } of this.#queues.values()) {
+      const output = outputOfAddress(address)
+      if (output === undefined && topic === topicOfAddress(address)) return address
+      if (topicMatches(filter, topic) && (output === undefined || output !== parseSenderNote(sender).output))
         return address
+    }
     return undefined
   }
 }

@@ -2,7 +2,7 @@ import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
 import { checkedTime } from './cel/functions.ts'
 import { checkTypes, parse } from './cel/library.ts'
-import { isMap, typeName } from './cel/operators.ts'
+import { isMap, keysOf, typeName } from './cel/operators.ts'
 import { isList } from './json.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
 
@@ -54,7 +54,7 @@ function checkedValue(result: unknown, budget: CostBudget): Value {
   if (isList(result)) return result.map((item) => checkedValue(item, budget))
   if (isMap(result))
     return Object.fromEntries(
-      Object.keys(result).map((key) => [checkedValue(key, budget) as string, checkedValue(result[key], budget)]),
+      keysOf(result, budget, 12).map((key) => [checkedValue(key, budget) as string, checkedValue(result[key], budget)]),
     )
   if (typeName(result) === 'duration') return (result as { toString(): string }).toString()
   throw new RecordError('a type cannot be a result')

@@ -2,12 +2,12 @@ import type { Broker } from '../broker/broker.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
+import { senderNote } from '../mqtt/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { type QoS, TopicTable } from '../mqtt/topic.ts'
+import { type QoS, type Topic, TopicTable } from '../mqtt/topic.ts'
 import { userPropertyOf } from '../mqtt/user-properties.ts'
 import { withoutBrokerProperties } from '../publish/admission/admission.ts'
 import { republishedBy } from '../publish/admission/origins.ts'
-import { withTopic } from '../publish/delayed/delayed.ts'
 import { sessionKey } from '../sessions/client-key.ts'
 import { whyFull } from '../store/port.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
@@ -48,18 +48,20 @@ const maxHops = 8
 const batchBytes = 1024 * 1024
 const trailName = Buffer.from(republishedBy)
 
-const positionCodec: Codec<Position> = {
-  write(writer, { stream, generation, offset, atMs }) {
-    writer.text(stream)
+/** By output and stream: after a partition, an output reads two streams. */
+type PublishedPosition = Omit<Position, 'stream'>
+
+const positionCodec: Codec<PublishedPosition> = {
+  write(writer, { generation, offset, atMs }) {
     for (const number of [generation, offset, atMs]) writer.f64(number)
   },
-  read: (reader) => ({ stream: reader.text(), generation: reader.f64(), offset: reader.f64(), atMs: reader.f64() }),
+  read: (reader) => ({ generation: reader.f64(), offset: reader.f64(), atMs: reader.f64() }),
 }
 
 /** A table is opened once, and all topic outputs of a broker share it. */
-const tables = new WeakMap<Broker, Table<Position>>()
+const tables = new WeakMap<Broker, Table<PublishedPosition>>()
 
-function positionsOf(broker: Broker): Table<Position> {
+function positionsOf(broker: Broker): Table<PublishedPosition> {
   const table = tables.get(broker) ?? broker.parts.store.table('republished', positionCodec)
   tables.set(broker, table)
   return table
@@ -141,7 +143,20 @@ export class TopicSink implements Sink {
       const computed = isDeletion ? undefined : this.#payloadOf(record)
       const payload = Buffer.from(computed ?? message.payload())
       const properties = propertiesOf(message, [...trail, name].join(), computed !== undefined)
-      return new Message(topic, qos, retain, payload, 0, payload.length, properties, message.expiresAtMs)
+      const publisher = retain ? tenantPublisher(topic, this.#context.broker) : undefined
+      const copy = new Message(
+        topic,
+        qos,
+        retain,
+        payload,
+        0,
+        payload.length,
+        properties,
+        message.expiresAtMs,
+        publisher,
+      )
+      copy.sender = senderNote(name, record.client, record.user)
+      return copy
     } catch (error) {
       throw error instanceof MqttError
         ? new RecordError(`it cannot be published: ${error.message.slice(0, 200)}`)
@@ -178,9 +193,9 @@ export class TopicSink implements Sink {
     const { store } = broker.parts
     if (store.full) return { type: 'retry', why: whyFull(store) }
     const positions = positionsOf(broker)
-    const { name } = this.#settings
-    const stored = positions.get(name)
-    const last = stored?.stream === stream && stored.generation === generation ? stored : undefined
+    const key = `${this.#settings.name}\0${stream}`
+    const stored = positions.get(key)
+    const last = stored?.generation === generation ? stored : undefined
     let refusal: MqttError | undefined
     // The clock may have been set back between two messages.
     let latestMs = last?.atMs ?? 0
@@ -189,8 +204,8 @@ export class TopicSink implements Sink {
       if (last !== undefined && offset < last.offset && atMs <= last.atMs) continue
       latestMs = Math.max(latestMs, atMs)
       refusal = store.atomically(() => {
-        const refused = message ? broker.admission.submit('output', withTenant(message, broker)) : this.#countLoop()
-        if (refused === undefined) positions.set(name, { stream, generation, offset: offset + 1, atMs: latestMs })
+        const refused = message ? broker.admission.submit('output', message) : this.#countLoop()
+        if (refused === undefined) positions.set(key, { generation, offset: offset + 1, atMs: latestMs })
         return refused
       })
       if (refusal) break
@@ -219,14 +234,10 @@ function propertiesOf(message: Message, trail: string, isNewPayload: boolean): U
 }
 
 /** The limit of a tenant for retained messages also holds for those of an output. */
-function withTenant(message: Message, { tenants }: Broker): Message {
-  const { topic, retain, expiresAtMs } = message
-  if (!retain || topic.hiddenBytes === 0) return message
+function tenantPublisher(topic: Topic, broker: Broker | undefined): Message['publisher'] {
+  if (topic.hiddenBytes === 0) return undefined
   const tenant = TenantTopicPrefix.tenantOf(topic.tenantPrefix)
-  return withTopic(message, topic, expiresAtMs, {
-    clientId: sessionKey(tenant, undefined, ''),
-    tenant: tenants.get(tenant),
-  })
+  return { clientId: sessionKey(tenant, undefined, ''), tenant: broker?.tenants.get(tenant) }
 }
 
 function describe(message: Message): string {

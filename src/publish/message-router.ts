@@ -307,7 +307,8 @@ export class MessageRouter {
     isPublished = true,
   ): string | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
-    const queue = fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name) : undefined
+    const queue =
+      fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name, message.sender) : undefined
     if (queue !== undefined) return `${queue} is full`
     const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
     if (absence !== undefined) return absence

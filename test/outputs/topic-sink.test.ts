@@ -34,11 +34,12 @@ async function preview(values: object, sample: OutputRecord): Promise<string[]> 
 /** Sends the records on node a with a new sink. The result is filled in later. */
 function send(cluster: TestCluster, create: CreateSink, records: OutputRecord[], generation = 0) {
   const { broker, process } = cluster.machine('a')
-  const host = { clock: broker.parts.clock, log: broker.parts.log } as Host
+  const host = { clock: broker.parts.clock } as Host
   const attempt: { sink: Sink; result?: SendResult } = { sink: create({ host, broker }) }
   const batch = attempt.sink.batch()
   for (const each of records) batch.add(each)
   const end = { stream: 's', generation, offset: records.length, atMs: 0 }
+  cluster.until(() => broker.parts.cluster.ready)
   process.enter(() => batch.send(end, (result) => (attempt.result = result)))
   return attempt
 }

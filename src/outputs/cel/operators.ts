@@ -51,9 +51,9 @@ export function mapKey(key: unknown): string {
 }
 
 /** Listing the keys of a large object takes much longer than other steps. */
-export function keysOf(map: object, budget: CostBudget): string[] {
+export function keysOf(map: object, budget: CostBudget, stepsPerKey = 4): string[] {
   const keys = Object.keys(map)
-  budget.spend(keys.length * 4)
+  budget.spend(keys.length * stepsPerKey)
   return keys
 }
 
