@@ -10,7 +10,7 @@ export interface OverviewParts {
   readonly version: string
   readonly sockets?: { readonly engines: NonNullable<NodeOverview['listeners']>; readonly threads: number }
   readonly replica?: ReplicaControl | undefined
-  readonly outputs?: OutputControl | undefined
+  readonly outputs: OutputControl
   readonly alarms: Pick<Alarms, 'read'>
 }
 
@@ -27,7 +27,7 @@ export function overviewOf({ broker, version, sockets, replica, outputs, alarms 
     messages: accountOfNode(ledger),
     ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),
     ...(replica && { replica: replica.replicator.stats.state }),
-    ...(outputs && outputs.hosted.size > 0 && { outputs: outputTotals(outputs) }),
+    ...(outputs.hosted.size > 0 && { outputs: outputTotals(outputs) }),
     alarms: alarms.read(),
   }
 }

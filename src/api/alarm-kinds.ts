@@ -8,7 +8,7 @@ export const alarmKinds = {
   replica: { severity: 'critical', summary: 'the replica is not current' },
   memory: { severity: 'critical', summary: 'memory is short' },
   'node-down': { severity: 'critical', summary: 'a node is not reachable' },
-  'no-node': { severity: 'critical', summary: 'a configured queue or stream has no node' },
+  'no-node': { severity: 'critical', summary: 'a configured queue, stream or output has no node' },
   dropped: { severity: 'critical', summary: 'acknowledged messages were dropped' },
   overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },
   'output-full': { severity: 'critical', summary: 'the buffer of an output is full, and refuses messages' },

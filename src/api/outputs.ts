@@ -32,9 +32,11 @@ const summary = z.object({
   isFull: z.boolean().describe('Its buffer refuses messages.'),
   sent: counter('Messages that the destination has confirmed'),
   skipped: counter('Messages that did not meet `when`'),
+  undecided: counter('Those of `skipped` for which `when` has failed, for example without JSON'),
   retries: counter('Attempts that have failed'),
   deadLetters: counter('Messages that can never be sent'),
-  dropped: counter('Messages that were removed before they were sent'),
+  expired: counter('Messages that have expired before they were sent'),
+  dropped: int.describe('Messages that a limit has removed before they were sent, since the output exists.'),
 })
 export type OutputSummary = z.output<typeof summary>
 

@@ -43,7 +43,9 @@ export interface OutputStats {
   readonly undecided: number
   readonly retries: number
   readonly deadLetters: number
-  /** Removed before they were sent, by their expiry, `overflow: drop-oldest` or the retention of the stream. */
+  readonly expired: number
+
+  /** Removed before they were sent, by `overflow: drop-oldest` or the retention of the stream. It is stored, unlike the others. */
   readonly dropped: number
 }
 
@@ -69,6 +71,8 @@ export interface ConfiguredOutput {
   readonly filters: readonly string[]
   readonly stream: string | undefined
   readonly when: Expression | undefined
+  /** Most messages in a batch. */
+  readonly batch: number
 }
 
 export interface OutputControl {

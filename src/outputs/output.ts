@@ -98,7 +98,7 @@ export class Output implements HostedOutput {
     return {
       ...{ name, kind, to, filters, stream, state: this.#state(), offset: progress.offset, ...lag },
       ...{ problem: failure?.why, warning: target?.sink.warning, failingMs },
-      ...{ sent, skipped, undecided, retries, deadLetters, dropped: dropped + expired },
+      ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
       maxBytes: stream === undefined ? maxBytes : undefined,
     }
   }

@@ -23,7 +23,7 @@ export interface WatchedNode {
   /** Undefined: nothing is stored. */
   readonly store: (() => StoreStats) | undefined
   readonly replica: ReplicaControl | undefined
-  readonly outputs?: OutputControl | undefined
+  readonly outputs: OutputControl
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
     | undefined
@@ -52,7 +52,7 @@ export class Alarms {
       new NodeAlarms(node),
       new LossAlarms(node),
       new DestinationAlarms(broker.destinations),
-      ...(node.outputs ? [new OutputAlarms(node.outputs)] : []),
+      new OutputAlarms(node.outputs),
       new ClientAlarms(broker.parts),
       new LimitAlarms(broker),
     ]

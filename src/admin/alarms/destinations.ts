@@ -32,6 +32,8 @@ export class DestinationAlarms {
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     for (const { destination, isFull } of this.#destinations.hosted.values()) {
+      // Buffers have the alarms of their outputs.
+      if (destination.definition.kind === 'buffer') continue
       if (isFull) yield full(destination)
       if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
         yield* stalled(destination.dispatcher, destination.address, undefined)

@@ -1,7 +1,7 @@
 import type { AlarmNames } from '../../api/status.ts'
 import { internalQueues, internalSessionText } from '../../services/stored/stored-sessions.ts'
 import type { Message } from '../../mqtt/message.ts'
-import { isDestinationKey } from '../../destinations/address.ts'
+import { isDestinationKey, outputOfAddress } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
@@ -78,6 +78,9 @@ export class LossAlarms {
     if (remedy === undefined || message?.qos === 0) return
     // A client without a persistent session has asked that its messages end with its connection.
     if (loss === 'session-ended' && persistent === false) return
+    // These have the alarms `overtaken` and `dead-letters`, with the name of the output.
+    const isOfOutput = isDestinationKey(key) && outputOfAddress(clientIdOf(key)) !== undefined
+    if (isOfOutput && (loss === 'queue-full' || loss === 'refused-by-client')) return
     const id = `${loss} ${key}`
     if (this.#dropped.repeat(id, 1)) return
     const internal = internalSessionText(key)

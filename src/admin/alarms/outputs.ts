@@ -1,6 +1,6 @@
 import type { OutputControl, OutputStats } from '../../outputs/control.ts'
 import { type AlarmCause, counted } from './alarm.ts'
-import { Increases, RecentEvents } from './recent.ts'
+import { RecentEvents } from './recent.ts'
 
 /** A restart of the destination usually takes less. */
 const failingMs = 60_000
@@ -11,7 +11,8 @@ const roomRemedy = 'repair or resume the output (godwit outputs show NAME), or r
 /** Alarms for the outputs and bridges that run on this node. */
 export class OutputAlarms {
   readonly #outputs: OutputControl
-  readonly #increases = new Increases()
+  /** The counter is stored, so its first value on this node raises no alarm. */
+  #droppedBefore = new Map<string, number>()
   readonly #dropped = new RecentEvents((count) => ({
     ...{ alarm: 'overtaken', remedy: roomRemedy },
     text: `${counted(count, 'message')} removed that other outputs had not sent`,
@@ -22,11 +23,14 @@ export class OutputAlarms {
   }
 
   *problems(nowMs: number): Generator<AlarmCause> {
+    const before = this.#droppedBefore
+    this.#droppedBefore = new Map()
     for (const [name, output] of this.#outputs.hosted) {
       const stats = output.stats()
       const names = { output: name }
       for (const cause of causesOf(stats)) yield { ...cause, names }
-      this.#dropped.add(name, this.#increases.of(output, stats.dropped), (count) => ({
+      this.#droppedBefore.set(name, stats.dropped)
+      this.#dropped.add(name, stats.dropped - (before.get(name) ?? stats.dropped), (count) => ({
         ...{ alarm: 'overtaken', names, remedy: roomRemedy },
         text: `${counted(count, 'message')} removed that output ${name} had not sent`,
       }))
@@ -54,7 +58,7 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause> {
   else if (state !== 'paused' && stats.failingMs >= failingMs)
     yield {
       alarm: 'output-failing',
-      text: `output ${name} has failed for ${Math.floor(stats.failingMs / 1000)} s, with ${waiting} waiting: ${problem}`,
+      text: `output ${name} has failed for more than a minute, with ${waiting} waiting: ${problem}`,
       remedy: 'start the destination, or check the network; the output continues by itself',
     }
   if (stats.warning !== undefined)

@@ -18,9 +18,11 @@ const byOutput: readonly (readonly [typeof gauge, string, (stats: OutputStats) =
   [gauge, 'limit_bytes', (one) => one.maxBytes, '`maxBytes` of its buffer.'],
   [counter, 'sent_total', (one) => one.sent, 'Messages that the destination has confirmed.'],
   [counter, 'skipped_total', (one) => one.skipped, 'Messages that did not meet `when`.'],
+  [counter, 'undecided_total', (one) => one.undecided, 'Skipped messages for which `when` has failed.'],
   [counter, 'retries_total', (one) => one.retries, 'Attempts that have failed.'],
   [counter, 'dead_letters_total', (one) => one.deadLetters, 'Messages that can never be sent.'],
-  [counter, 'dropped_total', (one) => one.dropped, 'Messages that were removed before they were sent.'],
+  [counter, 'expired_total', (one) => one.expired, 'Messages that have expired before they were sent.'],
+  [counter, 'dropped_total', (one) => one.dropped, 'Messages that a limit has removed before they were sent.'],
 ]
 
 /** Metrics of a node that runs outputs or bridges. Only the configuration creates them, so their labels need no limit. */

@@ -31,7 +31,7 @@ export interface ScrapedNode {
   readonly refusals: () => Refusals
   readonly measured: MetricSources
   readonly alarms: Pick<Alarms, 'read'>
-  readonly outputs?: OutputControl | undefined
+  readonly outputs: OutputControl
   readonly replica?: ReplicaControl | undefined
 }
 
@@ -55,9 +55,9 @@ export async function scrape(node: ScrapedNode): Promise<string> {
     tenantCount: tenants.size,
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
-  const { hosted } = broker.destinations
-  if (hosted.size > 0) answer.add(destinationMetrics, destinationStats(hosted.values()))
-  const running = Array.from(outputs?.hosted.values() ?? [], (output) => output.stats())
+  const hosted = [...broker.destinations.hosted.values()].filter(({ state }) => state.definition.kind !== 'buffer')
+  if (hosted.length > 0) answer.add(destinationMetrics, destinationStats(hosted))
+  const running = Array.from(outputs.hosted.values(), (output) => output.stats())
   if (running.length > 0) answer.add(outputMetrics, running)
   if (measured.store) answer.add(storeMetrics, measured.store())
   if (replica) answer.add(replicaMetrics, { ...replica.replicator.stats, standIns: replica.standIns.length })

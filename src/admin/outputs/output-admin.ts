@@ -25,7 +25,8 @@ export class OutputAdmin {
 
   list(request: PageRequest): Page<OutputSummary> {
     const order = { value: (name: string) => name, id: (name: string) => `${name} ${this.#node}` }
-    return selectPage(this.#outputs.hosted.keys(), request, order, (name) => this.show(name))
+    const { hosted } = this.#outputs
+    return selectPage(hosted.keys(), request, order, (name) => summaryOf(hosted.get(name)!.stats(), this.#node))
   }
 
   show(name: string): OutputSummary {
@@ -65,7 +66,7 @@ export class OutputAdmin {
     const preview = new Preview(this.#configured(name), await this.#outputs.previewSink(name))
     let bytes = 0
     this.#hosted(name).read(from, (record) => {
-      preview.addStored(record)
+      preview.addStored(record, this.#broker.parts.now())
       bytes += record.message.bytes
       return preview.size < limit && bytes < previewBytes
     })
@@ -76,8 +77,9 @@ export class OutputAdmin {
   why(sample: Sample, tenant: string | undefined, hasPayload: boolean): OutputExplanation[] {
     const { limits, clock } = this.#broker.parts
     const record = sampleRecord(sample, tenant, limits, clock.wall())
-    return [...this.#outputs.configured.values()].map((output) => {
-      const stats = this.#outputs.hosted.get(output.name)?.stats()
+    const { configured, hosted } = this.#outputs
+    return [...configured.values()].map((output) => {
+      const stats = hosted.get(output.name)?.stats()
       const verdict = explainOutput({ output, filters: this.#filtersOf(output), stats }, record, hasPayload)
       return { name: output.name, ...(stats && { node: this.#node }), ...verdict }
     })
@@ -118,11 +120,11 @@ export class OutputAdmin {
 
 function summaryOf(stats: OutputStats, node: string): OutputSummary {
   const { name, kind, to, stream, state, offset, lagMessages, lagBytes, maxBytes, isFull } = stats
-  const { sent, skipped, retries, deadLetters, dropped } = stats
+  const { sent, skipped, undecided, retries, deadLetters, expired, dropped } = stats
   return {
     ...{ name, node, kind, to, filters: [...stats.filters], stream, state },
     ...{ lastError: stats.problem, warning: stats.warning, failingSeconds: Math.floor(stats.failingMs / 1000) },
     ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
-    ...{ sent, skipped, retries, deadLetters, dropped },
+    ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
   }
 }

@@ -5,7 +5,8 @@ import { Message } from '../../mqtt/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../mqtt/topic.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
-import { type Batch, type OutputRecord, RecordError, type Sink } from '../../outputs/sink.ts'
+import { verdictOf } from '../../outputs/draft.ts'
+import type { Batch, OutputRecord, Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../services/limits.ts'
 import { payloadOf, propertiesOf } from '../messages.ts'
 import { parseField } from '../problem.ts'
@@ -36,23 +37,25 @@ export function whyNoMatch(filters: readonly string[], topic: Topic): string | u
 }
 
 /** Undefined: the message meets the condition of the output. */
-export function outcomeOfWhen({ when }: Pick<ConfiguredOutput, 'when'>, record: OutputRecord): Outcome | undefined {
-  return orDeadLetter((): Outcome | undefined => {
-    const value = when === undefined || when.evaluate(record)
-    if (value === true) return undefined
-    const found = value === undefined ? 'reads a field that the message does not have' : 'is not true'
-    return { result: 'skipped', why: `when: ${when!.source} ${found}` }
-  })
+export function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | undefined {
+  if (when === undefined || verdictOf(when, record) === 'met') return undefined
+  try {
+    const isMissing = when.evaluate(record) === undefined
+    return `when: ${when.source} ${isMissing ? 'reads a field that the message does not have' : 'is not true'}`
+  } catch (error) {
+    return `when: ${(error as Error).message}`
+  }
 }
 
 /** Puts messages into batches as the output does, and sends none. */
 export class Preview {
-  readonly #output: Pick<ConfiguredOutput, 'when'>
+  readonly #output: ConfiguredOutput
   readonly #sink: Sink
   readonly #messages: OutputPreview['messages'] = []
   readonly #batches: Batch[] = []
+  #lastSize = 0
 
-  constructor(output: Pick<ConfiguredOutput, 'when'>, sink: Sink) {
+  constructor(output: ConfiguredOutput, sink: Sink) {
     this.#output = output
     this.#sink = sink
   }
@@ -61,8 +64,11 @@ export class Preview {
     return this.#messages.length
   }
 
-  addStored(record: OutputRecord): void {
-    this.#messages.push({ offset: record.offset, topic: record.message.topic.shown, ...this.#outcomeOf(record) })
+  addStored(record: OutputRecord, nowMs: number): void {
+    const { topic, expiresAtMs } = record.message
+    const outcome: Outcome =
+      expiresAtMs <= nowMs ? { result: 'skipped', why: 'it has expired' } : this.#outcomeOf(record)
+    this.#messages.push({ offset: record.offset, topic: topic.shown, ...outcome })
   }
 
   /** @param filters undefined: they are not known */
@@ -80,24 +86,18 @@ export class Preview {
   }
 
   #outcomeOf(record: OutputRecord): Outcome {
-    return (
-      outcomeOfWhen(this.#output, record) ??
-      orDeadLetter(() => {
-        const last = this.#batches.at(-1)
-        const batch = last === undefined || last.isFull ? this.#sink.batch() : last
-        batch.add(record)
-        if (batch !== last) this.#batches.push(batch)
-        return { result: 'sent' }
-      })
-    )
-  }
-}
-
-function orDeadLetter<Result extends Outcome | undefined>(run: () => Result): Result | Outcome {
-  try {
-    return run()
-  } catch (error) {
-    if (!(error instanceof RecordError)) throw error
-    return { result: 'dead-letter', why: error.message }
+    const why = whyUnmet(this.#output, record)
+    if (why !== undefined) return { result: 'skipped', why }
+    const last = this.#batches.at(-1)
+    const isNew = last === undefined || last.isFull || this.#lastSize >= this.#output.batch
+    const batch = isNew ? this.#sink.batch() : last
+    try {
+      batch.add(record)
+    } catch (error) {
+      return { result: 'dead-letter', why: (error as Error).message }
+    }
+    if (isNew) this.#batches.push(batch)
+    this.#lastSize = isNew ? 1 : this.#lastSize + 1
+    return { result: 'sent' }
   }
 }

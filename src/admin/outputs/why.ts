@@ -2,7 +2,7 @@ import type { OutputExplanation } from '../../api/outputs.ts'
 import type { ConfiguredOutput, OutputStats } from '../../outputs/control.ts'
 import type { OutputRecord } from '../../outputs/sink.ts'
 import { counted } from '../alarms/alarm.ts'
-import { outcomeOfWhen, whyNoMatch } from './preview.ts'
+import { whyNoMatch, whyUnmet } from './preview.ts'
 
 interface KnownOutput {
   readonly output: ConfiguredOutput
@@ -26,9 +26,8 @@ export function explainOutput(
     const effect = qos === 0 ? 'is dropped' : 'is refused for all recipients'
     return { answer: 'no', text: `its buffer is full, so the message ${effect}; repair the output, or raise maxBytes` }
   }
-  const outcome = hasPayload ? outcomeOfWhen(output, record) : undefined
-  if (outcome !== undefined)
-    return { answer: 'no', text: `${outcome.result === 'skipped' ? '' : 'it becomes a dead letter: '}${outcome.why!}` }
+  const unmet = hasPayload ? whyUnmet(output, record) : undefined
+  if (unmet !== undefined) return { answer: 'no', text: unmet }
   const condition = hasPayload || output.when === undefined ? '' : `, if ${output.when.source}`
   if (stats.state === 'running') return { answer: 'yes', text: `it is sent to ${stats.to}${condition}` }
   const cause = stats.problem === undefined ? '' : ` (${stats.problem})`

@@ -2,7 +2,6 @@ import { messageContract } from '../../api/messages.ts'
 import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
 import { topicContract } from '../../api/topics.ts'
-import type { OutputControl } from '../../outputs/control.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
@@ -44,8 +43,6 @@ export interface AdminParts extends ScrapedNode, OverviewParts {
   readonly name: string
 }
 
-const noOutputs = { configured: new Map(), hosted: new Map() } as unknown as OutputControl
-
 /** All routes of the admin API. */
 export function adminRoutes(node: AdminParts): readonly Route[] {
   const { broker, control, refusals, version } = node
@@ -76,7 +73,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     }),
     ...workQueueRoutes(new DestinationAdmin('queue', broker, node.name)),
     ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
-    ...outputRoutes(new OutputAdmin(broker, node.outputs ?? noOutputs, node.name)),
+    ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...bind(topicContract, {
       list: {
         handle: ({ query }) => topics.list(query),

@@ -62,8 +62,10 @@ function factsOf(output: OutputSummary) {
     Oldest: oldest(output),
     Sent: output.sent,
     Skipped: output.skipped,
+    'Skipped by an error': output.undecided,
     Retries: output.retries,
     'Dead letters': output.deadLetters,
+    Expired: output.expired,
     Dropped: output.dropped,
   }
 }
