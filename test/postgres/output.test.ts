@@ -15,7 +15,7 @@ test('a broker fills a table in order, and bad messages do not hold up the other
   await query(`create user app password 'secret'; create schema app authorization app; set role app;
     create table app.readings (id serial, time timestamptz, device int, temperature float8)`)
   const folder = temporary()
-  writeFileSync(join(folder, 'password'), 'secret\r\n')
+  writeFileSync(join(folder, 'password'), 'secret\r\n', { mode: 0o600 })
   writeFileSync(
     join(folder, 'godwit.yaml'),
     `outputs:
