@@ -32,7 +32,10 @@ async function withBroker(config, use) {
   const [port, adminPort] = await freePorts(2)
   const admin = { listen: `127.0.0.1:${adminPort}`, tokenFile: 'token' }
   const file = path.join(folder, 'godwit.yaml')
-  writeFileSync(file, JSON.stringify({ listeners: [`tcp://127.0.0.1:${port}`], data: 'data', admin, ...config }))
+  writeFileSync(
+    file,
+    JSON.stringify({ listeners: [{ url: `tcp://127.0.0.1:${port}` }], data: 'data', admin, ...config }),
+  )
   const command = [process.execPath, main, 'start', '--log-level', 'warn', '--config', file]
   const server = await startServer(undefined, command, adminPort, folder)
   const headers = { authorization: `Bearer ${readFileSync(path.join(folder, 'token'), 'utf8').trim()}` }
