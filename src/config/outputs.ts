@@ -4,6 +4,7 @@ import { destinationNameRule, isDestinationName } from '../destinations/address.
 import type { OutputDefinition } from '../outputs/definition.ts'
 import { compileExpression } from '../outputs/expression.ts'
 import { condition } from './expression.ts'
+import { bridgeOf } from './bridges.ts'
 import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
 import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
@@ -76,7 +77,14 @@ export const outputsSchema = sectionSchema('outputs', outputSchema)
 export function outputsOf(file: ParsedFile | undefined, readFile: ReadFile, problems: Problem[]): OutputDefinition[] {
   if (file === undefined) return []
   const sources = { file, readFile, problems }
-  return Object.entries(file.values.outputs ?? {}).flatMap(([name, values]) => outputOf(name, values, sources) ?? [])
+  const { outputs = {}, bridges = {} } = file.values
+  for (const name of Object.keys(bridges))
+    if (Object.hasOwn(outputs, name))
+      problems.push({ ...file.where(['bridges', name]), message: 'an output has the same name' })
+  return [
+    ...Object.entries(outputs).flatMap(([name, values]) => outputOf(name, values, sources) ?? []),
+    ...Object.entries(bridges).map(([name, values]) => bridgeOf(name, values, sources)),
+  ]
 }
 
 function outputOf(

@@ -12,6 +12,7 @@ import { address, durability, listenerSchema } from './listener-schema.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
+import { bridgesSchema } from './bridges.ts'
 import { outputsSchema } from './outputs.ts'
 import { ratesSchema } from './rates.ts'
 import { replicaSchema } from './replica.ts'
@@ -339,6 +340,9 @@ export const fileSchema = object(
     outputs: outputsSchema
       .optional()
       .describe('Outputs by name. An output sends messages to a database, a webhook or another topic.'),
+    bridges: bridgesSchema
+      .optional()
+      .describe('Bridges by name. A bridge exchanges messages with another MQTT broker.'),
     deadLetters: deadLettersSchema
       .optional()
       .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),

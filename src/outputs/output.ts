@@ -1,6 +1,7 @@
 import type { Broker } from '../broker/broker.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../host.ts'
+import type { Message } from '../mqtt/message.ts'
 import type { OutputBuffer } from './buffer.ts'
 import type { HostedOutput, OutputStats } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
@@ -118,7 +119,8 @@ export class Output implements HostedOutput {
 
   #newTarget(): Target {
     const { createSink, when, batch } = this.#definition!
-    return { sink: createSink({ host: this.#host, broker: this.#broker }), when, batch }
+    const buffer = { id: this.buffer.progress.stream, add: (message: Message) => this.buffer.add(message) }
+    return { sink: createSink({ host: this.#host, broker: this.#broker, buffer }), when, batch }
   }
 }
 

@@ -152,7 +152,8 @@ export class Admission {
     if (origins[origin].whenFull === 'skip') return void this.#routePastFull(message, durability)
     const why = this.#router.refusal(message, undefined, durability)
     if (why !== undefined) return noRoom(why)
-    this.#router.inject(message, durability, origin === 'delayed' || origin === 'output' ? 'record' : 'nobody')
+    const isOnce = origin === 'delayed' || origin === 'output' || (origin === 'bridge' && message.qos === 2)
+    this.#router.inject(message, durability, isOnce ? 'record' : 'nobody')
     return undefined
   }
 

@@ -30,6 +30,8 @@ export const origins = {
   replay: { kinds: ['plain'], whenFull: 'refuse' },
   /** An output to a topic. */
   output: { kinds: ['plain'], whenFull: 'refuse' },
+  /** An incoming message of a bridge, or its state. */
+  bridge: { kinds: ['plain'], whenFull: 'refuse' },
 } as const satisfies Record<string, OriginRules>
 
 export type Origin = keyof typeof origins

@@ -53,6 +53,9 @@ export const tableNumbers = {
   'producer-marks': 58,
   /** The sequence number of presence events, and the nodes that were reported as lost. */
   'presence-state': 67,
+  /** What bridges have subscribed to and copied, and their incoming QoS 2 messages that wait for PUBREL. */
+  'bridge-filters': 54,
+  'bridge-packet-ids': 55,
 } as const
 
 export type TableName = keyof typeof tableNumbers

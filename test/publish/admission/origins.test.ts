@@ -107,6 +107,14 @@ const rows: Record<Origin, Row> = {
       return Promise.resolve(() => admission.submit('output', message))
     },
   },
+  bridge: {
+    isOfClient: false,
+    prepare({ broker, prefix }) {
+      const { admission, parts } = broker.node.broker
+      const message = new Message(parts.topics.named(`${prefix}door/open`), 1, false, payload)
+      return Promise.resolve(() => admission.submit('bridge', message))
+    },
+  },
 }
 
 test('each origin has a row', () => expect(Object.keys(rows)).toEqual(Object.keys(origins)))

@@ -1,0 +1,215 @@
+import { z } from 'zod'
+import { size } from '../api/destination-settings.ts'
+import { wholeNumber } from '../api/fields.ts'
+import { isTenantTopic } from '../mqtt/tenant-name.ts'
+import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import { readText } from '../mqtt/text.ts'
+import { parseFilter, parseTopicName, type QoS } from '../mqtt/topic.ts'
+import type { BridgeRule, BridgeSettings } from '../outputs/bridge/settings.ts'
+import type { OutputDefinition } from '../outputs/definition.ts'
+import type { DialTls } from '../platform/net/dial.ts'
+import { certificateFilesIn, keyPairFault } from '../platform/tls/client-files.ts'
+import { besideFile } from './files.ts'
+import { bufferShape, Entry, type EntrySources, sectionSchema } from './outputs/entry.ts'
+import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
+
+const urlRule = 'must be a URL like mqtt://host:1883, mqtts://host, ws://host/mqtt or wss://host/mqtt'
+const qos = z.literal([0, 1, 2], 'must be 0, 1 or 2')
+const mqttText = z.string('must be a text').max(10_000, 'is too long')
+const listOf = (given: unknown): unknown => (Array.isArray(given) ? given : [given])
+
+const topicsShape = {
+  filter: mqttText.describe('Topic filter, without the prefixes.'),
+  qos: qos.optional().describe('Overrides `qos` of the bridge.'),
+  localPrefix: mqttText.optional().describe('Overrides `localPrefix` of the bridge.'),
+  remotePrefix: mqttText.optional().describe('Overrides `remotePrefix` of the bridge.'),
+}
+
+// Not unions, whose errors would not name the wrong key.
+const topicsEntry = z.preprocess(
+  (given) => (typeof given === 'string' ? { filter: given } : given),
+  object(topicsShape, 'a topic filter, or a map with a filter'),
+)
+const topics = z.preprocess(listOf, z.array(topicsEntry)).optional()
+
+const tlsShape = {
+  ca: fileName.optional().describe('File or folder with the trusted authorities (PEM). Default: those of Node.js.'),
+  cert: fileName.optional().describe('Client certificate (PEM).'),
+  key: fileName.optional().describe('Private key of the client certificate (PEM).'),
+  serverName: nonEmptyText.optional().describe('Name for SNI, which the certificate must have. Default: the host.'),
+  alpn: nonEmptyText.max(255, 'is too long').optional().describe('Protocol to ask for with ALPN.'),
+  verifyHost: flag.default(true).describe('With `false`, a trusted certificate for another host is accepted.'),
+}
+
+const bridgeShape = {
+  url: z
+    .preprocess(listOf, z.array(z.string(urlRule)).min(1, urlRule))
+    .describe(
+      'The remote broker: `mqtt://`, `mqtts://`, `ws://` or `wss://`. In a list, the later URLs are fallbacks.',
+    ),
+  out: topics.describe('Topics that are sent to the remote broker: filters, or maps with `filter`.'),
+  in: topics.describe('Topics that are received from the remote broker.'),
+  both: topics.describe('Topics that pass in both directions.'),
+  qos: qos.default(1).describe('Highest QoS on the connection. With 1 or 2, messages of QoS 0 are sent with QoS 1.'),
+  localPrefix: mqttText.default('').describe('Text before each filter and topic on this broker.'),
+  remotePrefix: mqttText.default('').describe('Text before each filter and topic on the remote broker.'),
+  clientId: mqttText.min(1, 'must not be empty').optional().describe('Default: `godwit-NAME-` and a stored random id.'),
+  username: mqttText.optional().describe('User name for the remote broker.'),
+  passwordFile: fileName.optional().describe('File with the password for the remote broker.'),
+  tls: object(tlsShape, 'a map').optional().describe('Settings for `mqtts://` and `wss://`.'),
+  protocol: z
+    .preprocess((given) => (given === 5 ? '5' : given), z.enum(['auto', '5', '3.1.1'], 'must be auto, 5, 3.1.1'))
+    .default('auto')
+    .describe('MQTT version. `auto` tries 5, then 3.1.1.'),
+  bridgeFlag: flag
+    .default(true)
+    .describe('With MQTT 3.1.1, first try the flag by which Mosquitto recognises a bridge.'),
+  roundRobin: flag.default(false).describe('Treat all URLs alike, instead of returning to the first one.'),
+  cleanStart: flag.default(false).describe('Begin a new remote session with each connection.'),
+  sessionExpirySeconds: wholeNumber(0, 0xffff_ffff)
+    .default(7 * 86_400)
+    .describe('Time for which the remote broker keeps the session without a connection (MQTT 5).'),
+  keepAliveSeconds: wholeNumber(0, 65_535).default(60).describe('Keep alive of the connection.'),
+  timeoutSeconds: wholeNumber(1, 3600)
+    .default(30)
+    .describe('Time without an answer after which the bridge reconnects.'),
+  retain: flag.default(true).describe('With `false`, messages are sent without their retain flag.'),
+  maxInflight: wholeNumber(1, 8192)
+    .optional()
+    .describe('Most unacknowledged messages. Default: 4096, and 20 for QoS 2 with MQTT 3.1.1.'),
+  maxPacketBytes: size.optional().describe('Largest packet that the remote broker accepts, if it does not say so.'),
+  messagesPerSecond: z
+    .number('must be a number')
+    .positive('must be above 0')
+    .optional()
+    .describe('Highest outgoing rate.'),
+  state: z
+    .enum(['local', 'both', 'off'], 'must be local, both, off')
+    .default('local')
+    .describe('Where the state of the connection is published: on this broker, on both, or nowhere.'),
+  stateTopic: mqttText.optional().describe('Topic of the state. Default: `$SYS/broker/connection/NAME/state`.'),
+  ...bufferShape,
+}
+
+const bridgeSchema = object(bridgeShape, 'a map with url, and out, in or both')
+type BridgeValues = z.output<typeof bridgeSchema>
+
+export const bridgesSchema = sectionSchema('bridges', bridgeSchema)
+
+/** Reads the files that a bridge names, and adds mistakes to the problems. */
+export function bridgeOf(name: string, values: BridgeValues, sources: EntrySources): OutputDefinition {
+  const entry = new Entry('bridges', name, values, sources)
+  const { username, passwordFile, state, stateTopic } = values
+  const tenantPrefix = values.tenant === undefined ? '' : new TenantTopicPrefix(values.tenant).text
+  const urls = values.url.flatMap(
+    (url, at) => urlOf(url) ?? (entry.wrong(['url', at], `${urlRule}, without user and password`), []),
+  )
+  const rules = (key: 'out' | 'in' | 'both'): BridgeRule[] => rulesOf(key, values, tenantPrefix, entry)
+  const both = rules('both')
+  const out = [...rules('out'), ...both]
+  const incoming = [...rules('in'), ...both].map(reversed)
+  if ([values.out, values.in, values.both].every((list) => !list?.length)) entry.wrong([], 'give out, in or both')
+  if (passwordFile !== undefined && username === undefined) entry.wrong('passwordFile', 'needs username')
+  if (stateTopic !== undefined) checked(entry, 'stateTopic', () => parseTopicName(localText(stateTopic)))
+  for (const key of ['clientId', 'username'] as const) checked(entry, key, () => validText(values[key] ?? ''))
+  if (values.tls && !urls.some((url) => /^(mqtts|wss):/.test(url))) entry.wrong('tls', 'needs a URL with mqtts or wss')
+  const tls = tlsOf(values.tls, entry, sources)
+  const stateOf = (id: string): string => stateTopic ?? `$SYS/broker/connection/${id}/state`
+  const settings: BridgeSettings = {
+    ...values,
+    ...{ name, urls, out, in: incoming, username, clientId: values.clientId, maxInflight: values.maxInflight },
+    ...{ maxPacketBytes: values.maxPacketBytes, messagesPerSecond: values.messagesPerSecond },
+    password: passwordFile && entry.secret('passwordFile', passwordFile),
+    localStateTopic: state === 'off' ? undefined : (stateTopic === undefined ? '' : tenantPrefix) + stateOf(name),
+    remoteStateTopic: state === 'both' ? stateOf : undefined,
+  }
+  return {
+    ...entry.buffer(
+      'out',
+      out.map(({ source }) => source.slice(tenantPrefix.length)),
+    ),
+    kind: 'bridge',
+    to: urls.join(', '),
+    when: undefined,
+    batch: 500,
+    fingerprint: entry.fingerprint,
+    async loadSink() {
+      const [{ Bridge }, { dialBroker }] = await Promise.all([
+        import('../outputs/bridge/bridge.ts'),
+        import('../platform/net/dial.ts'),
+      ])
+      return (context) => new Bridge(settings, context, (url, opened, failed) => dialBroker(url, tls, opened, failed))
+    },
+  }
+}
+
+const schemes = new Map([
+  ...['mqtt', 'mqtts', 'ws', 'wss'].map((scheme) => [scheme, scheme] as const),
+  ...[['tcp', 'mqtt'] as const, ['tls', 'mqtts'] as const, ['ssl', 'mqtts'] as const],
+])
+
+function urlOf(text: string): string | undefined {
+  const [, given = '', rest = ''] = /^([a-z]+)(:\/\/.*)$/i.exec(text) ?? []
+  const scheme = schemes.get(given.toLowerCase())
+  const url = scheme !== undefined && URL.canParse(scheme + rest) ? new URL(scheme + rest) : undefined
+  if (!url || url.hostname === '' || url.username || url.password || url.search || url.hash) return undefined
+  return scheme!.startsWith('ws') || url.pathname.length <= 1 ? url.href : undefined
+}
+
+/** The rules of a list, from this broker to the remote one. */
+function rulesOf(key: 'out' | 'in' | 'both', values: BridgeValues, tenantPrefix: string, entry: Entry): BridgeRule[] {
+  return (values[key] ?? []).flatMap((given, at) => {
+    const { localPrefix = values.localPrefix, remotePrefix = values.remotePrefix } = given
+    const rule = checked(entry, [key, at], () => {
+      const { filter, group } = given.filter.startsWith('$share/')
+        ? parseFilter(given.filter)
+        : { ...given, group: undefined }
+      if (group !== undefined && key !== 'in') throw new Error('only `in` can have a shared subscription')
+      if (/[+#]/.test(localPrefix + remotePrefix)) throw new Error('a prefix cannot have wildcards')
+      const [local, remote] = [localText(localPrefix + filter), validText(remotePrefix + filter)]
+      if (parseFilter(local).group ?? parseFilter(remote).group) throw new Error('a prefix cannot begin with $share')
+      if (key !== 'out' && /^\$(delayed|tx)(\/|$)/.test(local))
+        throw new Error('incoming topics cannot begin with $delayed or $tx')
+      const prefixes = { sourcePrefix: tenantPrefix + localPrefix, targetPrefix: remotePrefix }
+      return { source: tenantPrefix + local, target: remote, ...prefixes, qos: (given.qos ?? values.qos) as QoS, group }
+    })
+    return rule ?? []
+  })
+}
+
+function reversed({ source, target, sourcePrefix, targetPrefix, ...rest }: BridgeRule): BridgeRule {
+  return { ...rest, source: target, target: source, sourcePrefix: targetPrefix, targetPrefix: sourcePrefix }
+}
+
+function validText(text: string): string {
+  return readText(Buffer.from(text), 0, Buffer.byteLength(text))
+}
+
+function localText(text: string): string {
+  if (isTenantTopic(text)) throw new Error('must not name topics of tenants; use the key tenant')
+  return validText(text)
+}
+
+function checked<T>(entry: Entry, key: string | readonly PropertyKey[], check: () => T): T | undefined {
+  try {
+    return check()
+  } catch (error) {
+    return void entry.wrong(key, (error as Error).message)
+  }
+}
+
+function tlsOf(values: BridgeValues['tls'], entry: Entry, { file }: EntrySources): DialTls {
+  const { ca: trusted, serverName, alpn, verifyHost = true } = values ?? {}
+  const read = (key: string, name: string | undefined): string | undefined =>
+    name && entry.file(['tls', key], name, key === 'key')
+  const [cert, key] = [read('cert', values?.cert), read('key', values?.key)]
+  if ((values?.cert === undefined) !== (values?.key === undefined)) entry.wrong('tls', 'cert and key go together')
+  const fault = cert !== undefined && key !== undefined ? keyPairFault(cert, key) : undefined
+  if (fault !== undefined) entry.wrong('tls', `cert and key cannot be used: ${fault}`)
+  if (trusted === undefined) return { ca: undefined, cert, key, serverName, alpn, verifyHost }
+  const names = certificateFilesIn(besideFile(file.source, trusted))?.map((name) => `${trusted}/${name}`) ?? [trusted]
+  const texts = names.map((name) => read('ca', name))
+  const ca = [...new Set(texts)].filter((text) => text?.includes('CERTIFICATE-----')) as string[]
+  if (ca.length === 0 && !texts.includes(undefined)) entry.wrong(['tls', 'ca'], 'has no certificate in PEM format')
+  return { ca, cert, key, serverName, alpn, verifyHost }
+}

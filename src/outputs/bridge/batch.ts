@@ -1,0 +1,173 @@
+import { copyInto, varintLength, writeVarint } from '../../mqtt/bytes.ts'
+import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
+import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
+import { type Batch, type OutputRecord, type Position, RecordError, type SendResult } from '../sink.ts'
+import type { BridgeLink } from './link.ts'
+import type { LoopMark } from './loop-mark.ts'
+import { type BridgeRule, mappedTopic, ruleFor } from './settings.ts'
+
+/** A message for the remote broker. */
+export interface OutgoingMessage {
+  readonly batch: BridgeBatch
+  readonly offset: number
+  readonly atMs: number
+  readonly topic: Uint8Array
+  readonly qos: QoS
+  readonly retain: boolean
+  readonly expiresAtMs: number
+  /** Its properties are `batch.bytes[start, payloadStart)`, and its payload follows. */
+  readonly start: number
+  readonly payloadStart: number
+  readonly end: number
+  /** Undefined: it is not settled. True: it is delivered or has expired. A text: why it is a dead letter. */
+  outcome: true | string | undefined
+}
+
+/** How a message is sent on one connection. */
+export interface PublishForm {
+  readonly first: number
+  readonly packetId: number
+  /** -1: none. */
+  readonly expirySeconds: number
+  /** The value of `producer-offset`, in ASCII. */
+  readonly producerOffset: string | undefined
+}
+
+interface RemoteTopic {
+  readonly bytes: Uint8Array
+  readonly qos: QoS
+}
+
+const maxBatchBytes = 256 * 1024
+const offsetName = Buffer.from([0x26, 0, producerOffsetProperty.length, ...Buffer.from(producerOffsetProperty)])
+
+/** What the batches of a bridge share. */
+export class BatchContext {
+  readonly #rules: readonly BridgeRule[]
+  readonly #topics = new Map<string, RemoteTopic | undefined>()
+
+  constructor(
+    rules: readonly BridgeRule[],
+    readonly mark: LoopMark,
+    readonly send: (batch: BridgeBatch, end: Position) => void,
+  ) {
+    this.#rules = rules
+  }
+
+  /** Undefined: no rule sends this topic. @throws RecordError */
+  remoteTopic({ name }: Topic): RemoteTopic | undefined {
+    const known = this.#topics.get(name)
+    if (known !== undefined) return known
+    const rule = ruleFor(this.#rules, name)
+    if (rule === undefined) return undefined
+    const bytes = Buffer.from(mappedTopic(rule, name) ?? '')
+    if (bytes.length === 0 || bytes.length > maxTopicBytes)
+      throw new RecordError('with the prefixes of the bridge, the topic is empty, too long or begins with $')
+    if (this.#topics.size >= 10_000) this.#topics.clear()
+    const topic = { bytes, qos: rule.qos }
+    if (bytes.length <= 256) this.#topics.set(name, topic)
+    return topic
+  }
+}
+
+/** Copies of messages. They are encoded when they are sent, because that depends on the connection. */
+export class BridgeBatch implements Batch {
+  readonly messages: OutgoingMessage[] = []
+  bytes = Buffer.allocUnsafe(1024)
+  /** Messages without an outcome. */
+  unsettled = 0
+  done: (result: SendResult) => void = () => {}
+  readonly #context: BatchContext
+  #used = 0
+
+  constructor(context: BatchContext) {
+    this.#context = context
+  }
+
+  get isFull(): boolean {
+    return this.#used >= maxBatchBytes
+  }
+
+  add({ message, offset, atMs }: OutputRecord): void {
+    const { mark } = this.#context
+    if (mark.isOn(message)) return
+    const topic = this.#context.remoteTopic(message.topic)
+    // It was buffered before the configuration changed.
+    if (topic === undefined) throw new RecordError('no entry of `out` matches the topic')
+    const { properties, source, payloadStart: from, payloadEnd: to, retain, expiresAtMs } = message
+    const start = this.#used
+    const markStart = start + (properties?.length ?? 0)
+    const end = markStart + mark.bytes + to - from
+    if (end > this.bytes.length) {
+      const larger = Buffer.allocUnsafe(Math.max(end, this.bytes.length * 4))
+      this.bytes.copy(larger, 0, 0, start)
+      this.bytes = larger
+    }
+    if (properties) copyInto(this.bytes, start, properties, 0, properties.length)
+    const payloadStart = mark.write(this.bytes, markStart, source, from, to)
+    copyInto(this.bytes, payloadStart, source, from, to)
+    this.#used = end
+    // QoS 0 is raised, so that the remote broker confirms the message.
+    const qos = Math.min(topic.qos, Math.max(1, message.qos)) as QoS
+    this.unsettled++
+    this.messages.push({
+      batch: this,
+      offset,
+      atMs,
+      topic: topic.bytes,
+      qos,
+      retain,
+      expiresAtMs,
+      start,
+      payloadStart,
+      end,
+      outcome: undefined,
+    })
+  }
+
+  send(end: Position, done: (result: SendResult) => void): void {
+    this.done = done
+    this.#context.send(this, end)
+  }
+
+  preview(): string[] {
+    return this.messages.map(
+      ({ topic, qos, retain, payloadStart, end }) =>
+        `PUBLISH ${Buffer.from(topic).toString()} (QoS ${qos}${retain ? ', retained' : ''}) ${this.bytes.toString('utf8', payloadStart, end)}`,
+    )
+  }
+}
+
+/** Sends a PUBLISH, unless it has more than `maxBytes`. @returns its size */
+export function writePublish(link: BridgeLink, message: OutgoingMessage, form: PublishForm, maxBytes: number): number {
+  const { topic, start, payloadStart, end, batch } = message
+  const { first, packetId, expirySeconds, producerOffset } = form
+  const hasProperties = link.version === 5
+  const added = (expirySeconds < 0 ? 0 : 5) + (producerOffset ? offsetName.length + 2 + producerOffset.length : 0)
+  const propertyBytes = added + payloadStart - start
+  const header = 2 + topic.length + (packetId === 0 ? 0 : 2)
+  const length = header + (hasProperties ? varintLength(propertyBytes) + propertyBytes : 0) + end - payloadStart
+  const size = 1 + varintLength(length) + length
+  if (size > maxBytes) return size
+  let at = link.reserve(size)
+  const { page } = link
+  page[at] = first
+  at = page.writeUInt16BE(topic.length, writeVarint(page, at + 1, length))
+  copyInto(page, at, topic, 0, topic.length)
+  at += topic.length
+  if (packetId !== 0) at = page.writeUInt16BE(packetId, at)
+  if (hasProperties) {
+    at = writeVarint(page, at, propertyBytes)
+    if (expirySeconds >= 0) {
+      page[at] = 0x02
+      at = page.writeUInt32BE(expirySeconds, at + 1)
+    }
+    if (producerOffset) {
+      copyInto(page, at, offsetName, 0, offsetName.length)
+      at = page.writeUInt16BE(producerOffset.length, at + offsetName.length)
+      at += page.write(producerOffset, at, 'latin1')
+    }
+  }
+  copyInto(page, at, batch.bytes, hasProperties ? start : payloadStart, end)
+  return size
+}

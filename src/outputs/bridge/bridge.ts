@@ -1,0 +1,181 @@
+import type { Broker } from '../../broker/broker.ts'
+import type { Host } from '../../host.ts'
+import { Message } from '../../mqtt/message.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { SinkContext } from '../definition.ts'
+import type { Batch, OpenResult, Sink } from '../sink.ts'
+import { BatchContext, BridgeBatch } from './batch.ts'
+import { type AcceptedLink, BridgeConnector } from './connector.ts'
+import { BridgeIncoming } from './incoming.ts'
+import { type BridgeLink, maxMessageId } from './link.ts'
+import { LoopMark } from './loop-mark.ts'
+import { BridgeOutgoing } from './outgoing.ts'
+import { RetainedCopy } from './retained-copy.ts'
+import type { BridgeSettings, DialUrl } from './settings.ts'
+import { BridgeSubscriptions } from './subscriptions.ts'
+import { bridgeTables } from './tables.ts'
+
+const tickMs = 50
+/** Longest time for which outgoing messages delay the subscriptions. */
+const maxSubscribeDelayMs = 10_000
+
+/**
+ * A connection to another broker. To its output it is a sink; the messages of `in` arrive on the same connection.
+ *
+ *   buffer ─▶ BridgeBatch ─▶ BridgeOutgoing ─▶ InFlightMessages ─▶ BridgeLink ⇄ remote broker
+ *   Admission ◀───────────────────────────────── BridgeIncoming ◀──────┘
+ */
+export class Bridge implements Sink {
+  readonly window = 32
+  readonly #settings: BridgeSettings
+  readonly #context: SinkContext
+  readonly #host: Host
+  readonly #clientId: string
+  readonly #mark: LoopMark
+  readonly #batches: BatchContext
+  readonly #connector: BridgeConnector
+  readonly #outgoing: BridgeOutgoing
+  #retained: RetainedCopy | undefined = undefined
+  #connection:
+    | {
+        readonly link: BridgeLink
+        readonly incoming: BridgeIncoming
+        readonly subscriptions: BridgeSubscriptions
+        readonly sinceMs: number
+        maySubscribe: boolean
+      }
+    | undefined = undefined
+  #stopTicks: (() => void) | undefined = undefined
+  #state: '0' | '1' | undefined = undefined
+
+  constructor(settings: BridgeSettings, context: SinkContext, dial: DialUrl) {
+    // The identity of the buffer is random, and stays the same over restarts and moves to other nodes.
+    const id = Buffer.from(fingerprint(`${settings.name}/${context.buffer?.id}`), 'base64url').toString('hex', 0, 6)
+    this.#settings = settings
+    this.#context = context
+    this.#host = context.host
+    this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
+    this.#mark = new LoopMark(id)
+    this.#connector = new BridgeConnector(settings, this.#clientId, dial, context.host.clock)
+    this.#outgoing = new BridgeOutgoing(settings, context.host)
+    this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => this.#outgoing.add(batch, end))
+  }
+
+  get warning(): string | undefined {
+    const { incoming, subscriptions } = this.#connection ?? {}
+    return [this.#outgoing.warning, subscriptions?.warning, incoming?.warning].filter(Boolean).join('; ') || undefined
+  }
+
+  get #broker(): Broker {
+    return this.#context.broker!
+  }
+
+  open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
+    const { clock } = this.#host
+    const outgoing = this.#outgoing
+    this.#retained ??= new RetainedCopy(this.#settings, this.#broker.parts, (message) =>
+      this.#context.buffer!.add(message),
+    )
+    this.#retained.step()
+    this.#publishState('0')
+    this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
+    this.#connector.connect(
+      {
+        incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
+        acknowledged: (first, packetId, reason) => outgoing.flight!.acknowledged(first, packetId, reason),
+        pinged: (count) => outgoing.flight!.pinged(count),
+        subscribed: (_, reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
+        unsubscribed: () => this.#connection!.subscriptions.answered(0, clock.now()),
+        ended: (end) => void (outgoing.ended(end) || lost(end.why)),
+      },
+      (result) => {
+        if (result.type !== 'accepted') return done(result)
+        this.#attach(result)
+        done({ type: 'open' })
+      },
+    )
+  }
+
+  batch(): Batch {
+    return new BridgeBatch(this.#batches)
+  }
+
+  close(): void {
+    const connection = this.#connection
+    this.#connection = undefined
+    this.#stopTicks?.()
+    this.#stopTicks = undefined
+    this.#connector.cancel()
+    this.#outgoing.detach()
+    if (connection === undefined) return
+    connection.incoming.close()
+    // Without DISCONNECT, the remote broker publishes the will, which is the state.
+    connection.link.close(this.#settings.remoteStateTopic === undefined)
+    this.#publishState('0')
+  }
+
+  #attach(accepted: AcceptedLink): void {
+    const { link, url, connack } = accepted
+    const settings = this.#settings
+    const { log, clock } = this.#host
+    const { filters } = bridgeTables(this.#broker.parts.store)
+    const hasConnected = filters.has(`${settings.name}/subscribed`)
+    if (hasConnected && !connack.sessionPresent && !settings.cleanStart) {
+      log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
+      this.#retained!.restart()
+    }
+    if (!hasConnected) filters.set(`${settings.name}/subscribed`, [])
+    this.#outgoing.attach(accepted)
+    this.#connection = {
+      link,
+      incoming: new BridgeIncoming(accepted, settings, this.#mark, this.#host, this.#broker),
+      subscriptions: new BridgeSubscriptions(accepted, settings, filters, log),
+      sinceMs: clock.now(),
+      // A retained message of the remote broker must not replace a newer one that still waits in the buffer.
+      maySubscribe: !settings.in.some(({ target }) => settings.out.some(({ source }) => mayOverlap(source, target))),
+    }
+    log.info({ url, clientId: this.#clientId, protocol: link.version === 5 ? '5' : '3.1.1' }, 'the bridge is connected')
+    const topic = settings.remoteStateTopic?.(this.#clientId)
+    const { maximumQoS, retainAvailable = true } = connack.properties ?? {}
+    const form = { qos: maximumQoS === 0 ? 0 : 1, retain: settings.retain && retainAvailable, dup: false } as const
+    if (topic !== undefined) link.send({ cmd: 'publish', topic, payload: '1', messageId: maxMessageId + 1, ...form })
+    if (this.#connection.maySubscribe) this.#connection.subscriptions.tick(clock.now(), Infinity)
+  }
+
+  #tick(): void {
+    const nowMs = this.#host.clock.now()
+    const timeoutMs = this.#settings.timeoutSeconds * 1000
+    this.#retained!.step()
+    this.#connector.tick(nowMs)
+    const connection = this.#connection
+    if (connection === undefined) return
+    const { link, incoming, subscriptions, sinceMs } = connection
+    const waitedMs = nowMs - sinceMs
+    connection.maySubscribe ||= waitedMs > (this.#outgoing.isIdle ? 2 * tickMs : maxSubscribeDelayMs)
+    if (subscriptions.isAnswered) this.#publishState('1')
+    incoming.resume()
+    if (connection.maySubscribe) subscriptions.tick(nowMs, timeoutMs)
+    this.#connector.checkPrimary(nowMs, () => link.fail('the first address is reachable again'))
+    this.#outgoing.tick(nowMs)
+    link.tick(nowMs, timeoutMs)
+  }
+
+  #publishState(state: '0' | '1'): void {
+    const topic = this.#settings.localStateTopic
+    if (topic === undefined || state === this.#state) return
+    const payload = Buffer.from(state)
+    const properties = this.#mark.addedTo(undefined, payload, 0, 1)
+    const message = new Message(this.#broker.parts.topics.named(topic), 1, true, payload, 0, 1, properties)
+    if (this.#broker.admission.submit('bridge', message) === undefined) this.#state = state
+  }
+}
+
+/** Whether two filters can match the same topic. */
+function mayOverlap(one: string, other: string): boolean {
+  const levels = other.split('/')
+  for (const [at, level] of one.split('/').entries()) {
+    if (level === '#' || levels[at] === '#') return true
+    if (level !== '+' && levels[at] !== '+' && level !== levels[at]) return false
+  }
+  return true
+}

@@ -1,0 +1,168 @@
+import type { IConnackPacket, IConnectPacket } from 'mqtt-packet'
+import type { Clock } from '../../host.ts'
+import { producerOffsetProperty, producerOffsetVersion } from '../../mqtt/producer-offset.ts'
+import { connackCodes, Reason, reasonName } from '../../mqtt/reason.ts'
+import type { Blocked, Retry } from '../sink.ts'
+import { BridgeLink, type BridgeLinkEvents } from './link.ts'
+import type { BridgeSettings, DialUrl } from './settings.ts'
+
+/** A connection that the remote broker has accepted. */
+export interface AcceptedLink {
+  readonly type: 'accepted'
+  readonly link: BridgeLink
+  readonly url: string
+  readonly connack: IConnackPacket
+}
+
+interface ProtocolVariant {
+  readonly protocolVersion: 4 | 5
+  /** Mosquitto's bit in the protocol level, which stands for No Local and Retain As Published. */
+  readonly bridgeMode: boolean
+}
+
+/** Incoming QoS 1 and 2 messages that may wait for their acknowledgement. */
+const receiveMaximum = 1024
+const primaryCheckMs = 60_000
+const needsOperator = new Set<number>([
+  ...[Reason.unsupportedProtocolVersion, Reason.clientIdNotValid, Reason.badUserNameOrPassword],
+  ...[Reason.notAuthorized, Reason.banned, Reason.retainNotSupported, Reason.topicNameInvalid],
+])
+
+/** Finds an address and a protocol version with which the remote broker accepts the bridge. */
+export class BridgeConnector {
+  readonly #settings: BridgeSettings
+  readonly #clientId: string
+  readonly #dial: DialUrl
+  readonly #clock: Clock
+  readonly #variants: readonly ProtocolVariant[]
+  /** The variant that each address has last accepted. */
+  readonly #accepted = new Map<string, ProtocolVariant>()
+  #lastUrl: string | undefined = undefined
+  #checkedMs = 0
+  #attempt: { readonly deadlineMs: number; expire(): void; cancel(): void } | undefined = undefined
+
+  constructor(settings: BridgeSettings, clientId: string, dial: DialUrl, clock: Clock) {
+    this.#settings = settings
+    this.#clientId = clientId
+    this.#dial = dial
+    this.#clock = clock
+    const { protocol, bridgeFlag } = settings
+    this.#variants = [
+      ...(protocol === '3.1.1' ? [] : [{ protocolVersion: 5, bridgeMode: false } as const]),
+      ...(protocol === '5' || !bridgeFlag ? [] : [{ protocolVersion: 4, bridgeMode: true } as const]),
+      ...(protocol === '5' ? [] : [{ protocolVersion: 4, bridgeMode: false } as const]),
+    ]
+  }
+
+  /** Tries each address once. @param events of the connection, from its acceptance on */
+  connect(events: Omit<BridgeLinkEvents, 'connack'>, done: (result: AcceptedLink | Retry | Blocked) => void): void {
+    const { urls, roundRobin } = this.#settings
+    const first = roundRobin ? urls.indexOf(this.#lastUrl ?? '') + 1 : 0
+    const failures: (Retry | Blocked)[] = []
+    const next = (): void => {
+      const url = urls[(first + failures.length) % urls.length]!
+      this.#try(url, 0, false, events, (result) => {
+        if (result.type === 'accepted') return done(result)
+        if (failures.push({ ...result, why: `${url}: ${result.why}` }) < urls.length) return next()
+        const why = failures.map((failure) => failure.why).join('; ')
+        done({ type: failures.some(({ type }) => type === 'blocked') ? 'blocked' : 'retry', why })
+      })
+    }
+    next()
+  }
+
+  tick(nowMs: number): void {
+    if (this.#attempt && nowMs > this.#attempt.deadlineMs) this.#attempt.expire()
+  }
+
+  /** Call it while connected. On a fallback address, it calls `then` when the first address accepts connections again. */
+  checkPrimary(nowMs: number, then: () => void): void {
+    const { urls, roundRobin, timeoutSeconds } = this.#settings
+    if (roundRobin || this.#lastUrl === urls[0] || this.#attempt || nowMs - this.#checkedMs < primaryCheckMs) return
+    this.#checkedMs = nowMs
+    const stop = (): void => this.cancel()
+    const cancel = this.#dial(urls[0]!, () => (stop(), then(), { data() {}, closed() {} }), stop)
+    this.#attempt = { deadlineMs: nowMs + timeoutSeconds * 1000, expire: stop, cancel }
+  }
+
+  cancel(): void {
+    const attempt = this.#attempt
+    this.#attempt = undefined
+    attempt?.cancel()
+  }
+
+  #try(
+    url: string,
+    index: number,
+    isRepeated: boolean,
+    events: Omit<BridgeLinkEvents, 'connack'>,
+    done: (result: AcceptedLink | Retry | Blocked) => void,
+  ): void {
+    const variant = this.#variants[index]!
+    const hasNext = index + 1 < this.#variants.length
+    const { timeoutSeconds } = this.#settings
+    let link: BridgeLink | undefined
+    let isAccepted = false
+    const fail = (why: string, type: 'retry' | 'blocked' = 'retry'): void => (this.cancel(), done({ type, why }))
+    const again = (at: number): void => (this.cancel(), this.#try(url, at, at === index, events, done))
+    const own: BridgeLinkEvents = {
+      ...events,
+      connack: (connack) => {
+        const reason = reasonOf(connack.reasonCode!)
+        if (reason === Reason.unsupportedProtocolVersion && hasNext) return again(index + 1)
+        if (reason !== 0)
+          return fail(
+            `the connection is refused: ${reasonName(reason)}`,
+            needsOperator.has(reason) ? 'blocked' : 'retry',
+          )
+        isAccepted = true
+        this.#attempt = undefined
+        this.#accepted.set(url, variant)
+        this.#lastUrl = url
+        this.#checkedMs = this.#clock.now()
+        done({ type: 'accepted', link: link!, url, connack })
+      },
+      ended: (end) => {
+        if (isAccepted) return events.ended(end)
+        // Some brokers refuse a version without an answer. So does a proxy whose broker is down, which must not lower the version.
+        if (!end.isByRemote || !hasNext || this.#accepted.get(url) === variant) return fail(end.why)
+        again(isRepeated ? index + 1 : index)
+      },
+    }
+    const stopDialing = this.#dial(
+      url,
+      (stream) => (link = new BridgeLink(stream, this.#packet(variant), this.#clock, own)),
+      (error) => fail(error.message),
+    )
+    this.#attempt = {
+      deadlineMs: this.#clock.now() + timeoutSeconds * 1000,
+      expire: () => fail(`no answer within ${timeoutSeconds} s`),
+      cancel: () => (link ? link.close(false) : stopDialing()),
+    }
+  }
+
+  #packet(variant: ProtocolVariant): IConnectPacket {
+    const { cleanStart, keepAliveSeconds, sessionExpirySeconds, username, password, retain } = this.#settings
+    const topic = this.#settings.remoteStateTopic?.(this.#clientId)
+    return {
+      cmd: 'connect',
+      ...variant,
+      clientId: this.#clientId,
+      clean: cleanStart,
+      keepalive: keepAliveSeconds,
+      ...(username !== undefined && { username }),
+      ...(password !== undefined && { password: Buffer.from(password) }),
+      ...(topic !== undefined && { will: { topic, payload: Buffer.from('0'), qos: 1, retain } }),
+      properties: {
+        sessionExpiryInterval: cleanStart ? 0 : sessionExpirySeconds,
+        receiveMaximum,
+        userProperties: { [producerOffsetProperty]: producerOffsetVersion },
+      },
+    }
+  }
+}
+
+/** The reason code for a code in CONNACK of either version. */
+function reasonOf(code: number): number {
+  return [...connackCodes].find(([, old]) => old === code)?.[0] ?? code
+}

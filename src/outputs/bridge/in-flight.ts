@@ -1,0 +1,148 @@
+import { formatProducerOffset, producerOffsetProperty } from '../../mqtt/producer-offset.ts'
+import { Reason } from '../../mqtt/reason.ts'
+import { type OutgoingMessage, writePublish } from './batch.ts'
+import type { AcceptedLink } from './connector.ts'
+import { type BridgeLink, First, maxMessageId } from './link.ts'
+import type { BridgeSettings } from './settings.ts'
+
+/** Mosquitto drops QoS 2 messages above its `max_inflight_messages`, and MQTT 3.1.1 cannot tell that number. */
+const qos2WindowOf311 = 20
+const defaultWindow = 4096
+const maxPacketBytes = 268_435_460
+
+/** What the remote session holds for the packet ids of QoS 2 messages. It is kept from one connection to the next. */
+export class RemotePacketIds {
+  readonly held = new Map<number, { readonly offset: number; readonly atMs: number; isReleased: boolean }>()
+  /** Ids that cannot be left over from an earlier run. */
+  readonly known = new Uint8Array(maxMessageId + 1)
+  url = ''
+}
+
+/** The messages that are sent on one connection and not answered, within the limits of the remote broker. */
+export class InFlightMessages {
+  readonly link: BridgeLink
+  /** The remote broker is a godwit, which removes repeats. */
+  readonly hasOffsets: boolean
+  count = 0
+  readonly maxPacketBytes: number
+  readonly #answered: (message: OutgoingMessage, reason: number) => void
+  readonly #ids: RemotePacketIds
+  readonly #maxQos: number
+  readonly #retains: boolean
+  readonly #receiveMaximum: number
+  readonly #qos2Maximum: number
+  readonly #byId = new Array<OutgoingMessage | undefined>(maxMessageId + 1).fill(undefined)
+  /** QoS 0 messages, with the number of the PINGREQ whose answer confirms them. */
+  readonly #unconfirmed: { readonly message: OutgoingMessage; readonly ping: number }[] = []
+  #producer = ''
+
+  constructor(
+    { link, connack, url }: AcceptedLink,
+    settings: BridgeSettings,
+    ids: RemotePacketIds,
+    answered: (message: OutgoingMessage, reason: number) => void,
+  ) {
+    const remote = connack.properties ?? {}
+    const window = settings.maxInflight ?? defaultWindow
+    this.link = link
+    this.hasOffsets = remote.userProperties?.[producerOffsetProperty] !== undefined
+    this.maxPacketBytes = Math.min(remote.maximumPacketSize ?? maxPacketBytes, settings.maxPacketBytes ?? Infinity)
+    this.#answered = answered
+    this.#ids = ids
+    this.#maxQos = remote.maximumQoS ?? 2
+    this.#retains = settings.retain && remote.retainAvailable !== false
+    this.#receiveMaximum = Math.min(remote.receiveMaximum ?? Infinity, window)
+    this.#qos2Maximum = link.version === 5 ? this.#receiveMaximum : (settings.maxInflight ?? qos2WindowOf311)
+    if (!connack.sessionPresent || url !== ids.url) {
+      ids.held.clear()
+      ids.known.fill(connack.sessionPresent ? 0 : 1)
+      ids.url = url
+    }
+  }
+
+  hasRoomFor(message: OutgoingMessage): boolean {
+    const qos = Math.min(message.qos, this.#maxQos)
+    if (qos === 0) return this.count < defaultWindow
+    const maximum = qos === 2 ? this.#qos2Maximum : this.#receiveMaximum
+    return this.count - this.#unconfirmed.length < maximum && this.#byId[packetIdOf(message)] === undefined
+  }
+
+  /**
+   * @param producer undefined: the message is sent out of order, so its offset must not count
+   * @returns false: it is too large
+   */
+  send(message: OutgoingMessage, producer: string | undefined, nowMs: number): boolean {
+    const { link } = this
+    const { offset, atMs, expiresAtMs } = message
+    const qos = Math.min(message.qos, this.#maxQos)
+    const packetId = qos === 0 ? 0 : packetIdOf(message)
+    const held = qos === 0 ? undefined : this.#heldFor(message, packetId, qos)
+    if (held?.isReleased) link.acknowledge(First.pubrel, packetId)
+    else {
+      const isNumbered = this.hasOffsets && qos === 1 && producer !== undefined
+      const named = producer === this.#producer ? undefined : producer
+      const form = {
+        first: 0x30 | (held ? 8 : 0) | (qos << 1) | (message.retain && this.#retains ? 1 : 0),
+        packetId,
+        expirySeconds: expiresAtMs === Infinity ? -1 : Math.min(0xffff_ffff, Math.ceil((expiresAtMs - nowMs) / 1000)),
+        producerOffset: isNumbered ? formatProducerOffset(offset, atMs, named) : undefined,
+      }
+      if (writePublish(link, message, form, this.maxPacketBytes) > this.maxPacketBytes) return false
+      if (isNumbered) this.#producer = producer
+      if (qos === 2) this.#ids.held.set(packetId, { offset, atMs, isReleased: false })
+    }
+    if (qos === 0) this.#unconfirmed.push({ message, ping: link.pings + 1 })
+    else this.#byId[packetId] = message
+    this.count++
+    return true
+  }
+
+  /** Call it after a series of `send`. */
+  requestConfirmation(): void {
+    if ((this.#unconfirmed.at(-1)?.ping ?? 0) > this.link.pings) this.link.ping()
+  }
+
+  acknowledged(first: number, packetId: number, reason: number): void {
+    const message = this.#byId[packetId]
+    if (message === undefined) return
+    if (first !== First.puback) {
+      const held = this.#ids.held.get(packetId)
+      // A PUBCOMP before PUBREC answers the PUBREL of `#heldFor`.
+      if (held === undefined || (first === First.pubcomp && !held.isReleased)) return
+      if (first === First.pubrec && reason < 0x80) {
+        held.isReleased = true
+        return this.link.acknowledge(First.pubrel, packetId)
+      }
+      this.#ids.held.delete(packetId)
+    }
+    this.#byId[packetId] = undefined
+    this.count--
+    this.#answered(message, first === First.pubcomp ? Reason.success : reason)
+  }
+
+  pinged(count: number): void {
+    const later = this.#unconfirmed.findIndex(({ ping }) => ping > count)
+    for (const { message } of this.#unconfirmed.splice(0, later < 0 ? Infinity : later)) {
+      this.count--
+      this.#answered(message, Reason.success)
+    }
+  }
+
+  /** The state of an earlier attempt. If the remote broker may hold the id for another message, it would drop this one: frees the id. */
+  #heldFor({ offset, atMs }: OutgoingMessage, packetId: number, qos: number): { isReleased: boolean } | undefined {
+    const { held, known } = this.#ids
+    const state = held.size === 0 ? undefined : held.get(packetId)
+    if (qos === 2 && state?.offset === offset && state.atMs === atMs) return state
+    if (state !== undefined || (qos === 2 && known[packetId] === 0)) {
+      this.link.acknowledge(First.pubrel, packetId)
+      held.delete(packetId)
+      known[packetId] = 1
+    }
+    return undefined
+  }
+}
+
+/** The same in each attempt, so that the remote broker recognises a repeated QoS 2 message. */
+function packetIdOf({ offset }: OutgoingMessage): number {
+  return 1 + (offset % maxMessageId)
+}

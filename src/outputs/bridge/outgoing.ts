@@ -1,0 +1,269 @@
+import type { Host } from '../../host.ts'
+import { Reason, reasonName } from '../../mqtt/reason.ts'
+import type { Position } from '../sink.ts'
+import type { BridgeBatch, OutgoingMessage } from './batch.ts'
+import type { AcceptedLink } from './connector.ts'
+import { InFlightMessages, RemotePacketIds } from './in-flight.ts'
+import type { LinkEnd } from './link.ts'
+import type { BridgeSettings } from './settings.ts'
+
+/** Reason codes that concern the content of a message. */
+const invalidContent = new Set<number>([Reason.topicNameInvalid, Reason.payloadFormatInvalid, Reason.packetTooLarge])
+/** Reason codes that concern the state of the remote broker. Others may concern the message or all messages. */
+const temporary = new Set<number>([
+  ...[Reason.quotaExceeded, Reason.messageRateTooHigh, Reason.packetIdInUse, Reason.serverBusy],
+  ...[Reason.serverShuttingDown, Reason.sessionTakenOver, Reason.keepAliveTimeout, Reason.administrativeAction],
+])
+const pauseMs = 1000
+/** Refusals that become dead letters after each accepted message. */
+const trustedRefusals = 100
+/** Disconnects after which a message is suspected, and the time within which one must follow the message. */
+const suspectDisconnects = 3
+const disconnectWithinMs = 5000
+
+/**
+ * Sends the batches of a bridge in order, and decides what a refusal means.
+ *
+ * A refusal or a disconnect may concern one message, or all: a missing permission, a full disk, a broken link. So a message becomes
+ * a dead letter only if the remote broker has just accepted another one. If there is none, a later message is sent as a probe.
+ *
+ *   refused ─▶ probe ─┬─ accepted ─▶ the message again ─ refused ─▶ dead letter
+ *                     └─ refused ─▶ pause, and start again
+ */
+export class BridgeOutgoing {
+  /** Why messages wait. */
+  warning: string | undefined = undefined
+  readonly #settings: BridgeSettings
+  readonly #host: Host
+  readonly #packetIds = new RemotePacketIds()
+  #flight: InFlightMessages | undefined = undefined
+  #batches: BridgeBatch[] = []
+  /** The next message to send is in this batch, at this index. */
+  #batchIndex = 0
+  #messageIndex = 0
+  /** Begins at 1 and grows with each accepted message, so that the first message of a connection is alone. */
+  #window = 1
+  /** After a refusal, nothing is sent until all are answered and this time has come. */
+  #resumeMs: number | undefined = undefined
+  #trust = 0
+  /** The remote godwit has refused a message, so its next 0x97 only asks for a repetition. */
+  #followsRefusal = false
+  #hasProgress = false
+  #needsProbe = false
+  #probe: OutgoingMessage | undefined = undefined
+  #suspect = { offset: -1, disconnects: 0, probes: 0 }
+  /** Outcomes in batches that were not answered when the connection ended, by offset. */
+  readonly #outcomes = new Map<number, true | string>()
+  #producer = ''
+  /** When a message was last settled, or the first one began to wait. */
+  #progressMs = 0
+  #sentMs = 0
+  #tokens = 1
+  #tokensMs = 0
+  #isScheduled = false
+
+  constructor(settings: BridgeSettings, host: Host) {
+    this.#settings = settings
+    this.#host = host
+  }
+
+  get isIdle(): boolean {
+    return this.#batches.length === 0
+  }
+
+  get flight(): InFlightMessages | undefined {
+    return this.#flight
+  }
+
+  attach(accepted: AcceptedLink): void {
+    // The remote broker may have recovered since the last disconnect.
+    if (this.#host.clock.now() - this.#sentMs > disconnectWithinMs) this.#needsProbe = false
+    this.#flight = new InFlightMessages(accepted, this.#settings, this.#packetIds, (message, reason) =>
+      this.#answered(message, reason),
+    )
+    this.#window = 1
+    this.#trust = 0
+  }
+
+  detach(): void {
+    for (const { messages } of this.#batches)
+      for (const { offset, outcome } of messages) if (outcome !== undefined) this.#outcomes.set(offset, outcome)
+    this.#batches = []
+    this.#batchIndex = this.#messageIndex = 0
+    this.#flight = this.#resumeMs = this.#probe = undefined
+  }
+
+  add(batch: BridgeBatch, { stream, generation }: Position): void {
+    const producer = `${this.#settings.name}/${stream}/${generation}`
+    if (producer !== this.#producer) this.#outcomes.clear()
+    this.#producer = producer
+    if (this.#outcomes.size > 0)
+      for (const message of batch.messages) {
+        const outcome = this.#outcomes.get(message.offset)
+        if (outcome !== undefined) this.#settle(message, outcome)
+        this.#outcomes.delete(message.offset)
+      }
+    if (this.#batches.push(batch) === 1) this.#progressMs = this.#host.clock.now()
+    this.#schedule()
+  }
+
+  tick(nowMs: number): void {
+    const { timeoutSeconds } = this.#settings
+    if (this.isIdle) return
+    // A new connection also gets fuller batches, which have more candidates for a probe.
+    if (nowMs - this.#progressMs > timeoutSeconds * 1000)
+      this.#flight?.link.fail(this.warning ?? `no acknowledgement within ${timeoutSeconds} s`)
+    else this.#schedule()
+  }
+
+  /** The connection has ended. @returns true: the output was told, by the result of a batch */
+  ended({ why, isByRemote, reason = Reason.unspecifiedError }: LinkEnd): boolean {
+    const first = this.#unsettled(1)[0]
+    const isAlone = this.#flight?.count === 1 && this.#host.clock.now() - this.#sentMs < disconnectWithinMs
+    const wasProbe = this.#probe !== undefined
+    if (!first || !isByRemote || !isAlone || temporary.has(reason) || wasProbe) return false
+    const suspect = this.#suspected(first)
+    if (++suspect.disconnects > suspectDisconnects && this.#trust > 0)
+      this.#settle(first, `the remote broker ends the connection when it gets this message (${why})`)
+    else if (suspect.disconnects >= suspectDisconnects) this.#needsProbe = true
+    if (this.#needsProbe && this.#unsettled(2).length < 2) return (this.#needsProbe = false)
+    // The probe follows at once. If the remote broker recovered in between, the probe would overtake the message.
+    this.#batches[0]!.done({ type: 'retry', why, isBroken: true, afterMs: 0 })
+    return true
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.#host.clock.endOfTurn(() => {
+      this.#isScheduled = false
+      this.#send()
+      this.#confirm()
+    })
+  }
+
+  #send(): void {
+    const flight = this.#flight
+    const nowMs = this.#host.clock.now()
+    if (flight === undefined || this.#probe !== undefined) return
+    if (this.#resumeMs !== undefined) {
+      if (flight.count > 0 || nowMs < this.#resumeMs) return
+      this.#resumeMs = undefined
+      this.#batchIndex = this.#messageIndex = 0
+    }
+    this.#refill(nowMs)
+    if (this.#needsProbe && this.#sendProbe(flight, nowMs)) return flight.requestConfirmation()
+    while (this.#batchIndex < this.#batches.length && flight.count < this.#window && this.#tokens >= 1) {
+      const message = this.#batches[this.#batchIndex]!.messages[this.#messageIndex]
+      if (message === undefined) {
+        this.#batchIndex++
+        this.#messageIndex = 0
+        continue
+      }
+      if (message.outcome === undefined) {
+        if (!flight.hasRoomFor(message)) break
+        this.#transmit(flight, message, this.#producer, nowMs)
+      }
+      this.#messageIndex++
+    }
+    flight.requestConfirmation()
+  }
+
+  #transmit(flight: InFlightMessages, message: OutgoingMessage, producer: string | undefined, nowMs: number): void {
+    if (message.expiresAtMs <= nowMs) return this.#settle(message, true)
+    if (!flight.send(message, producer, nowMs))
+      return this.#settle(message, `the remote broker accepts packets of ${flight.maxPacketBytes} bytes at most`)
+    this.#tokens--
+    this.#sentMs = nowMs
+  }
+
+  /** False: there is no other message. */
+  #sendProbe(flight: InFlightMessages, nowMs: number): boolean {
+    if (this.isIdle) return true
+    const others = this.#unsettled(Infinity).slice(1)
+    // The next message changes the order least, but it may be refused for the same reason.
+    const probe =
+      others[others.length === 0 || this.#suspect.probes++ === 0 ? 0 : this.#host.random.below(others.length)]
+    this.#needsProbe = false
+    if (probe === undefined) return false
+    this.#transmit(flight, probe, undefined, nowMs)
+    if (probe.outcome === undefined) this.#probe = probe
+    return this.#probe !== undefined
+  }
+
+  #answered(message: OutgoingMessage, reason: number): void {
+    const isProbe = message === this.#probe
+    if (isProbe) this.#probe = undefined
+    this.#schedule()
+    if (reason >= 0x80) return this.#refused(message, reason, isProbe)
+    this.#settle(message, true)
+    this.#trust = trustedRefusals
+    if (this.#resumeMs !== undefined) return
+    if (!isProbe) this.#window++
+    this.warning = undefined
+  }
+
+  #refused(message: OutgoingMessage, reason: number, isProbe: boolean): void {
+    const nowMs = this.#host.clock.now()
+    const why = `the remote broker refuses the message: ${reasonName(reason)}`
+    const isFinal = invalidContent.has(reason) || (!temporary.has(reason) && this.#trust > 0)
+    if (isFinal) {
+      this.#trust = Math.max(0, this.#trust - 1)
+      this.#settle(message, why)
+      this.#followsRefusal = this.#flight!.hasOffsets
+      return
+    }
+    if (this.#resumeMs !== undefined) return
+    this.#window = 1
+    this.#resumeMs = nowMs
+    if (this.#followsRefusal && reason === Reason.quotaExceeded) return void (this.#followsRefusal = false)
+    this.warning = why
+    this.#needsProbe = !temporary.has(reason) && !isProbe && this.#unsettled(2).length > 1
+    if (this.#needsProbe) this.#suspected(message)
+    else this.#resumeMs += pauseMs
+  }
+
+  #suspected({ offset }: OutgoingMessage): { disconnects: number } {
+    if (this.#suspect.offset !== offset) this.#suspect = { offset, disconnects: 0, probes: 0 }
+    return this.#suspect
+  }
+
+  #settle(message: OutgoingMessage, outcome: true | string): void {
+    message.outcome = outcome
+    message.batch.unsettled--
+    this.#hasProgress = true
+  }
+
+  /** Answers the batches at the start whose messages all have an outcome. */
+  #confirm(): void {
+    if (this.#hasProgress) this.#progressMs = this.#host.clock.now()
+    this.#hasProgress = false
+    while (this.#batches[0]?.unsettled === 0) {
+      const batch = this.#batches.shift()!
+      if (this.#batchIndex > 0) this.#batchIndex--
+      else this.#messageIndex = 0
+      const rejected: { offset: number; why: string }[] = []
+      for (const { offset, outcome } of batch.messages)
+        if (typeof outcome === 'string') rejected.push({ offset, why: outcome })
+      if (this.isIdle) this.warning = undefined
+      batch.done({ type: 'confirmed', rejected })
+    }
+  }
+
+  #unsettled(maxCount: number): OutgoingMessage[] {
+    const found: OutgoingMessage[] = []
+    for (const { messages } of this.#batches)
+      for (const message of messages) if (message.outcome === undefined && found.push(message) >= maxCount) return found
+    return found
+  }
+
+  #refill(nowMs: number): void {
+    const rate = this.#settings.messagesPerSecond
+    const added = ((nowMs - this.#tokensMs) * (rate ?? 0)) / 1000
+    // The burst is what two ticks add, so that a late tick does not lower the rate.
+    this.#tokens = rate === undefined ? Infinity : Math.min(this.#tokens + added, 1 + rate / 10)
+    this.#tokensMs = nowMs
+    // Waiting for the rate is no failure of the remote broker.
+    if (this.#tokens < 1 && this.#flight?.count === 0) this.#progressMs = nowMs
+  }
+}

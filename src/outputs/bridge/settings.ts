@@ -1,0 +1,66 @@
+import type { ByteStream, StreamEvents } from '../../host.ts'
+import { type QoS, topicMatches } from '../../mqtt/topic.ts'
+
+/** Topics that pass a bridge in one direction. A message exchanges one prefix for the other. */
+export interface BridgeRule {
+  /** The filter on the broker that the messages come from, with `sourcePrefix`. */
+  readonly source: string
+  /** The same filter on the broker that they go to, with `targetPrefix`. */
+  readonly target: string
+  /** The local prefix includes that of the tenant. */
+  readonly sourcePrefix: string
+  readonly targetPrefix: string
+  readonly qos: QoS
+  /** The shared subscription of an incoming rule. */
+  readonly group?: string | undefined
+}
+
+export interface BridgeSettings {
+  readonly name: string
+  /** In the order in which they are tried. */
+  readonly urls: readonly string[]
+  readonly roundRobin: boolean
+  readonly protocol: 'auto' | '5' | '3.1.1'
+  readonly bridgeFlag: boolean
+  readonly clientId: string | undefined
+  readonly username: string | undefined
+  readonly password: string | undefined
+  readonly cleanStart: boolean
+  readonly sessionExpirySeconds: number
+  readonly keepAliveSeconds: number
+  readonly timeoutSeconds: number
+  readonly out: readonly BridgeRule[]
+  readonly in: readonly BridgeRule[]
+  readonly retain: boolean
+  readonly maxInflight: number | undefined
+  readonly maxPacketBytes: number | undefined
+  readonly messagesPerSecond: number | undefined
+  /** Undefined: the state is not published there. */
+  readonly localStateTopic: string | undefined
+  readonly remoteStateTopic: ((clientId: string) => string) | undefined
+}
+
+/**
+ * Connects to a URL. Calls one of `opened` and `failed`, in a later turn.
+ * @returns cancels the attempt, or destroys its stream
+ */
+export type DialUrl = (
+  url: string,
+  opened: (stream: ByteStream) => StreamEvents,
+  failed: (error: Error) => void,
+) => () => void
+
+/** The first rule for a topic of the source. */
+export function ruleFor(rules: readonly BridgeRule[], topic: string): BridgeRule | undefined {
+  for (const rule of rules) if (topicMatches(rule.source, topic)) return rule
+  return undefined
+}
+
+/** The name of a topic on the other side. Undefined: it has none, or is a topic with `$` that the rule does not name. */
+export function mappedTopic({ target, sourcePrefix, targetPrefix }: BridgeRule, topic: string): string | undefined {
+  // The filter `a/#` also matches `a`, which is shorter than the prefix `a/`.
+  const name = topic.startsWith(sourcePrefix)
+    ? targetPrefix + topic.slice(sourcePrefix.length)
+    : targetPrefix.slice(0, -1)
+  return name !== '' && topicMatches(target, name) ? name : undefined
+}

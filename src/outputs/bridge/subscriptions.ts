@@ -1,0 +1,89 @@
+import type { Log } from '../../host.ts'
+import { reasonName } from '../../mqtt/reason.ts'
+import type { QoS } from '../../mqtt/topic.ts'
+import type { Table } from '../../store/tables/table.ts'
+import type { AcceptedLink } from './connector.ts'
+import { type BridgeLink, maxMessageId } from './link.ts'
+import type { BridgeSettings } from './settings.ts'
+
+/** The id before it is that of the state message. */
+const packetId = maxMessageId + 2
+const retryMs = 30_000
+
+/**
+ * Makes the subscriptions of the remote session those of the configuration, on one connection. It subscribes even if the session
+ * is present, because the connection that created it may have ended before its SUBSCRIBE.
+ */
+export class BridgeSubscriptions {
+  readonly #link: BridgeLink
+  readonly #log: Log
+  readonly #table: Table<readonly string[]>
+  readonly #key: string
+  readonly #wanted = new Map<string, QoS>()
+  /** Filters to subscribe to or, if they are not wanted, to remove. One at a time, which is within the limits of every broker. */
+  #todo: string[]
+  #sentMs: number | undefined = undefined
+  readonly #refused = new Map<string, number>()
+  #retryAtMs = 0
+
+  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, table: Table<readonly string[]>, log: Log) {
+    this.#link = link
+    this.#log = log
+    this.#table = table
+    this.#key = `${settings.name}/subscribed`
+    for (const { source, group, qos } of settings.in.toReversed())
+      this.#wanted.set(group === undefined ? source : `$share/${group}/${source}`, qos)
+    const stored = table.get(this.#key) ?? []
+    this.#todo = [...new Set([...(connack.sessionPresent ? stored : []), ...this.#wanted.keys()])]
+    if (JSON.stringify(stored) !== JSON.stringify(this.#todo)) table.set(this.#key, [...this.#todo])
+  }
+
+  get isAnswered(): boolean {
+    return this.#todo.length === 0
+  }
+
+  get warning(): string | undefined {
+    const filters = [...this.#refused].map(([filter, reason]) => `${filter} (${reasonName(reason)})`)
+    return filters.length === 0 ? undefined : `the remote broker refuses the subscription to ${filters.join(', ')}`
+  }
+
+  tick(nowMs: number, timeoutMs: number): void {
+    if (this.#sentMs !== undefined) {
+      if (nowMs - this.#sentMs > timeoutMs) this.#link.fail(`no answer to the subscription to ${this.#todo[0]}`)
+      return
+    }
+    if (this.#todo.length === 0 && nowMs >= this.#retryAtMs) this.#todo = [...this.#refused.keys()]
+    this.#sendNext(nowMs)
+  }
+
+  /** SUBACK or UNSUBACK has arrived. */
+  answered(reason: number, nowMs: number): void {
+    if (this.#sentMs === undefined) return
+    const filter = this.#todo.shift()!
+    this.#sentMs = undefined
+    this.#retryAtMs = nowMs + retryMs
+    if (!this.#wanted.has(filter))
+      this.#table.set(
+        this.#key,
+        this.#table.get(this.#key)!.filter((stored) => stored !== filter),
+      )
+    else if (reason < 0x80) this.#refused.delete(filter)
+    else {
+      if (!this.#refused.has(filter))
+        this.#log.warn({ filter, reason: reasonName(reason) }, 'the remote broker has refused a subscription')
+      this.#refused.set(filter, reason)
+    }
+    this.#sendNext(nowMs)
+  }
+
+  #sendNext(nowMs: number): void {
+    const topic = this.#todo[0]
+    if (topic === undefined) return
+    const qos = this.#wanted.get(topic)
+    this.#sentMs = nowMs
+    if (qos === undefined) return this.#link.send({ cmd: 'unsubscribe', messageId: packetId, unsubscriptions: [topic] })
+    // No Local is an error for a shared subscription [MQTT-3.8.3-4]. Retained messages come only for a new subscription.
+    const options = { nl: !topic.startsWith('$share/'), rap: true, rh: 1 }
+    this.#link.send({ cmd: 'subscribe', messageId: packetId, subscriptions: [{ topic, qos, ...options }] })
+  }
+}

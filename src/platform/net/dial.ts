@@ -1,0 +1,72 @@
+import { connect, isIP, type Socket } from 'node:net'
+import { connect as connectTls, type ConnectionOptions } from 'node:tls'
+import { WebSocket } from 'ws'
+import type { ByteStream, StreamEvents } from '../../host.ts'
+import { definedOnly } from '../defined-only.ts'
+import { tlsErrorText } from '../tls/error-text.ts'
+import { SocketStream } from './socket-stream.ts'
+import { WebSocketStream } from './websocket-stream.ts'
+
+export interface DialTls {
+  /** PEM texts. Without `ca`, the authorities of Node.js are trusted. */
+  readonly ca: string[] | undefined
+  readonly cert: string | undefined
+  readonly key: string | undefined
+  readonly serverName: string | undefined
+  readonly alpn: string | undefined
+  /** False: the certificate may be for another host. Its chain is still checked. */
+  readonly verifyHost: boolean
+}
+
+const defaultPorts: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 80, 'wss:': 443 }
+
+/**
+ * Connects to an MQTT broker at a URL with mqtt, mqtts, ws or wss. Calls one of `opened` and `failed`, in a later turn.
+ * @returns cancels the attempt, or destroys its stream
+ */
+export function dialBroker(
+  text: string,
+  tls: DialTls,
+  opened: (stream: ByteStream) => StreamEvents,
+  failed: (error: Error) => void,
+): () => void {
+  const url = new URL(text)
+  const host = url.hostname.replace(/^\[|\]$/g, '')
+  const port = Number(url.port || defaultPorts[url.protocol])
+  const isTls = url.protocol === 'mqtts:' || url.protocol === 'wss:'
+  const socket: Socket = isTls ? connectTls({ host, port, ...tlsOptionsOf(tls, host) }) : connect({ host, port })
+  let isOver = false
+  const fail = (error: Error): void => {
+    if (isOver) return
+    isOver = true
+    socket.destroy()
+    // The error for a name with several addresses has no message.
+    failed(new Error(tlsErrorText(error instanceof AggregateError ? (error.errors[0] as Error) : error)))
+  }
+  const open = (stream: SocketStream | WebSocketStream): void => {
+    if (isOver) return
+    isOver = true
+    stream.feed(opened(stream))
+  }
+  socket.setNoDelay(true).on('error', fail)
+  socket.once(isTls ? 'secureConnect' : 'connect', () => {
+    if (!url.protocol.startsWith('ws')) return open(new SocketStream(socket))
+    const webSocket = new WebSocket(url, 'mqtt', { createConnection: () => socket, perMessageDeflate: false })
+    const origin = { remote: `${host}:${port}`, openedMs: 0, identified() {} }
+    webSocket.on('error', fail).once('open', () => open(new WebSocketStream(webSocket, socket, origin)))
+  })
+  return () => {
+    isOver = true
+    socket.destroy()
+  }
+}
+
+function tlsOptionsOf({ ca, cert, key, serverName, alpn, verifyHost }: DialTls, host: string): ConnectionOptions {
+  // SNI cannot have an IP address (RFC 6066).
+  const servername = serverName ?? (isIP(host) === 0 ? host : undefined)
+  return {
+    ...definedOnly({ ca, cert, key, servername }),
+    ...(alpn !== undefined && { ALPNProtocols: [alpn] }),
+    ...(!verifyHost && { checkServerIdentity: () => undefined }),
+  }
+}
