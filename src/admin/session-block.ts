@@ -12,7 +12,7 @@ export interface SessionColumn<Value> {
 }
 
 /** A function of a session that needs only one column. */
-export interface Expression<Result> {
+export interface BlockExpression<Result> {
   readonly column: SessionColumn<unknown>
   readonly evaluate: (value: unknown) => Result
 }
@@ -20,7 +20,7 @@ export interface Expression<Result> {
 export function expression<Value, Result>(
   column: SessionColumn<Value>,
   evaluate: (value: Value) => Result,
-): Expression<Result> {
+): BlockExpression<Result> {
   return { column, evaluate: evaluate as (value: unknown) => Result }
 }
 
@@ -40,7 +40,7 @@ export class SessionBlock {
   }
 
   /** Writes the rows that meet all conditions to `rows`. @returns their number */
-  select(conditions: readonly Expression<boolean>[], rows: Uint16Array): number {
+  select(conditions: readonly BlockExpression<boolean>[], rows: Uint16Array): number {
     let count = this.sessions.length
     for (let row = 0; row < count; row++) rows[row] = row
     for (const { column, evaluate } of conditions) {

@@ -2,7 +2,7 @@ import { AddressRange } from '../access/address-range.ts'
 import type { SessionFilter } from '../api/sessions.ts'
 import type { Session } from '../sessions/session.ts'
 import { malformed } from './problem.ts'
-import { type Expression, expression } from './session-block.ts'
+import { type BlockExpression, expression } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { TextPattern } from './text-pattern.ts'
 
@@ -10,7 +10,7 @@ import { TextPattern } from './text-pattern.ts'
  * The conditions of a filter. They run for all sessions, so they allocate nothing.
  * @throws AdminProblem when `address` is invalid
  */
-export function sessionConditions(filter: SessionFilter, nowMs: number): Expression<boolean>[] {
+export function sessionConditions(filter: SessionFilter, nowMs: number): BlockExpression<boolean>[] {
   const { id, client, user, address, tenant, state, offlineSeconds, subscriptionsAbove, queuedAbove } = filter
   const isOnline = state === 'online'
   return [

@@ -5,11 +5,11 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Timed } from '../sessions/wheel.ts'
 import { scattered, shortKey } from './pages.ts'
-import { countBelow, type Expression, SessionBlock } from './session-block.ts'
+import { countBelow, type BlockExpression, SessionBlock } from './session-block.ts'
 
 export interface SessionQuery {
   /** Each is evaluated once for each session that meets those before it. */
-  readonly where: readonly Expression<boolean>[]
+  readonly where: readonly BlockExpression<boolean>[]
   /** A whole number for each row of a block. Sessions with the same value are sorted by position. Default: 0. */
   readonly sortBy?: ((block: SessionBlock) => readonly number[]) | undefined
   readonly descending: boolean

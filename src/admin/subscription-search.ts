@@ -1,10 +1,10 @@
 import { hasTextAt } from '../mqtt/text.ts'
-import { type SessionColumn, type Expression, expression } from './session-block.ts'
+import { type SessionColumn, type BlockExpression, expression } from './session-block.ts'
 import { columns, preloadTexts } from './session-columns.ts'
 
 export interface SubscriptionSearch {
   /** The number of matching subscriptions of a session. */
-  readonly count: Expression<number>
+  readonly count: BlockExpression<number>
   /** @param subscribed as a session has it: `$share/group/$tenant/north/a/b` */
   matches(subscribed: string): boolean
 }

@@ -51,7 +51,7 @@ const sampleFields = {
   user: z.string().default('').describe('User name of the publisher.'),
 }
 const sample = z.strictObject(sampleFields)
-export type Sample = z.output<typeof sample>
+export type OutputSample = z.output<typeof sample>
 
 const preview = z.object({
   messages: z.array(

@@ -10,7 +10,7 @@ const stableMs = 10_000
 const logIntervalMs = 60_000
 
 /** Calls a function once, after a delay. */
-export class Timer {
+export class OneShotTimer {
   #cancel: (() => void) | undefined = undefined
   readonly #clock: Clock
   readonly #then: () => void

@@ -4,14 +4,14 @@ import { hashOf } from '../destinations/hash.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { MessageLog } from '../destinations/log/message-log.ts'
 import { BufferStream } from '../destinations/output/buffer-stream.ts'
-import type { OutputReader } from '../destinations/output/positions.ts'
+import type { PositionHolder } from '../destinations/output/positions.ts'
 import { offsetOf } from '../destinations/stream/start.ts'
 import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
 import { parseSenderNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
 import type { OutputRecord } from './sink.ts'
-import type { OutputSource, Progress, Rejection } from './source.ts'
+import type { OutputSource, OutputProgress, Rejection } from './source.ts'
 
 /** About what a dead letter adds to a message, besides the topic and the reason. */
 const letterBytes = 512
@@ -32,7 +32,7 @@ export interface BufferFigures {
 }
 
 /** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
-export class OutputBuffer implements OutputSource, OutputReader {
+export class OutputBuffer implements OutputSource, PositionHolder {
   readonly name: string
   readonly hosted: HostedDestination
   /** Called when `read` may have more. Do not read during the call, but schedule it. */
@@ -53,7 +53,7 @@ export class OutputBuffer implements OutputSource, OutputReader {
   }
 
   /** A limit may move the offset forward at any time. */
-  get progress(): Progress {
+  get progress(): OutputProgress {
     const { generation, offset, atMs, sent, rejected } = this.#row
     return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected }
   }
@@ -83,13 +83,13 @@ export class OutputBuffer implements OutputSource, OutputReader {
     return undefined
   }
 
-  save({ generation, offset, atMs, sent, rejected }: Progress): void {
+  save({ generation, offset, atMs, sent, rejected }: OutputProgress): void {
     // Messages that are gone must not be counted as dropped again.
     this.#update({ generation, offset: Math.max(offset, this.#log.seek(0)), atMs, sent, rejected })
     if (this.#stream instanceof BufferStream) this.#stream.trim()
   }
 
-  reject(rejections: readonly Rejection[], progress: Progress): void {
+  reject(rejections: readonly Rejection[], progress: OutputProgress): void {
     const stream = this.#stream
     const { deadLetters, queues } = stream.context
     queues.store.atomically(() => {

@@ -10,7 +10,7 @@ import type { OutputRecord } from './sink.ts'
 import { rewound } from './resume.ts'
 
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
-export class Output implements HostedOutput {
+export class LocalOutput implements HostedOutput {
   buffer: OutputBuffer
   #definition: LoadedOutput | undefined
   #running: { readonly reader: OutputReader; target: Target } | undefined = undefined

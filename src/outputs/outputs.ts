@@ -4,7 +4,7 @@ import type { OutputBuffer } from './buffer.ts'
 import { OutputBuffers } from './buffers.ts'
 import type { OutputControl } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
-import { Output } from './output.ts'
+import { LocalOutput } from './output.ts'
 import type { Sink } from './sink.ts'
 
 /** The outputs and bridges of a node. */
@@ -12,7 +12,7 @@ export class Outputs implements OutputControl {
   configured: ReadonlyMap<string, LoadedOutput> = new Map()
   readonly #broker: Broker
   readonly #buffers: OutputBuffers
-  readonly #outputs = new Map<string, Output>()
+  readonly #outputs = new Map<string, LocalOutput>()
   #isStopping = false
 
   constructor(broker: Broker) {
@@ -23,7 +23,7 @@ export class Outputs implements OutputControl {
     })
   }
 
-  get hosted(): ReadonlyMap<string, Output> {
+  get hosted(): ReadonlyMap<string, LocalOutput> {
     const buffers = this.#buffers
     const here = [...this.configured.keys()].filter(
       (name) => this.#outputs.get(name)?.isRunning === true || buffers.nodeOf(name) === this.#broker.destinations.self,
@@ -61,10 +61,10 @@ export class Outputs implements OutputControl {
     this.#buffers.stop()
   }
 
-  #outputOf(buffer: OutputBuffer): Output {
+  #outputOf(buffer: OutputBuffer): LocalOutput {
     const { name } = buffer
     const remove = (): void => void this.#buffers.delete(name)
-    const output = this.#outputs.get(name) ?? new Output(buffer, this.configured.get(name), this.#broker, remove)
+    const output = this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(name), this.#broker, remove)
     this.#outputs.set(name, output)
     if (!output.isRunning) output.buffer = buffer
     return output

@@ -1,12 +1,12 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host } from '../host.ts'
 import type { Tasks } from '../services/tasks.ts'
-import { Attempts, Timer } from './attempts.ts'
+import { Attempts, OneShotTimer } from './attempts.ts'
 import type { LoadedOutput } from './definition.ts'
 import { Draft } from './draft.ts'
 import { resumedProgress, rewound } from './resume.ts'
 import type { Blocked, OpenResult, Retry, SendResult, Sink } from './sink.ts'
-import type { OutputSource, Progress, Rejection } from './source.ts'
+import type { OutputSource, OutputProgress, Rejection } from './source.ts'
 
 /** A run ends after this time or these messages, so that clients do not wait. */
 const slice = { ms: 2, messages: 1024 }
@@ -14,7 +14,7 @@ const slice = { ms: 2, messages: 1024 }
 const lingerMs = 5
 /** Longest wait for the answers to sent batches before a sink is closed. They are sent again otherwise. */
 const graceMs = 2000
-/** Bounds `Progress.rejected`, which is stored with each batch. */
+/** Bounds `OutputProgress.rejected`, which is stored with each batch. */
 const maxRejectedAhead = 1024
 /** The share of rejected messages is that among about so many of the last ones. */
 const recentMessages = 200
@@ -45,9 +45,9 @@ export class OutputReader {
   readonly wake: () => void
   readonly #host: Host
   readonly #source: OutputSource
-  readonly #delay: Timer
-  readonly #linger: Timer
-  readonly #grace: Timer
+  readonly #delay: OneShotTimer
+  readonly #linger: OneShotTimer
+  readonly #grace: OneShotTimer
   /** Undefined: nothing is sent. */
   #target: Target | undefined = undefined
   #change: { readonly target: Target | undefined; readonly done: (() => void)[] } | undefined = undefined
@@ -70,9 +70,9 @@ export class OutputReader {
     this.#source = source
     this.attempts = new Attempts(host)
     this.wake = tasks.create(() => this.#run())
-    this.#delay = new Timer(host.clock, this.wake)
-    this.#linger = new Timer(host.clock, this.wake)
-    this.#grace = new Timer(host.clock, () => this.#applyChange())
+    this.#delay = new OneShotTimer(host.clock, this.wake)
+    this.#linger = new OneShotTimer(host.clock, this.wake)
+    this.#grace = new OneShotTimer(host.clock, () => this.#applyChange())
     // The identity of a new stream and the last dead letters must survive a crash before a destination relies on them.
     this.#sync()
   }
@@ -286,7 +286,7 @@ export class OutputReader {
    * remove them one by one. Then the output is blocked instead, and the result is false.
    * @param accepted other messages in the same batch
    */
-  #reject(rejections: readonly Rejection[], accepted: number, progress: Progress): boolean {
+  #reject(rejections: readonly Rejection[], accepted: number, progress: OutputProgress): boolean {
     const recent = this.#recent
     const isMost = recent.rejected + rejections.length > 9 * (recent.accepted + accepted)
     if (isMost && this.#source.displacesLetters(rejections)) {

@@ -1,6 +1,6 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Position } from './sink.ts'
-import type { OutputSource, Progress } from './source.ts'
+import type { OutputSource, OutputProgress } from './source.ts'
 
 /**
  * Where an output continues, given the position that its destination has stored.
@@ -11,7 +11,7 @@ import type { OutputSource, Progress } from './source.ts'
  *
  * @returns undefined if the position is not one in this history of the stream
  */
-export function resumedProgress(source: OutputSource, theirs: Position): Progress | undefined {
+export function resumedProgress(source: OutputSource, theirs: Position): OutputProgress | undefined {
   const { progress } = source
   if (theirs.stream !== progress.stream || theirs.generation !== progress.generation) return undefined
   if (theirs.offset >= progress.sent && theirs.offset <= progress.offset) return progress
@@ -21,7 +21,7 @@ export function resumedProgress(source: OutputSource, theirs: Position): Progres
 }
 
 /** The new generation makes the position in the destination invalid. */
-export function rewound(source: OutputSource, to: StreamStart): Progress {
+export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
   const { stream, generation } = source.progress
   const offset = source.offsetOf(to)
   return { stream, generation: generation + 1, offset, atMs: 0, sent: offset, rejected: [] }

@@ -2,7 +2,7 @@ import type { StreamStart } from '../destinations/consumer.ts'
 import type { OutputRecord, Position } from './sink.ts'
 
 /** What is stored of the progress of an output. */
-export interface Progress extends Position {
+export interface OutputProgress extends Position {
   /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
   readonly sent: number
   /** Messages from `offset` on that are dead letters already. */
@@ -17,7 +17,7 @@ export interface Rejection {
 
 /** The stream of an output, as its reader uses it. */
 export interface OutputSource {
-  readonly progress: Progress
+  readonly progress: OutputProgress
   /** Messages before this offset are durable. */
   readonly end: number
   /**
@@ -26,9 +26,9 @@ export interface OutputSource {
    */
   read(offset: number, blocks: boolean): OutputRecord | undefined
   /** Stores progress. The offset may also decrease. */
-  save(progress: Progress): void
+  save(progress: OutputProgress): void
   /** Stores dead letters and the progress atomically. */
-  reject(rejections: readonly Rejection[], progress: Progress): void
+  reject(rejections: readonly Rejection[], progress: OutputProgress): void
   /** Whether these dead letters would replace older ones. */
   displacesLetters(rejections: readonly Rejection[]): boolean
   /** Calls `then` when all changes so far are durable. */

@@ -11,7 +11,7 @@ import {
   type SendResult,
   type Sink,
 } from '../../src/outputs/sink.ts'
-import type { OutputSource, Progress, Rejection } from '../../src/outputs/source.ts'
+import type { OutputSource, OutputProgress, Rejection } from '../../src/outputs/source.ts'
 import { Tasks } from '../../src/services/tasks.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { SimulationRandom } from '../sim/random.ts'
@@ -30,7 +30,7 @@ const when = {
 } as unknown as Expression
 
 export interface Stored {
-  readonly progress: Progress
+  readonly progress: OutputProgress
   readonly letters: readonly number[]
 }
 
@@ -119,7 +119,7 @@ class ModelSource implements OutputSource {
     this.#world = world
   }
 
-  get progress(): Progress {
+  get progress(): OutputProgress {
     return this.states.at(-1)!.progress
   }
 
@@ -142,11 +142,11 @@ class ModelSource implements OutputSource {
     return undefined
   }
 
-  save(progress: Progress): void {
+  save(progress: OutputProgress): void {
     this.reject([], progress)
   }
 
-  reject(rejections: readonly Rejection[], progress: Progress): void {
+  reject(rejections: readonly Rejection[], progress: OutputProgress): void {
     this.states.push({ progress, letters: [...this.letters, ...rejections.map(({ offset }) => offset)] })
   }
 

@@ -6,7 +6,7 @@ import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../requests.ts'
 
 /** `earliest`, `latest`, an offset, a Unix time in milliseconds, or a time in ISO 8601. */
-export type Position = string | number
+export type GivenPosition = string | number
 
 type RemovalResult = Promise<{ readonly messages: number }>
 
@@ -35,19 +35,19 @@ export interface StreamMethods extends DestinationMethods<'stream'> {
   /** Begins at `from`, or with the `last` so many messages. */
   peek(
     name: string,
-    options?: PageOptions & { readonly from?: Position; readonly last?: number },
+    options?: PageOptions & { readonly from?: GivenPosition; readonly last?: number },
   ): Promise<ListPage<SourceMessage>>
-  trim(name: string, before: Position): RemovalResult
+  trim(name: string, before: GivenPosition): RemovalResult
   offsets(name: string, options?: PageOptions): Promise<ListPage<GroupSummary>>
   /** Creates the group if it does not exist. */
-  reset(name: string, group: string, to: Position): Promise<GroupSummary>
+  reset(name: string, group: string, to: GivenPosition): Promise<GroupSummary>
   rewind(name: string, group: string, by: { messages: number } | { seconds: number }): Promise<GroupSummary>
   deleteGroup(name: string, group: string): Promise<GroupSummary>
   /** Sends a session the messages again that match its subscriptions. With a `problem`, it has ended early. */
   replay(
     name: string,
     client: string,
-    options: { readonly since: Position; readonly user?: string },
+    options: { readonly since: GivenPosition; readonly user?: string },
   ): Promise<{ readonly messages: number; readonly problem?: string | undefined }>
 }
 

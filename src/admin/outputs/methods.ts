@@ -1,7 +1,7 @@
 import { api, type ApiCall, type InputOf } from '../../api/index.ts'
 import type { OutputExplanation, OutputPreview, OutputSummary } from '../../api/outputs.ts'
 import type { ListPage } from '../../api/pages.ts'
-import type { Position } from '../destinations/methods.ts'
+import type { GivenPosition } from '../destinations/methods.ts'
 import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../requests.ts'
 
@@ -14,13 +14,13 @@ export interface OutputMethods {
   /** Continues after a pause, or tries again at once after a failure. */
   resume(name: string): Promise<OutputSummary>
   /** Continues at another position: messages are sent again, or skipped. */
-  rewind(name: string, to: Position): Promise<OutputSummary>
+  rewind(name: string, to: GivenPosition): Promise<OutputSummary>
   /** Deletes the buffer of an output that is no longer configured. */
   delete(name: string): Promise<{ readonly messages: number }>
   /** The rows or requests for a sample message. Nothing is sent. */
   test(name: string, sample: Omit<InputOf<typeof api.outputs.test>, 'name'>): Promise<OutputPreview>
   /** The same for stored messages. Default: the next ten. */
-  preview(name: string, options?: { readonly from?: Position; readonly limit?: number }): Promise<OutputPreview>
+  preview(name: string, options?: { readonly from?: GivenPosition; readonly limit?: number }): Promise<OutputPreview>
   /** For each output, whether it takes the message, or why not. */
   why(sample: InputOf<typeof api.outputs.why>): Promise<readonly OutputExplanation[]>
 }

@@ -1,4 +1,4 @@
-import type { OutputExplanation, OutputPreview, OutputSummary, Sample } from '../../api/outputs.ts'
+import type { OutputExplanation, OutputPreview, OutputSummary, OutputSample } from '../../api/outputs.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
@@ -54,7 +54,7 @@ export class OutputAdmin {
   }
 
   /** Any node that has the output in its configuration can answer. */
-  async test(name: string, sample: Sample): Promise<OutputPreview> {
+  async test(name: string, sample: OutputSample): Promise<OutputPreview> {
     const output = this.#configured(name)
     const { limits, clock } = this.#broker.parts
     const preview = new Preview(output, await this.#outputs.previewSink(name))
@@ -74,7 +74,7 @@ export class OutputAdmin {
   }
 
   /** @param hasPayload false: `when` is not evaluated */
-  why(sample: Sample, tenant: string | undefined, hasPayload: boolean): OutputExplanation[] {
+  why(sample: OutputSample, tenant: string | undefined, hasPayload: boolean): OutputExplanation[] {
     const { limits, clock } = this.#broker.parts
     const record = sampleRecord(sample, tenant, limits, clock.wall())
     const { configured, hosted } = this.#outputs

@@ -1,4 +1,4 @@
-import type { OutputPreview, Sample } from '../../api/outputs.ts'
+import type { OutputPreview, OutputSample } from '../../api/outputs.ts'
 import { topicOfAddress } from '../../destinations/address.ts'
 import type { Definition } from '../../destinations/definition.ts'
 import { Message } from '../../mqtt/message.ts'
@@ -13,10 +13,15 @@ import { parseField } from '../problem.ts'
 
 // What an output would do with messages. It needs no broker, so `godwit outputs test` also uses it with a configuration file.
 
-type Outcome = Pick<OutputPreview['messages'][number], 'result' | 'why'>
+type PreviewOutcome = Pick<OutputPreview['messages'][number], 'result' | 'why'>
 
 /** @throws AdminProblem that names the field */
-export function sampleRecord(sample: Sample, tenant: string | undefined, limits: Limits, atMs: number): OutputRecord {
+export function sampleRecord(
+  sample: OutputSample,
+  tenant: string | undefined,
+  limits: Limits,
+  atMs: number,
+): OutputRecord {
   const { topic, qos, retain, client, user } = sample
   const prefixed = (): string => (tenant === undefined ? topic : new TenantTopicPrefix(tenant).topic(topic))
   const named = parseField('topic', () => new TopicTable(0).named(prefixed()))
@@ -66,7 +71,7 @@ export class Preview {
 
   addStored(record: OutputRecord, nowMs: number): void {
     const { topic, expiresAtMs } = record.message
-    const outcome: Outcome =
+    const outcome: PreviewOutcome =
       expiresAtMs <= nowMs ? { result: 'skipped', why: 'it has expired' } : this.#outcomeOf(record)
     this.#messages.push({ offset: record.offset, topic: topic.shown, ...outcome })
   }
@@ -85,7 +90,7 @@ export class Preview {
     return { messages: this.#messages, preview: this.#batches.flatMap((batch) => batch.preview()) }
   }
 
-  #outcomeOf(record: OutputRecord): Outcome {
+  #outcomeOf(record: OutputRecord): PreviewOutcome {
     const why = whyUnmet(this.#output, record)
     if (why !== undefined) return { result: 'skipped', why }
     const last = this.#batches.at(-1)

@@ -20,16 +20,16 @@ export interface ImportTarget {
   readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Accepted>
 }
 
-interface RecordError {
+interface ImportError {
   readonly line: number
   readonly message: string
 }
 
-interface Batch {
+interface ImportBatch {
   readonly messages: object[]
   /** The line number of each message. */
   readonly lines: number[]
-  readonly faults: RecordError[]
+  readonly faults: ImportError[]
   skipped: number
 }
 
@@ -74,9 +74,9 @@ interface ImportTotals {
   expired: number
   skipped: number
   /** The first `maxFaults` of `faultCount`. */
-  readonly faults: RecordError[]
+  readonly faults: ImportError[]
   faultCount: number
-  stopped: RecordError | undefined
+  stopped: ImportError | undefined
 }
 
 /** Invalid lines that are listed. A file may have millions. */
@@ -92,7 +92,7 @@ async function send(
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
     const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options)
     const { accepted, expired, refused, stopped } = answer
-    const faultOf = ({ index, reason }: RefusedMessage): RecordError => ({ line: lines[index]!, message: reason })
+    const faultOf = ({ index, reason }: RefusedMessage): ImportError => ({ line: lines[index]!, message: reason })
     const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
     totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
     totals.expired += expired
@@ -109,8 +109,8 @@ async function send(
 
 const emptyAnswer: Accepted = { accepted: 0, expired: 0, refused: [] }
 
-function* batches(file: LineFile, { convert }: ImportTarget): Generator<Batch, void, void> {
-  const empty = (): Batch => ({ messages: [], lines: [], faults: [], skipped: 0 })
+function* batches(file: LineFile, { convert }: ImportTarget): Generator<ImportBatch, void, void> {
+  const empty = (): ImportBatch => ({ messages: [], lines: [], faults: [], skipped: 0 })
   let batch = empty()
   let characters = 0
   for (const { number, text } of file.lines()) {
@@ -151,16 +151,16 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
   note(io, `${plural(accepted, 'message')} ${done}`)
 }
 
-function invalid(file: LineFile, faults: readonly RecordError[], count: number): CliError {
+function invalid(file: LineFile, faults: readonly ImportError[], count: number): CliError {
   const text = problems(file, faults, count).join('\n')
   return new CliError(Exit.failure, `nothing was imported, as ${plural(count, 'line')} cannot be used:\n${text}`)
 }
 
-function problems({ name }: LineFile, faults: readonly RecordError[], count: number): readonly string[] {
+function problems({ name }: LineFile, faults: readonly ImportError[], count: number): readonly string[] {
   const lines = faults.map(({ line, message }) => escapeControls(`${name}:${line}: ${message}`))
   return count > faults.length ? [...lines, `and ${countText(count - faults.length)} more`] : lines
 }
 
-function stopped({ name }: LineFile, { line, message }: RecordError): CliError {
+function stopped({ name }: LineFile, { line, message }: ImportError): CliError {
   return new CliError(Exit.refused, `stopped before ${name}:${line}: ${escapeControls(message)}`)
 }

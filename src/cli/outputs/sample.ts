@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { Sample } from '../../api/outputs.ts'
+import type { OutputSample } from '../../api/outputs.ts'
 import { repeatedly } from '../flags.ts'
 import { readWith } from '../read-file.ts'
 
@@ -21,7 +21,7 @@ export function sampleFlags(command: Command): Command {
     .option('--user <name>', 'user name of the publisher')
 }
 
-export function sampleOf({ payload, payloadFile, property, user }: SampleFlags): Partial<Sample> {
+export function sampleOf({ payload, payloadFile, property, user }: SampleFlags): Partial<OutputSample> {
   const bytes = payloadFile === undefined ? undefined : readWith(payloadFile, (path) => readFileSync(path))
   const encoding = bytes === undefined || isUtf8(bytes) ? 'utf8' : 'base64'
   const text = bytes?.toString(encoding) ?? payload

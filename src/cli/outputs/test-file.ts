@@ -1,6 +1,6 @@
 import { Preview, sampleRecord, streamFilters } from '../../admin/outputs/preview.ts'
 import { AdminProblem } from '../../admin/problem.ts'
-import type { OutputPreview, Sample } from '../../api/outputs.ts'
+import type { OutputPreview, OutputSample } from '../../api/outputs.ts'
 import { nodeHost } from '../../platform/host.ts'
 import { loadAsStart } from '../config/load.ts'
 import { CliError, Exit, type Io, usageError } from '../io.ts'
@@ -8,7 +8,12 @@ import { CliError, Exit, type Io, usageError } from '../io.ts'
 const ignore = (): void => {}
 
 /** `godwit outputs test --config FILE`. @throws CliError, ConfigError */
-export async function previewFromFile(file: string, name: string, sample: Sample, io: Io): Promise<OutputPreview> {
+export async function previewFromFile(
+  file: string,
+  name: string,
+  sample: OutputSample,
+  io: Io,
+): Promise<OutputPreview> {
   const { outputs = [], destinations, limits } = loadAsStart({ config: file }, io.env)
   const output = outputs.find((one) => one.name === name)
   if (output === undefined) throw new CliError(Exit.notFound, `${file} has no output or bridge named ${name}`)

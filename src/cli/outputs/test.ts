@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import { api } from '../../api/index.ts'
-import type { OutputPreview, Sample } from '../../api/outputs.ts'
+import type { OutputPreview, OutputSample } from '../../api/outputs.ts'
 import { type AdminFlags, callAdmin } from '../admin/client.ts'
 import { parsePosition, positionRule } from '../destinations/position.ts'
 import { integer, qos, topicName } from '../flags.ts'
@@ -13,7 +13,7 @@ import { sampleFlags, type SampleFlags, sampleOf } from './sample.ts'
 
 interface TestFlags extends AdminFlags, SampleFlags {
   readonly topic?: string
-  readonly qos?: Sample['qos']
+  readonly qos?: OutputSample['qos']
   readonly retain?: true
   readonly client?: string
   readonly config?: string
@@ -63,7 +63,7 @@ async function previewOf(name: string, flags: TestFlags, io: Io): Promise<Output
     return callAdmin(flags, io, api.outputs.preview, { name, node, from, limit })
   }
   const defaults = { payload: '', encoding: 'utf8', user: '' } as const
-  const sample: Sample = { ...defaults, ...sampleOf(flags), topic, client, retain, qos: flags.qos ?? 1 }
+  const sample: OutputSample = { ...defaults, ...sampleOf(flags), topic, client, retain, qos: flags.qos ?? 1 }
   if (config === undefined) return callAdmin(flags, io, api.outputs.test, { ...sample, name, node })
   // The other commands need neither the configuration nor the code of the outputs.
   return (await import('./test-file.ts')).previewFromFile(config, name, sample, io)

@@ -13,7 +13,7 @@ export interface EntryContext {
   secret(key: string | readonly PropertyKey[], name: string): string | undefined
 }
 
-export interface Destination extends Pick<OutputDefinition, 'to' | 'loadSink'> {
+export interface OutputDestination extends Pick<OutputDefinition, 'to' | 'loadSink'> {
   /** The default of the key `batch`. */
   readonly batch: number
 }
@@ -31,7 +31,7 @@ export interface OutputKind<Shape extends z.ZodRawShape = z.ZodRawShape> {
   destination(
     values: z.output<z.ZodObject<Shape>> & { readonly to: string; readonly batch?: number | undefined },
     entry: EntryContext,
-  ): Destination | undefined
+  ): OutputDestination | undefined
 }
 
 /** Infers the type of the values. */

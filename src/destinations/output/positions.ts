@@ -4,7 +4,7 @@ import type { OutputRow } from '../tables.ts'
 const unread: OutputRow = { offset: 0, atMs: 0, sent: 0, generation: 0, isPaused: false, rejected: [], dropped: 0 }
 
 /** An output that reads a destination on this node now. */
-export interface OutputReader {
+export interface PositionHolder {
   /** It waits for an answer of its destination. A move gives it some seconds. */
   isBusy(): boolean
   onReadable(): void
@@ -14,7 +14,7 @@ export interface OutputReader {
 
 /** How far each output has read one buffer or stream. */
 export class OutputPositions {
-  readonly readers = new Set<OutputReader>()
+  readonly readers = new Set<PositionHolder>()
   readonly #rows: Table<OutputRow>
   readonly #prefix: string
 

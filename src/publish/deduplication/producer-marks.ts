@@ -15,7 +15,7 @@ interface Mark {
   readonly scope: string
 }
 
-interface Position {
+interface ProducerPosition {
   readonly offset: number
   readonly atMs: number
 }
@@ -53,13 +53,13 @@ export class ProducerMarks {
     })
   }
 
-  covers(key: string, { offset, atMs }: Position): boolean {
+  covers(key: string, { offset, atMs }: ProducerPosition): boolean {
     const mark = this.#marks.get(key)
     return mark !== undefined && offset <= mark.offset && atMs >= mark.fromMs && atMs <= mark.toMs
   }
 
   /** @param publish records the message, to be synced, and returns the lsn; 0: it needs no record */
-  advance(key: string, scope: string, { offset, atMs }: Position, publish: () => Lsn): Lsn {
+  advance(key: string, scope: string, { offset, atMs }: ProducerPosition, publish: () => Lsn): Lsn {
     const store = this.#store
     const before = this.#marks.get(key) ?? { offset: -1, fromMs: atMs, toMs: atMs, restores: 0 }
     const restores = before.restores + (offset <= before.offset ? 1 : 0)
