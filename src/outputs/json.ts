@@ -22,7 +22,7 @@ export function toJson(value: Value): string {
 export const isList: (value: unknown) => value is readonly Value[] = Array.isArray
 
 export function asBuffer(bytes: Uint8Array): Buffer {
-  return bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 /** Saves the exception of `JSON.parse` for most other texts. */

@@ -1,0 +1,115 @@
+import { expect, test } from 'vitest'
+import { adminMethods } from '../../src/admin/methods.ts'
+import { loadConfig } from '../../src/config/config.ts'
+import { loadOutputs } from '../../src/outputs/definition.ts'
+import { Outputs } from '../../src/outputs/outputs.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { received, send } from '../publish/admission/site.ts'
+import { startBroker, temporaryFolder } from '../support/broker.ts'
+import { RawClient } from '../support/raw.ts'
+
+// Outputs to a topic in a whole broker.
+
+function configOf(outputs: object) {
+  const file = JSON.stringify({ outputs })
+  return loadConfig({ flags: { config: 'godwit.yaml' }, env: {}, readFile: () => file })
+}
+
+async function start(entries: object, data = temporaryFolder()) {
+  const { outputs, destinations, deadLetters } = configOf(entries)
+  const broker = await startBroker({ data, config: { outputs, destinations, deadLetters } })
+  const admin = adminMethods(() => broker.node.api)
+  const [publisher, subscriber] = [
+    await RawClient.connect(broker, 5, { clientId: 'p' }),
+    await RawClient.connect(broker, 5),
+  ]
+  await subscriber.subscribe('#', 0)
+  return {
+    ...{ broker, data, admin, publisher },
+    shows: (name: string, fields: object) => expect.poll(() => admin.outputs.get(name)).toMatchObject(fields),
+    lines: async () => (await received(subscriber)).map(({ topic, payload }) => `${String(topic)} ${String(payload)}`),
+  }
+}
+
+const to = (filter: string, topic: string, more = {}) => ({ filter, to: 'topic', topic, ...more })
+
+test('a rule publishes computed messages, past a bad one and whatever properties a client sets', async () => {
+  const payload = "{'f': payload.c * 1.8 + 32, 'by': client}"
+  const { publisher, shows, lines } = await start({ o: to('c/+', "'f/' + levels[1]", { payload, when: 'qos > 0' }) })
+  await send(publisher, 'c/1', {}, 'broken')
+  await send(publisher, 'c/2', { userProperties: { 'republished-by': 'o' } }, '{"c":20}')
+  await shows('o', { sent: 1, deadLetters: 1, lagMessages: 0 })
+  expect(await lines()).toEqual(['c/1 broken', 'c/2 {"c":20}', 'f/2 {"f":68,"by":"p"}'])
+})
+
+test('a loop of two outputs ends and is reported, also with a restart in it', async () => {
+  const outputs = { there: to('a', "'b'"), back: to('b', "'a'") }
+  const first = await start(outputs)
+  await first.admin.outputs.pause('back')
+  await send(first.publisher, 'a')
+  await first.shows('back', { lagMessages: 1 })
+  await first.broker.node.close()
+  const { admin, shows, lines } = await start(outputs, first.data)
+  await admin.outputs.resume('back')
+  await shows('there', { warning: 'messages in a loop, which were not published again: 1', lagMessages: 0 })
+  expect(await lines()).toEqual(['a x'])
+})
+
+test('an output whose topic matches its filter empties its full buffer', async () => {
+  const { admin, publisher, shows, lines } = await start({ o: to('a/#', "topic + '/copy'", { maxBytes: '1M' }) })
+  await admin.outputs.pause('o')
+  let accepted = 0
+  while ((await send(publisher, 'a/1', {}, 'x'.repeat(100_000))) === 0) await lines().then(() => accepted++)
+  await admin.outputs.resume('o')
+  await shows('o', { sent: accepted, lagMessages: 0, isFull: false })
+})
+
+test('an output that rejects dead letters makes no endless ones', async () => {
+  const { publisher, shows } = await start({ o: to('a', 'payload.x'), letters: to('$dlq/#', 'payload.x') })
+  await send(publisher, 'a')
+  await shows('o', { deadLetters: 1 })
+  await shows('letters', { deadLetters: 1, lagMessages: 0 })
+})
+
+test('a mistake names the key and the column', () => {
+  expect(() => configOf({ o: to('a', "'b'", { when: '1 < paylod' }) })).toThrow(/outputs\.o\.when.*column 5/)
+})
+
+async function startCluster(entries: object) {
+  const definitions = await loadOutputs(configOf(entries).outputs)
+  const cluster = new TestCluster(['a', 'b'])
+  const nodes = [...cluster.machines.values()].map(({ broker, process }) => {
+    const outputs = new Outputs(broker)
+    process.enter(() => outputs.configure(definitions))
+    return outputs
+  })
+  cluster.run(10_000)
+  return { cluster, nodes }
+}
+
+test('a loop across two nodes ends', async () => {
+  const { cluster, nodes } = await startCluster({
+    there: to('x', "'y'", { node: 'a' }),
+    back: to('y', "'x'", { node: 'b' }),
+  })
+  const subscriber = cluster.persistentSubscriber('b', 's', '#')
+  cluster.publish(cluster.client('a', 'p'), 'x', ['m'])
+  cluster.run(3000)
+  expect(subscriber.texts).toEqual(['m', 'm', 'm'])
+  expect(nodes[0]!.hosted.get('there')!.stats().warning).toMatch(/loop.*: 1$/)
+})
+
+test('each message is published once while the node of the output is drained', async () => {
+  const { cluster, nodes } = await startCluster({ o: to('in', "'out'", { node: 'a' }) })
+  const subscriber = cluster.persistentSubscriber('b', 's', 'out')
+  const publisher = cluster.client('b', 'p')
+  const texts = Array.from({ length: 200 }, (_, at) => String(at))
+  for (const text of texts) {
+    if (text === '20') cluster.machine('a').process.enter(() => cluster.node('a').drain(1000, () => {}))
+    cluster.publish(publisher, 'in', [text])
+    cluster.run(10)
+  }
+  cluster.run(5000)
+  expect(nodes[1]!.hosted.get('o')!.stats().sent).toBeGreaterThan(0)
+  expect(subscriber.texts).toEqual(texts)
+})
