@@ -6,6 +6,7 @@ import { isAboutDeadLetters } from '../mqtt/dead-letter-topic.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../mqtt/message-properties.ts'
 import { MqttError } from '../mqtt/reason.ts'
+import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../mqtt/topic.ts'
 import { timeText } from '../platform/host.ts'
@@ -45,12 +46,7 @@ export class RequestMessageReader {
    */
   topic(topic: string, tenant: string | undefined, origin: 'admin' | 'replay' = 'replay'): Topic {
     const { admission } = this.#broker
-    const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
-    const named = parseField('topic', () => {
-      // With the prefix of a tenant, an empty topic would look valid.
-      const checked = this.#broker.parts.topics.named(topic)
-      return prefix === undefined ? checked : this.#broker.parts.topics.named(prefix.topic(checked.name))
-    })
+    const named = this.#named(topic, tenant)
     if (origin === 'replay' && isAboutDeadLetters(named.shown)) return named
     const address = admission.address(origin, named)
     if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
@@ -84,11 +80,29 @@ export class RequestMessageReader {
     return new Message(topic, qos, retain, payload, 0, payload.length, block, expiresAtMs).keep()
   }
 
+  /** A message that is added to a queue, a stream or an output without being published. @throws AdminProblem */
+  added(topic: string, tenant: string | undefined, content: MessageContent): Message {
+    if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
+    const message = this.message(this.#named(topic, tenant), false, content)
+    if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
+    message.persistent = this.#broker.parts.store.hasDisk
+    return message
+  }
+
   /** The expiry of a message for answers. */
   expiry(expiresAtMs: number | undefined): { expiresAt?: string } {
     if (expiresAtMs === undefined || expiresAtMs === Infinity) return {}
     const { clock } = this.#broker.parts
     return { expiresAt: timeText(Math.round(expiresAtMs - clock.now() + clock.wall())) }
+  }
+
+  #named(topic: string, tenant: string | undefined): Topic {
+    const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
+    return parseField('topic', () => {
+      // With the prefix of a tenant, an empty topic would look valid.
+      const checked = this.#broker.parts.topics.named(topic)
+      return prefix === undefined ? checked : this.#broker.parts.topics.named(prefix.topic(checked.name))
+    })
   }
 }
 

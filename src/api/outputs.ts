@@ -4,7 +4,7 @@ import { outputStates } from '../outputs/control.ts'
 import { position } from './destinations.ts'
 import { topicName } from './diagnostics.ts'
 import { int } from './fields.ts'
-import { bodyBytes, messageFields, tenantName } from './messages.ts'
+import { bodyBytes, messageContent, messageFields, tenantName } from './messages.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -53,6 +53,9 @@ const sampleFields = {
 const sample = z.strictObject(sampleFields)
 export type OutputSample = z.output<typeof sample>
 
+const added = messageContent.extend({ topic: z.string(), client: sampleFields.client, user: sampleFields.user })
+export type OutputMessage = z.output<typeof added>
+
 const preview = z.object({
   messages: z.array(
     z.object({
@@ -92,6 +95,13 @@ export const outputContract = contractOf(paths.outputs, () => ({
     ...change,
     summary: 'Deletes the buffer of an output that is no longer configured',
     answer: z.object({ messages: int.describe('Messages that were not sent.') }),
+  },
+  add: {
+    ...change,
+    summary: 'Adds a message to the buffer of an output without publishing it',
+    body: added,
+    bodyBytes,
+    answer: z.object({}),
   },
   test: {
     ...change,

@@ -105,6 +105,7 @@ export const paths = {
     resume: post('/v1/outputs/:name/resume'),
     rewind: post('/v1/outputs/:name/rewind'),
     delete: remove('/v1/outputs/:name'),
+    add: post('/v1/outputs/:name/messages'),
     test: post('/v1/outputs/:name/test'),
     preview: get('/v1/outputs/:name/preview'),
     why: post('/v1/why/outputs'),

@@ -84,6 +84,10 @@ const deadLetterItem = z.object({
   bytes: int.optional().describe('Size of the payload.'),
   count: int.optional().describe('How often this delivery has failed.'),
   detail: z.string().optional().describe('Why the destination of an output has rejected it.'),
+  publisher: z
+    .object({ client: z.string(), user: z.string() })
+    .optional()
+    .describe('Who has published a message that an output has rejected.'),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
 

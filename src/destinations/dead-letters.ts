@@ -2,6 +2,7 @@ import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
 import { MqttError } from '../mqtt/reason.ts'
+import { parseSenderNote } from '../mqtt/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
@@ -40,6 +41,8 @@ export interface DeadLetter {
   readonly count: number
   /** Why the destination of an output has rejected it. */
   readonly detail?: string | undefined
+  /** Who has published a message that an output has rejected. */
+  readonly publisher?: { readonly client: string; readonly user: string } | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
 }
@@ -49,9 +52,11 @@ export interface LetterNote {
   readonly owner: string
   /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
   readonly seconds: number | undefined
+  /** `Message.sender`, in the letter of an output. */
+  readonly sender?: string | undefined
 }
 
-type OwnedLetter = readonly [letter: Message, owner: string]
+type OwnedLetter = readonly [letter: Message, owner: string, sender?: string | undefined]
 
 export interface DeadLetterContext extends StoredContext {
   readonly queues: Sessions
@@ -154,10 +159,9 @@ export class DeadLetters extends StoredMessages {
   add(loss: MessageLoss, destination: string, message: Message, failures: number, detail?: string): void {
     this.onLetter?.(loss, destination, true)
     // A queue for `$dlq/#` would get its own dead letters without end.
-    this.#keep(
-      [[this.#letter(loss, destination, message, failures, detail), this.ownerOfDestination(destination)]],
-      !isDeadLetter(message.topic),
-    )
+    const letter = this.#letter(loss, destination, message, failures, detail)
+    const sender = detail === undefined ? undefined : message.sender
+    this.#keep([[letter, this.ownerOfDestination(destination), sender]], !isDeadLetter(message.topic))
   }
 
   /** Whether letters of a destination would be stored on disk without replacing others. */
@@ -184,8 +188,10 @@ export class DeadLetters extends StoredMessages {
 
   /** Reads a dead letter, from the disk if necessary. Undefined: it is gone or damaged. */
   letter(seq: number): DeadLetter | undefined {
-    const stored = this.message(seq)
+    const { message: stored, note } = this.copyOf(seq, true) ?? {}
     if (stored === undefined) return undefined
+    const { sender } = parseLetterNote(note)
+    const { client, user } = parseSenderNote(sender)
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
     // A client that gets the message again learns how often it has failed.
@@ -205,6 +211,7 @@ export class DeadLetters extends StoredMessages {
       topic,
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
+      ...(sender !== undefined && { publisher: { client, user } }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
   }
@@ -255,21 +262,21 @@ export class DeadLetters extends StoredMessages {
     const { store } = this.context
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
-    for (const [letter, owner] of letters) {
+    for (const [letter, owner, sender] of letters) {
       this.#makeRoom(this.countQuota, owner, 1)
       this.#makeRoom(this.bytesQuota, owner, letter.bytes)
       // The limit was lowered.
       while (this.size >= this.countQuota.limit) this.remove(this.head)
       letter.persistent = store.hasDisk && !store.full
-      this.#append(letter, { owner, seconds })
+      this.#append(letter, { owner, seconds, sender })
       if (publishes) this.publish(letter)
     }
   }
 
-  #append(letter: Message, { owner, seconds }: LetterNote): void {
+  #append(letter: Message, { owner, seconds, sender }: LetterNote): void {
     const { store } = this.context
     const seq = this.next
-    const note = seconds === undefined ? owner : `\0${seconds}\0${owner}`
+    const note = seconds === undefined ? owner : ['', seconds, owner, sender ?? []].flat().join('\0')
     if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), note)) store.endMessage(letter)
     this.#charge(seq, owner)
   }
@@ -309,11 +316,11 @@ export class DeadLetters extends StoredMessages {
   }
 }
 
-/** @param note `OWNER`, or `NUL SECONDS NUL OWNER` */
+/** @param note `OWNER`, or `NUL SECONDS NUL OWNER [NUL SENDER]` */
 export function parseLetterNote(note: string = anonymous): LetterNote {
   if (!note.startsWith('\0')) return { owner: note, seconds: undefined }
-  const end = note.indexOf('\0', 1)
-  return { owner: note.slice(end + 1), seconds: Number(note.slice(1, end)) }
+  const [, seconds, owner, ...sender] = note.split('\0')
+  return { owner: owner!, seconds: Number(seconds), ...(sender.length > 0 && { sender: sender.join('\0') }) }
 }
 
 /** The text of a destination may be long, and may have characters that MQTT forbids [MQTT-1.5.4-1, -2]. */

@@ -1,4 +1,5 @@
 import type { StreamStart } from '../destinations/consumer.ts'
+import type { Message } from '../mqtt/message.ts'
 import type { Expression } from './expression.ts'
 import type { OutputRecord, Sink } from './sink.ts'
 
@@ -59,6 +60,8 @@ export interface HostedOutput {
   rewind(to: StreamStart): void
   /** Calls `each` for stored messages, until it returns false. @param from undefined: the oldest one that is not confirmed */
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void
+  /** Adds a message to its own buffer. False: there is no room. */
+  add(message: Message): boolean
   /** Deletes the buffer. Only in the state `removed`. */
   delete(): void
 }

@@ -85,6 +85,10 @@ export class LocalOutput implements HostedOutput {
     while (record !== undefined && each(record)) record = buffer.read(record.offset + 1, true)
   }
 
+  add(message: Message): boolean {
+    return this.buffer.add(message)
+  }
+
   delete(): void {
     this.#delete()
   }

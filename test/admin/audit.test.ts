@@ -60,6 +60,7 @@ const changes: readonly Change[] = [
   ['POST /v1/outputs/jobs/resume', undefined, 'failed', jobs],
   ['POST /v1/outputs/jobs/rewind', { to: 'latest' }, 'failed', { ...jobs, to: 'latest' }],
   ['POST /v1/outputs/jobs/test', message, 'failed', { ...jobs, topic: 'door/open' }],
+  ['POST /v1/outputs/jobs/messages', message, 'failed', { ...jobs, topic: 'door/open' }],
   ['DELETE /v1/outputs/jobs', undefined, 'failed', jobs],
   ['POST /v1/login/codes', undefined, 'done', {}],
   ['DELETE /v1/login', undefined, 'done', {}],

@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
+import mqtt from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import { loadConfig } from '../../src/config/config.ts'
@@ -15,12 +16,12 @@ async function startHook() {
     url: '',
     /** `PATH N` of the accepted requests. */
     got: [] as string[],
-    requests: 0,
+    lastBody: '',
     status: (_n: number): number | Promise<number> => 200,
   }
   const server = createServer((request, response) => {
     void text(request).then(async (body) => {
-      hook.requests++
+      hook.lastBody = body
       const n = Number(/"n":(\d+)/.exec(body)?.[1])
       const status = await hook.status(n)
       if (status === 200) hook.got.push(`${request.url} ${n}`)
@@ -118,4 +119,44 @@ test('reads a named stream from its oldest message', async () => {
   await broker.reload({ streams, outputs: { o: { stream: 's', to: hook.url } } })
   broker.publish(2)
   await expect.poll(() => hook.got).toEqual(['/ 1', '/ 2'])
+})
+
+test('a dead letter is replayed into its output alone, with its publisher', async () => {
+  const hook = await startHook()
+  const other = await startHook()
+  const o = { filter: 'a/#', to: hook.url, body: '{"n": payload.n, "from": dyn(client + " " + user)}' }
+  const file = { outputs: { o, other: { filter: 'a/#', to: other.url } } }
+  const first = await start(file)
+  hook.status = (n) => (n === 1 ? 400 : 200)
+  const client = await mqtt.connectAsync({ host: '127.0.0.1', port: first.port, clientId: 'lamp', username: 'ann' })
+  for (const n of [1, 2]) await client.publishAsync('a/b', `{"n":${n}}`, { qos: 1 })
+  await client.endAsync()
+  await first.shows({ sent: 1, deadLetters: 1 })
+  await first.node.drain()
+
+  const second = await start(file, first.data)
+  hook.status = () => 200
+  expect((await second.deadLetters.list()).items).toMatchObject([{ client: '$output/o', topic: 'a/b' }])
+  expect(await second.deadLetters.replay({ all: true })).toEqual({ messages: 1, remaining: 0 })
+  await second.shows({ sent: 1 })
+  await second.shows({ lagMessages: 0 }, 'other')
+  expect([hook.got, other.got]).toEqual([
+    ['/ 2', '/ 1'],
+    ['/ 1', '/ 2'],
+  ])
+  expect(JSON.parse(hook.lastBody)).toEqual({ n: 1, from: 'lamp ann' })
+})
+
+test('an output whose messages are all rejected is blocked when the dead letters are full', async () => {
+  const hook = await startHook()
+  const deadLetters = { filters: ['none'], messages: 10 }
+  const broker = await start({ deadLetters, outputs: { o: { filter: 'a/#', to: hook.url } } })
+  hook.status = () => 400
+  broker.publish(...Array.from({ length: 30 }, (_, n) => n))
+  await broker.shows({ state: 'blocked', lastError: expect.stringContaining('no room for more dead letters') })
+  hook.status = () => 200
+  await broker.outputs.resume('o')
+  await broker.deadLetters.replay({ all: true })
+  await broker.shows({ sent: 30 })
+  expect(new Set(hook.got).size).toBe(30)
 })

@@ -3,13 +3,12 @@ import type { Page, PageRequest } from '../../api/pages.ts'
 import type { SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { isTenantTopic } from '../../mqtt/tenant-name.ts'
 import { topicPrefixOf, withTenantFilter } from '../../destinations/address.ts'
 import type { ClientDefinition } from '../../destinations/definition.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
-import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
+import { AdminProblem, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
 import { detailsOf, summaryOf } from './stats.ts'
 
@@ -89,20 +88,13 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   /** Adds a message without publishing it. For a tenant, the topic is as its clients see it. */
   add(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): Promise<void> {
-    const { parts, destinations } = this.broker
+    const { destinations } = this.broker
     const hosted = this.#hosted(name)
     this.#refuseFullDisk()
     if (hosted.destination.rejects || hosted.isFull)
       throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
-    if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
-    const named = parseField('topic', () => {
-      const checked = parts.topics.named(topic)
-      const prefix = topicPrefixOf(hosted.destination.address)
-      return prefix === undefined ? checked : parts.topics.named(prefix.topic(checked.name))
-    })
-    const message = new RequestMessageReader(this.broker).message(named, false, content)
-    if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
-    message.persistent = parts.store.hasDisk
+    const tenant = topicPrefixOf(hosted.destination.address)?.tenant
+    const message = new RequestMessageReader(this.broker).added(topic, tenant, content)
     return this.change(name, () => destinations.add(hosted, message))
   }
 

@@ -1,10 +1,12 @@
-import type { OutputExplanation, OutputPreview, OutputSummary, OutputSample } from '../../api/outputs.ts'
+import type { OutputExplanation, OutputMessage, OutputPreview, OutputSummary, OutputSample } from '../../api/outputs.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
+import { senderNote } from '../../mqtt/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
+import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
-import { AdminProblem, missing } from '../problem.ts'
+import { AdminProblem, malformed, missing } from '../problem.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput } from './why.ts'
 
@@ -51,6 +53,22 @@ export class OutputAdmin {
     }
     await this.#durably(name, () => output.delete())
     return lagMessages
+  }
+
+  /** Adds a message for this output alone. For a tenant, the topic is as its clients see it. */
+  async add(name: string, { topic, client, user, ...content }: OutputMessage): Promise<void> {
+    const output = this.#hosted(name)
+    const { tenant, stream } = this.#configured(name)
+    if (stream !== undefined) {
+      const advice = 'rewind it, or publish the message again'
+      throw new AdminProblem(409, 'no-buffer', `the output ${name} reads the stream ${stream}: ${advice}`)
+    }
+    if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
+    const message = new RequestMessageReader(this.#broker).added(topic, tenant, content)
+    message.sender = senderNote('', client, user)
+    await this.#durably(name, () => {
+      if (!output.add(message)) throw new AdminProblem(409, 'full', `the output ${name} has no room for the message`)
+    })
   }
 
   /** Any node that has the output in its configuration can answer. */

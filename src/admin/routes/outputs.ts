@@ -11,6 +11,7 @@ export function outputRoutes(admin: OutputAdmin): readonly Route[] {
     resume: ({ path }) => admin.change(path.name, (output) => output.resume()),
     rewind: ({ path, body }) => admin.change(path.name, (output) => output.rewind(body.to)),
     delete: async ({ path }) => ({ messages: await admin.delete(path.name) }),
+    add: ({ path, body }) => admin.add(path.name, body).then(() => ({})),
     test: ({ path, body }) => admin.test(path.name, body),
     preview: ({ path, query }) => admin.preview(path.name, query.from, query.limit),
     why: {

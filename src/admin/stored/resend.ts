@@ -6,7 +6,7 @@ export type FullLetter = AnswerOf<typeof api.deadLetters.show>
 
 /** Who gets a dead letter again. */
 export interface LetterRecipient {
-  /** A client id, or the address of a queue or stream. */
+  /** A client id, or the address of a queue, a stream or an output. */
   readonly name: string
   readonly isDestination: boolean
 }
@@ -18,15 +18,16 @@ export function recipientOf({ client = '', isOfSource }: FullLetter, toClient: s
 }
 
 /**
- * Adds the message of a dead letter to a queue, a stream or a session, on whichever node has it.
+ * Adds the message of a dead letter to a queue, a stream, an output or a session, on whichever node has it.
  * @returns why a session has refused it
  */
 export async function resend(call: ApiCall, letter: FullLetter, to: LetterRecipient): Promise<string | undefined> {
   const { topic, qos, payload, encoding, properties, tenant } = letter
   const message = { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
   if (to.isDestination) {
-    const [kind, name] = to.name.slice(1).split('/') as [DestinationKind, string]
-    await call(api[`${kind}s`].add, { ...message, name })
+    const [kind, name] = to.name.slice(1).split('/') as [DestinationKind | 'output', string]
+    if (kind === 'output') await call(api.outputs.add, { ...message, ...letter.publisher, name })
+    else await call(api[`${kind}s`].add, { ...message, name })
     return undefined
   }
   const { refused, stopped } = await call(api.sessionQueue.add, { id: to.name, tenant, messages: [message] })

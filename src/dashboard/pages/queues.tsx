@@ -98,6 +98,7 @@ async function replay(letter: DeadLetterItem): Promise<string> {
     client = '',
     tenant,
     isOfSource,
+    publisher,
     topic,
     qos,
     payload,
@@ -105,18 +106,18 @@ async function replay(letter: DeadLetterItem): Promise<string> {
     properties,
   } = await call(api.deadLetters.show, idOf(letter))
   const message = { topic, qos, payload, encoding, properties } as ReplayedMessage
-  await (isOfSource ? addToDestination(client, message) : addToSession(client, tenant, message))
+  await (isOfSource ? addToDestination(client, { ...message, ...publisher }) : addToSession(client, tenant, message))
   await call(api.deadLetters.delete, idOf(letter))
   return `The message was sent to ${client}.`
 }
 
-/** @param address `$queue/NAME` or `$share/GROUP/$stream/NAME` */
+/** @param address `$queue/NAME`, `$output/NAME` or `$share/GROUP/$stream/NAME` */
 async function addToDestination(address: string, message: ReplayedMessage): Promise<void> {
   const [kind, name = ''] = address
     .replace(/^\$share\/[^/]+\//, '')
     .slice(1)
     .split('/')
-  await call(kind === 'queue' ? api.queues.add : api.streams.add, { ...message, name })
+  await call(api[`${kind}s` as 'queues' | 'streams' | 'outputs'].add, { ...message, name })
 }
 
 async function addToSession(id: string, tenant: string | undefined, message: ReplayedMessage): Promise<void> {
