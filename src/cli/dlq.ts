@@ -132,6 +132,7 @@ function show({ payload = '', encoding, properties, ...letter }: FullLetter, io:
   const line = ({ head, plain }: ReturnType<typeof formatOf<DeadLetterItem>>): string =>
     `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`
   const fields = columns.map(formatOf).map(line)
+  if (letter.detail !== undefined) fields.push(`detail\t${escapeControls(letter.detail)}\n`)
   const more = properties ? `properties\t${escapeControls(JSON.stringify(properties))}\n` : ''
   io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${escapeControlsInLines(payload)}\n`)
 }

@@ -24,7 +24,7 @@ const destinationColumns = (kind: string): Column<SourceSummary>[] => [
 
 const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
-  { head: 'Reason', cell: (row) => row.reason ?? 'damaged' },
+  { head: 'Reason', cell: (row) => row.detail ?? row.reason ?? 'damaged' },
   { head: 'Recipient', cell: (row) => row.client },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Payload {...row} /> },
