@@ -160,11 +160,12 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const { keepsSenders } = this.#stream
     const note = keepsSenders ? stored.sender : undefined
     const retain = keepsSenders && (stored.retain || wasRetained(note))
-    const message =
-      retain === stored.retain
-        ? stored
-        : new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-    message.sender = note
+    let message = stored
+    // The store gives the same object to all recipients, so it must not be changed.
+    if (retain !== stored.retain || note !== stored.sender) {
+      message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+      message.sender = note
+    }
     return new StoredRecord(message, offset, this.#log.atMs, this.#idPrefix)
   }
 }

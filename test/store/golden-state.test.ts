@@ -9,8 +9,9 @@ import type { TestCluster } from '../cluster/support/test-cluster.ts'
 import { Deployment } from '../sim/replica/deployment.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { bySize } from '../support/size.ts'
+import { SimulatedOutputs } from '../sim/outputs.ts'
 import { loadFolder } from './golden/folders.ts'
-import { acknowledged, limits, makeState } from './golden/make-state.ts'
+import { acknowledged, goldenOutput, limits, makeState } from './golden/make-state.ts'
 import {
   crashAll,
   expectWhole,
@@ -23,7 +24,7 @@ import {
 } from './golden/whole-state.ts'
 
 // Stores with every kind of state, in each format from 4 on. Release b4cd3568 has written state-4.
-// To add a new format: MAKE_GOLDEN=state-6 npx vitest run test/store/golden-state.test.ts
+// To add a new format: MAKE_GOLDEN=state-7 npx vitest run test/store/golden-state.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 
@@ -44,6 +45,19 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
   test('a broker has all its state', () => expectWhole(machinesOf([join(golden, 'broker')])))
 
   test('a cluster has all its state', () => expectWhole(machinesOf(nodeFolders(golden))))
+
+  test('an output continues after its position, or begins in a store from before outputs', () => {
+    const outputs = new SimulatedOutputs([goldenOutput])
+    const cluster = machinesOf([join(golden, 'broker')], { withBroker: outputs.attach })
+    startAll(cluster)
+    cluster.publish(cluster.client('a', 'new'), 'out/a', ['8'])
+    cluster.run(1000)
+    const stored = name < 'state-6' ? [] : [2, 3, 4, 5, 6, 7].map((n) => `${n} sensor ann ${n === 3}`)
+    const rows = outputs
+      .table('golden')
+      .rows.map(({ text, client, user, retain }) => `${text} ${client} ${user} ${retain}`)
+    expect(rows).toEqual([...stored, '8 new  false'])
+  })
 
   test('after a start, all internal sessions are queues of messages', async () => {
     const queues = /^\0(delayed$|dead-letters$|source\/.*\/log\/|tx\/(?!outcomes)|out\/|moved\/|arriving\/|in-flight\0)/

@@ -106,7 +106,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   #removeOldest(): boolean {
     const { log, arrivals } = this
     const { maxBytes = Infinity, overflow, keepSeconds = Infinity } = this.definition
-    const confirmed = this.#confirmed
+    const { offset: confirmed, rejected } = this.outputs.of(this.#name)
     const keepMs = this.isSpaceShort() ? 0 : keepSeconds * 1000
     const { nowMs } = arrivals
     let steps = 0
@@ -126,7 +126,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
       if (message === undefined) break
       this.#dueMs = mustGo ? 0 : arrivals.storeMs(offset, log.atMs) + keepMs
       if (this.#dueMs > nowMs) break
-      if (!isConfirmed) this.lose('queue-full', message)
+      if (!isConfirmed && !rejected.includes(offset)) this.lose('queue-full', message)
       if (!isConfirmed) droppedTo = offset + 1
       log.remove(offset, sizeOf(message))
     }

@@ -40,8 +40,9 @@ export class OutputPositions {
   /** A limit has removed the messages before an offset. */
   removedBefore(end: number): void {
     for (const name of this.names) {
-      const { offset, dropped } = this.of(name)
-      if (offset < end) this.update(name, { offset: end, dropped: dropped + end - offset })
+      const { offset, dropped, rejected } = this.of(name)
+      const letters = rejected.filter((at) => at < end).length
+      if (offset < end) this.update(name, { offset: end, dropped: dropped + end - offset - letters })
     }
   }
 

@@ -103,7 +103,7 @@ export class Machine {
 
   protected createBroker(cluster: Cluster, store: Store, topics: TopicTable, clock = this.process): Broker {
     const { options, random } = this.testCluster
-    return new Broker({
+    const broker = new Broker({
       ...{ store, topics, cluster },
       host: { clock, random: random.fork(2000 + this.testCluster.starts), log: this.logger() },
       limits: { ...defaultLimits, sysSeconds: 0, ...options.limits },
@@ -119,6 +119,9 @@ export class Machine {
       version: 'test',
       heapBytes: () => 0,
     })
+    // A stand-in has a clock of its own, and only gives its state away.
+    if (clock === this.process) options.withBroker?.(broker, this)
+    return broker
   }
 
   crash(how: 'kill' | 'power'): void {

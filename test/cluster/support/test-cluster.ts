@@ -1,4 +1,5 @@
 import { expect } from 'vitest'
+import type { Broker } from '../../../src/broker/broker.ts'
 import type { BrokerCoreOptions } from '../../../src/broker/options.ts'
 import type { Limits } from '../../../src/services/limits.ts'
 import type { ClusterNode, ClusterSettings } from '../../../src/cluster/cluster.ts'
@@ -33,6 +34,8 @@ export interface TestClusterOptions {
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */
   readonly joinsAll?: boolean
+  /** Called for each new broker, before its state is restored. */
+  readonly withBroker?: (broker: Broker, machine: Machine) => void
   /** Called for all data between nodes. */
   readonly crosses?: (from: NodeId, to: NodeId, bytes: Uint8Array) => void
   /** Called for each log message of the nodes. */

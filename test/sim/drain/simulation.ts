@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { SimulationRandom } from '../random.ts'
-import { destinations, Workload } from './workload.ts'
+import { createOutputs, destinations, Workload } from './workload.ts'
 
 const hourMs = 3_600_000
 /** A step while a node is down counts as downtime, so the steps are much shorter than these limits. */
@@ -22,8 +22,10 @@ export class DrainSimulation {
 
   constructor(seed: number, print?: (line: string) => void) {
     const random = (this.#random = new SimulationRandom(seed).fork(9))
+    const outputs = createOutputs()
     const options: TestClusterOptions = {
       ...{ destinations, limits, joinsAll: true, skewMs: random.pick([0, 3000]) },
+      withBroker: outputs.attach,
       keeps: { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192 },
       networkConditions: { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 },
       logged: ({ level, message, fields }, { name }) =>
@@ -31,7 +33,7 @@ export class DrainSimulation {
     }
     this.#print = print
     this.#cluster = new TestCluster(['a', 'b', 'c'], options, seed)
-    this.#workload = new Workload(this.#cluster, random)
+    this.#workload = new Workload(this.#cluster, random, outputs)
   }
 
   /** @returns the number of acknowledged messages @throws when a guarantee is broken */
@@ -64,6 +66,7 @@ export class DrainSimulation {
   #steps(count: number): void {
     for (; count > 0; count--) {
       this.#work()
+      this.#workload.disturbOutputs(false)
       this.#disturb(this.#random.pick(this.#machines))
       this.#cluster.run(this.#random.below(this.#random.pick([10, 50, 200, 1000])))
       this.#workload.checkSoFar()
@@ -180,6 +183,7 @@ export class DrainSimulation {
   #check(): void {
     const cluster = this.#cluster
     this.#log('check')
+    this.#workload.disturbOutputs(true)
     cluster.time.setMs = Math.max(...clockErrorsMs)
     this.#workload.finish(this.#machines[0]!)
     const isPending = (): boolean => this.#machines.some(({ broker }) => broker.parts.delayed.size > 0)

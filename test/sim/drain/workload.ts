@@ -8,6 +8,7 @@ import { jsonCodec } from '../../../src/store/tables/codecs.ts'
 import type { TestClient, UserProperties } from '../../cluster/support/client.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
 import type { TestCluster } from '../../cluster/support/test-cluster.ts'
+import { bufferDefinition, SimulatedOutputs } from '../outputs.ts'
 import type { SimulationRandom } from '../random.ts'
 
 const common = { filter: 't/#', ackSeconds: 2, maxDeliveries: 1000, maxRetrySeconds: 1 }
@@ -19,6 +20,20 @@ export const destinations = new Map<string, Definition>([
   ['$queue/kept', { ...queueDefaults, ...common }],
   ['$stream/s', { ...streamDefaults, ...common }],
 ])
+
+/** The table of `hook` stores no position, so it may get a message again after a crash. */
+export function createOutputs(): SimulatedOutputs {
+  const outputs = new SimulatedOutputs([
+    bufferDefinition('own', { filters: ['t/#', '+/a'], keepSeconds: 5 }),
+    bufferDefinition('hook', { keepSeconds: 0 }),
+    bufferDefinition('named', { filters: [], stream: 's' }),
+  ])
+  outputs.table('hook').storesPosition = false
+  return outputs
+}
+
+/** By name: where its messages wait. */
+const outputAddresses = { own: '$output/own', hook: '$output/hook', named: '$stream/s' }
 
 interface Reading {
   readonly address: string
@@ -43,6 +58,9 @@ export class Workload {
   readonly accepted = new Set<string>()
   readonly #cluster: TestCluster
   readonly #random: SimulationRandom
+  readonly #outputs: SimulatedOutputs
+  /** The clients that have sent each text. */
+  readonly #publishers = new Map<string, Set<string>>()
   readonly #clients: [node: string, client: TestClient][] = []
   readonly #letters = new Set<string>()
   readonly #transactions: OpenTransaction[] = []
@@ -59,7 +77,8 @@ export class Workload {
   ].map((reading) => ({ ...reading, client: undefined, seen: new Set(), settled: new Set() }))
   #number = 0
 
-  constructor(cluster: TestCluster, random: SimulationRandom) {
+  constructor(cluster: TestCluster, random: SimulationRandom, outputs: SimulatedOutputs) {
+    this.#outputs = outputs
     this.#cluster = cluster
     this.#random = random
   }
@@ -146,6 +165,12 @@ export class Workload {
       for (const text of this.accepted)
         if (!seen.has(text) && !this.#excused.has(text) && !this.#excused.has(`${address} ${text}`))
           return `${text} is lost for ${filter}`
+    for (const [name, address] of Object.entries(outputAddresses)) {
+      const texts = new Set(this.#outputs.table(name).texts)
+      for (const text of this.accepted)
+        if (!texts.has(text) && !this.#excused.has(text) && !this.#excused.has(`${address} ${text}`))
+          return `${text} is lost for the output ${name}`
+    }
     const letters = [...this.#cluster.machines.values()].flatMap(({ broker: { parts } }) =>
       Array.from(parts.deadLetters.numbers(), (seq) => textOf(parts.deadLetters.message(seq)!)),
     )
@@ -158,6 +183,32 @@ export class Workload {
   /** @throws if something was repeated or forgotten */
   checkSoFar(): void {
     assert(this.#faults.length === 0, this.#faults[0])
+    for (const name of Object.keys(outputAddresses)) this.#checkRows(name)
+  }
+
+  /** Lets the destination of an output fail, or repairs all. */
+  disturbOutputs(isRepair: boolean): void {
+    const names = Object.keys(outputAddresses)
+    if (isRepair) for (const name of names) this.#outputs.table(name).isUp = true
+    else this.#outputs.table(this.#random.pick(names)).isUp = this.#random.chance(0.6)
+  }
+
+  #checkRows(name: string): void {
+    const { rows, storesPosition } = this.#outputs.table(name)
+    const ids = new Map<string, string>()
+    const last = new Map<string, number>()
+    for (const { text, client, id } of rows) {
+      assert(!ids.has(text) || (!storesPosition && ids.get(text) === id), `the output ${name} has sent ${text} again`)
+      if (ids.has(text)) continue
+      ids.set(text, id)
+      const publishers = this.#publishers.get(text)!
+      assert(name === 'named' || publishers.has(client), `the output ${name} has ${text} from "${client}"`)
+      if (!text.startsWith('plain-')) continue
+      const [publisher] = publishers
+      const number = Number(text.slice('plain-'.length))
+      assert(number > (last.get(publisher!) ?? -1), `the output ${name} has sent ${text} too late`)
+      last.set(publisher!, number)
+    }
   }
 
   #connect({ name, process }: Machine): TestClient {
@@ -176,6 +227,7 @@ export class Workload {
   ): void {
     const payload = topic.endsWith('$commit') ? text : text.padEnd(this.#random.pick([10, 1000]))
     const id = client.publish(topic, payload, 1, userProperties && { userProperties })
+    this.#publishers.set(text, (this.#publishers.get(text) ?? new Set<string>()).add(client.id))
     const before = client.onPacket
     client.onPacket = (packet) => {
       before?.(packet)

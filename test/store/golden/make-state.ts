@@ -6,6 +6,7 @@ import { type Definition, queueDefaults, streamDefaults } from '../../../src/des
 import { PersistenceSimulation } from '../../aedes/simulation.ts'
 import type { SessionOptions, TestClient } from '../../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { bufferDefinition, SimulatedOutputs } from '../../sim/outputs.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
 import { saveFolder } from './folders.ts'
 
@@ -22,6 +23,8 @@ export const limits = { deduplicationSeconds: 86_400, transactionSeconds: 3600 }
 export const sizes = { segmentBytes: 4096, checkpointBytes: 8192, reserveBytes: 0 }
 /** Longer than a file of the log, so that the next record is in another write. */
 export const largeHalf = 'first half '.repeat(400)
+
+export const goldenOutput = bufferDefinition('golden', { filters: ['out/#'], keepSeconds: 86_400 })
 
 export function withId(id: string) {
   return { userProperties: { 'producer-id': 'p', 'message-id': id } }
@@ -50,7 +53,11 @@ function optionsOf(node: string | undefined): TestClusterOptions {
     ['$queue/jobs', { ...queueDefaults, node, filter: 'job/#', maxDeliveries: 1 }],
     ['$stream/log', { ...streamDefaults, node, prefetch: 100, filter: 'log/#' }],
   ])
-  return { limits, keeps: sizes, destinations, joinsAll: true }
+  const outputs = new SimulatedOutputs([{ ...goldenOutput, node }])
+  // It confirms only the first two messages.
+  const table = outputs.table(goldenOutput.name)
+  Object.defineProperty(table, 'isUp', { get: () => table.rows.length < 2 })
+  return { limits, keeps: sizes, destinations, joinsAll: true, withBroker: outputs.attach }
 }
 
 function makeBroker(to: string): void {
@@ -130,11 +137,16 @@ function fill(cluster: TestCluster): TestClient {
     send('$queue/ranked', `${n}`, 1, { userProperties: { priority: `${n % 2}` } })
     send('log/line', `${n}`)
   }
+  const sensor = senderOf(cluster, cluster.client('a', 'sensor', { username: 'ann' }))
+  for (let n = 0; n < 8; n++) {
+    sensor('out/a', `${n}`, 1, { retain: n === 3 })
+    cluster.run(200)
+  }
   for (const job of ['failed', 'waiting']) send('job/1', job)
   send('site/name', 'retained', 1, { retain: true })
   // Meanwhile messages are packed into segments, and ids and outcomes into blocks.
   cluster.run(12_000)
-  expect(destinations.filter(({ logs }) => logs[0]!.segments.length > 0)).toHaveLength(2)
+  expect(destinations.filter(({ logs }) => logs[0]!.segments.length > 0)).toHaveLength(3)
   consume(cluster, 'worker', '$queue/ranked', { 1: 0, 5: 0, 13: 0, 2: 0 })
   consume(cluster, 'worker', '$queue/jobs', { failed: 0x80 }, { receiveMaximum: 1 })
   consume(cluster, 'member', '$share/group/$stream/log', { 0: 0, 1: 0, 2: 0 })
