@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { Producer } from '../../publish/producer.ts'
+import { bufferDefinition, SimulatedOutputs } from '../outputs.ts'
 import { Deployment } from './deployment.ts'
 
 const nodes = ['a', 'b', 'c']
@@ -45,6 +46,26 @@ test.each(['old', 'empty'])('takes over within 10 s, and the node returns with a
   expect(site.client(name, 'offline', { clean: false }).present).toBe(true)
   expect(watcher.texts).toEqual(['gone'])
   site.audit()
+})
+
+test('an output continues on another node, and sends each message once', () => {
+  const outputs = new SimulatedOutputs([bufferDefinition('out', { filters: ['out/#'] })])
+  const site = new Deployment(nodes, { withBroker: outputs.attach }).begin()
+  const runners = () => nodes.filter((node) => outputs.reader(site.machine(node), 'out'))
+  const [home] = runners() as [string]
+  const client = site.client(
+    nodes.find((node) => node !== home)!,
+    'sensor',
+  )
+  const texts = Array.from({ length: 60 }, (_, at) => `${at}`)
+  site.publish(client, 'out/a', texts.slice(0, 30))
+  site.destroy(home)
+  site.publish(client, 'out/a', texts.slice(30))
+  const table = outputs.table('out')
+  site.until(() => table.rows.length >= texts.length)
+  site.run(2000)
+  expect([table.texts, runners().length]).toEqual([texts, 1])
+  expect(new Set(table.rows.map((row) => row.client))).toEqual(new Set(['sensor']))
 })
 
 test.each([0, 35_000])('a node that was cut off for %i ms more exits when it reaches the database', (ms) => {
