@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { ScriptedSink, scriptedOutput } from './admin/outputs/kit.ts'
 import { replicaMetrics } from '../src/admin/metrics/replica-metrics.ts'
 import { defaultClusterSettings } from '../src/cluster/cluster.ts'
 import { initCluster } from '../src/platform/identity/cluster-directory.ts'
@@ -28,6 +29,7 @@ test('a node of a cluster exports all metrics of docs/metrics.md, the alert rule
     data: join(data, 'a'),
     tls: listenerTls(await makeCertificates()),
     config: {
+      outputs: [scriptedOutput(new ScriptedSink(), { node: 'a' })],
       admin: { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined },
       cluster: {
         ...{ directory, node: 'a', listen: { host: '127.0.0.1', port: 0 }, settings: defaultClusterSettings, join: [] },

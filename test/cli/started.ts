@@ -5,12 +5,15 @@ import { temporaryFolder } from '../support/broker.ts'
 import { Godwit, godwit } from './godwit.ts'
 
 /** A broker that `godwit start` runs with a configuration file. */
-export async function started(text: string, env: Record<string, string> = { GODWIT_DURABILITY: 'fsync' }) {
+export async function started(text: string, env: Record<string, string> = { GODWIT_DURABILITY: 'fsync' }, admin = '') {
   const folder = temporaryFolder()
   const data = join(folder, 'data')
   const file = join(folder, 'godwit.yaml')
   const write = (more: string): void =>
-    writeFileSync(file, `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nadmin: { listen: 127.0.0.1:0 }\n${more}\n`)
+    writeFileSync(
+      file,
+      `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nadmin: { listen: 127.0.0.1:0, ${admin} }\n${more}\n`,
+    )
   write(text)
   const command = new Godwit(['start', '-c', file, '--data', data], { env })
   onTestFinished(async () => {

@@ -20,6 +20,8 @@ queues:
   jobs: { filter: 'jobs/#', maxDeliveries: 1 }
 streams:
   history: { filter: 'doors/#' }
+outputs:
+  archive: { filter: 'doors/#', to: topic, topic: "'archive/' + levels[1]" }
 deadLetters: { filters: ['orders/#', 'jobs/#'] }
 `
 

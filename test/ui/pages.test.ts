@@ -110,6 +110,30 @@ test('queues, streams and dead letters: contents, replay and offsets', async () 
   await expect.poll(() => late.payloads).toEqual(['open', 'closed', 'locked'])
 })
 
+test('outputs: lag, pause, resume, rewind, and deleting a removed one', async () => {
+  const { ui, url, gateway, folder } = await start()
+  await ui.follow('Outputs')
+  await shows(rows(ui.main), /^archive running topic .* 0 – 3 0$/)
+  const reader = await device(url, 'reader', 'archive/#')
+  await ui.follow('archive')
+  await ui.act(ui.main, 'Pause', 'archive was paused.')
+  await gateway.publishAsync('doors/north', 'forced', { qos: 1 })
+  await ui.act(ui.main, 'Rewind', 'archive continues at offset 2.', { Position: '2' })
+  await shows(ui.card('archive'), /State paused .* Lag 2 messages/)
+  await ui.act(ui.main, 'Resume', 'archive was resumed.')
+  await expect.poll(() => reader.payloads, { timeout: 30_000 }).toEqual(['locked', 'forced'])
+
+  await ui.act(ui.main, 'Pause', 'archive was paused.')
+  await gateway.publishAsync('doors/north', 'open', { qos: 1 })
+  writeFileSync(join(folder, 'godwit.yaml'), configuration.replace(/^outputs:\n.*\n/m, ''))
+  await ui.follow('Configuration')
+  await ui.act(ui.main, 'Reload', 'Reloaded')
+  await ui.follow('Outputs', 'archive')
+  ui.expectedErrors = /status of 404.*outputs\/archive/
+  await ui.act(ui.main, 'Delete', 'archive was deleted.')
+  await shows(ui.main, 'Add one to outputs or bridges')
+})
+
 test('users, rule test, configuration and reload', async () => {
   const { ui, folder } = await start()
   await ui.follow('Users and permissions')

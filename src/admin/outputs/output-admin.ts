@@ -98,7 +98,8 @@ export class OutputAdmin {
     const { configured, hosted } = this.#outputs
     return [...configured.values()].map((output) => {
       const stats = hosted.get(output.name)?.stats()
-      const verdict = explainOutput({ output, filters: this.#filtersOf(output), stats }, record, hasPayload)
+      const [host] = this.#broker.destinations.directory.nodesOf(this.#outputs.addressOf(output.name))
+      const verdict = explainOutput({ output, filters: this.#filtersOf(output), stats, host }, record, hasPayload)
       return { name: output.name, ...(stats && { node: this.#node }), ...verdict }
     })
   }
@@ -124,7 +125,7 @@ export class OutputAdmin {
     const output = this.#outputs.hosted.get(name)
     if (output !== undefined) return output
     if (!this.#outputs.configured.has(name)) throw missing('output', name)
-    throw new AdminProblem(404, 'no-such-output', `the output ${name} is configured, but runs on no node`)
+    throw new AdminProblem(404, 'no-such-output', `the output ${name} is configured, but does not run`)
   }
 
   #configured(name: string): ConfiguredOutput {

@@ -16,6 +16,7 @@ import { root } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
 import { liveEvents, openLink } from '../dashboard/kit.ts'
 import { type AdminNode, adminNode } from '../node.ts'
+import { ScriptedSink, scriptedOutput } from '../outputs/kit.ts'
 import { alarmsAt, offline, patient, destinations, subscribed, useClock, useCluster } from './kit.ts'
 
 interface Raised {
@@ -48,10 +49,36 @@ function withReplica(state: string, standIns: readonly string[]): Cause {
   }
 }
 
+/** An output of 2,000 bytes, whose destination fails until the end. */
+function withOutput(fault: Partial<ScriptedSink>, payloadBytes = 1, seconds = 0): Cause {
+  return async (pass) => {
+    const sink = Object.assign(new ScriptedSink(), fault)
+    const node = await adminNode({ config: { outputs: [scriptedOutput(sink, { maxBytes: 2000 })] } })
+    await expect.poll(() => node.ask('GET', '/v1/outputs/readings'), patient).toMatchObject({ state: 'running' })
+    await publish(node.broker, 'plant/1', 'x'.repeat(payloadBytes))
+    if (fault.result)
+      await expect.poll(() => node.ask('GET', '/v1/outputs/readings'), patient).toHaveProperty('lastError')
+    pass(seconds)
+    const end = () => (Object.assign(sink, new ScriptedSink()), node.ask('POST', '/v1/outputs/readings/resume'))
+    return { node, names: { output: 'readings' }, end }
+  }
+}
+const failing = { result: { type: 'retry', why: 'status 503' } } as const
+
 const causes: Record<AlarmKind, Cause> = {
   disk: pretending(({ store }) => vi.spyOn(store, 'full', 'get').mockReturnValue(true)),
   memory: pretending(({ memory }) => vi.spyOn(memory, 'step', 'get').mockReturnValue(1)),
   'slow-clients': pretending(({ sessions }) => vi.spyOn(sessions.backpressure, 'full', 'get').mockReturnValue(2)),
+  'output-blocked': withOutput({ result: { type: 'blocked', why: 'status 401' } }),
+  'output-failing': withOutput(failing, 1, 60),
+  'output-impaired': withOutput({ warning: 'a subscription was refused' }),
+  'output-filling': withOutput(failing, 850),
+  'output-full': withOutput(failing, 2000),
+  async 'output-removed'(pass) {
+    const raised = await withOutput(failing)(pass)
+    await raised.node.broker.reload(undefined, { outputs: [] })
+    return { ...raised, end: () => raised.node.ask('DELETE', '/v1/outputs/readings') }
+  },
   replica: withReplica('unreachable', []),
   'stand-in': withReplica('replicating', ['node-b']),
   async 'node-down'(pass) {
