@@ -6,6 +6,7 @@ import type { Limits } from './services/limits.ts'
 import type { Observer } from './services/observer.ts'
 import { loadConfig } from './config/config.ts'
 import { checkOptions, optionPrefix } from './config/options.ts'
+import type { BridgeOptions, OutputSettings } from './config/outputs/sections.ts'
 import type { Log } from './host.ts'
 import type { QoS } from './mqtt/topic.ts'
 import { startNode } from './node.ts'
@@ -49,6 +50,7 @@ export type { DeadLetterMethods, DelayedMethods } from './admin/stored/methods.t
 export type { DeadLetterItem, DelayedItem } from './api/stored-messages.ts'
 export type { Recipient, SubscriptionSummary } from './api/subscriptions.ts'
 export { defaultLimits, type Limits } from './services/limits.ts'
+export type { BridgeOptions, OutputSettings }
 export { ConfigError } from './config/problem.ts'
 export type { Log } from './host.ts'
 export { MqttError, Reason } from './mqtt/reason.ts'
@@ -68,6 +70,10 @@ export interface BrokerOptions extends Hooks {
   /** A configuration file (YAML); `listen`, `limits` and `allowPublic` take precedence over it. */
   readonly config?: string
   readonly limits?: Partial<Limits>
+  /** As the section of the configuration file. An entry replaces one with the same name in `config`. */
+  readonly outputs?: Readonly<Record<string, OutputSettings>>
+  /** As `outputs`. */
+  readonly bridges?: Readonly<Record<string, BridgeOptions>>
   /** Accept clients of other machines although there is no `authenticate`. */
   readonly allowPublic?: boolean
   /** The broker's log, for example `pino()`. Default: none. */
@@ -146,6 +152,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       allowPublic: options.allowPublic ?? (options.authenticate ? true : undefined),
     },
     nameOf: (option) => optionPrefix + option,
+    sections: { outputs: options.outputs, bridges: options.bridges },
     env: {},
     readFile: readText,
     memory: availableMemory(),
@@ -177,6 +184,8 @@ const optionKinds = {
   replica: 'text',
   config: 'text',
   limits: 'limits',
+  outputs: 'section',
+  bridges: 'section',
   allowPublic: 'boolean',
   log: 'log',
   authenticate: 'function',

@@ -19,7 +19,8 @@ import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory
 import { checkTogether, openListener, requestedListeners } from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
-import { outputsOf } from './outputs.ts'
+import { outputsOf, withGivenOutputs } from './outputs.ts'
+import type { OutputSections } from './outputs/sections.ts'
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
@@ -105,6 +106,8 @@ export interface ConfigSources {
   readonly memory?: AvailableMemory
   /** Open the admin listener without any configuration. Default: true. */
   readonly adminByDefault?: boolean
+  /** Options of `createBroker`. */
+  readonly sections?: OutputSections
   /** At a reload: the current configuration, for `checkReload`. */
   readonly running?: Running
 }
@@ -148,7 +151,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const auth = yield* authOf({ file, readFile, readPieces, asksForCertificates }, problems)
   const permissions = permissionsOf(file)
   const tracing = tracingOf(file, readFile, problems)
-  const outputs = outputsOf(file, readFile, problems)
+  const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
   if (running && problems.length === 0) checkReload(running, { file, auth, permissions }, problems)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits)) }

@@ -1,3 +1,4 @@
+import { attempt } from '../platform/attempt.ts'
 import { defaultLimits, type Limits } from '../services/limits.ts'
 import { ConfigError, type Problem, shown } from './problem.ts'
 import { closest, didYouMean } from './suggest.ts'
@@ -8,7 +9,7 @@ export const optionPrefix = 'option '
 // Not from `schema.ts`: loading zod would take a third of the time that the test kit needs.
 const limitNames = Object.keys(defaultLimits)
 
-type OptionType = 'function' | 'boolean' | 'text' | 'texts' | 'limits' | 'log'
+type OptionType = 'function' | 'boolean' | 'text' | 'texts' | 'limits' | 'section' | 'log'
 
 const kinds: Record<OptionType, readonly [fits: (value: unknown) => boolean, message: string]> = {
   function: [isFunction, 'must be a function'],
@@ -16,6 +17,11 @@ const kinds: Record<OptionType, readonly [fits: (value: unknown) => boolean, mes
   text: [(value) => typeof value === 'string', 'must be a string'],
   texts: [(value) => [value].flat().every((text) => typeof text === 'string'), 'must be a string or a list of strings'],
   limits: [(value) => typeof value === 'object', 'must be an object with limits'],
+  section: [
+    (value) =>
+      typeof value === 'object' && !(value instanceof Map) && attempt(() => JSON.stringify(value)) !== undefined,
+    'must be a plain object with entries by name',
+  ],
   log: [
     (value) => ['debug', 'info', 'warn', 'error'].every((level) => isFunction((value as never)?.[level])),
     'must have the functions debug, info, warn and error',

@@ -2,14 +2,16 @@ import { z } from 'zod'
 import { wholeNumber } from '../api/fields.ts'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
-import { compileExpression } from '../outputs/expression.ts'
+import type { Config } from './config.ts'
 import { condition } from './expression.ts'
 import { bridgeOf } from './bridges.ts'
-import type { ParsedFile } from './file.ts'
+import { type ParsedFile, parseFile } from './file.ts'
 import type { ReadFile } from './files.ts'
+import { optionPrefix } from './options.ts'
 import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
 import type { OutputKind } from './outputs/kind.ts'
 import { outputKinds } from './outputs/kinds.ts'
+import type { OutputSections } from './outputs/sections.ts'
 import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
 
@@ -87,6 +89,34 @@ export function outputsOf(file: ParsedFile | undefined, readFile: ReadFile, prob
   ]
 }
 
+/** Adds the outputs of a program to those of the file, and replaces those with the same name. */
+export function withGivenOutputs(
+  inFile: readonly OutputDefinition[],
+  sections: OutputSections | undefined,
+  readFile: ReadFile,
+  problems: Problem[],
+): readonly OutputDefinition[] {
+  if (sections?.outputs === undefined && sections?.bridges === undefined) return inFile
+  const found: Problem[] = []
+  const given = outputsOf(parseFile('', JSON.stringify(sections), found), readFile, found)
+  for (const { key = '', message } of found) problems.push({ source: optionPrefix + key, message })
+  return [...new Map([...inFile, ...given].map((output) => [output.name, output])).values()]
+}
+
+/** What is valid, and probably not meant. */
+export function outputWarnings({ outputs = [], destinations, tenants, store }: Config): [string[], string][] {
+  return outputs.flatMap(({ name, kind, stream, tenant }) => {
+    const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
+    const warnings: [string[], string][] = []
+    if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
+    if (stream !== undefined && !destinations?.has(`$stream/${stream}`))
+      warnings.push([[...path, 'stream'], 'it is not in the section streams; the output waits until it exists'])
+    if (tenant !== undefined && !tenants.named.has(tenant) && tenants.others === undefined)
+      warnings.push([[...path, 'tenant'], 'it is not in the section tenants'])
+    return warnings
+  })
+}
+
 function outputOf(
   name: string,
   values: z.output<typeof outputSchema>,
@@ -106,7 +136,7 @@ function outputOf(
       ...entry.buffer('filter', filter, stream),
       ...destination,
       kind: kind.name,
-      when: values.when === undefined ? undefined : compileExpression(values.when),
+      when: values.when === undefined ? undefined : entry.expression('when', values.when),
       batch: values.batch ?? destination.batch,
       fingerprint: entry.fingerprint,
     }

@@ -148,7 +148,13 @@ export function withoutSecret(setting: Setting): Setting {
 }
 
 function shownValue(key: string, value: unknown): unknown {
+  if (Array.isArray(value) && key.endsWith('.url')) return value.map((one) => shownValue(key, one))
   if (typeof value !== 'string') return value
+  // The path of a webhook may be its secret.
+  if (/^outputs\..+\.to$/.test(key))
+    return shownUrl(value).replace(/(\/\/[^/?#]*\/)([^?#]*)/, (all, server: string, path: string) =>
+      mayBeSecret(path) ? server + hidden : all,
+    )
   if (key === 'replica.url') {
     const split = splitPassword(value)
     return typeof split === 'string' ? hidden : split.url

@@ -12,7 +12,7 @@ import type { Sessions } from '../sessions/sessions.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
-import { isDestinationKey } from './address.ts'
+import { isDestinationKey, outputOfAddress } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
 import { internalQueues } from '../services/stored/stored-sessions.ts'
@@ -267,7 +267,8 @@ export class DeadLetters extends StoredMessages {
       this.#makeRoom(this.bytesQuota, owner, letter.bytes)
       // The limit was lowered.
       while (this.size >= this.countQuota.limit) this.remove(this.head)
-      letter.persistent = store.hasDisk && !store.full
+      // An output removes the original. It may use the reserve, because it frees space when it goes on.
+      letter.persistent = store.hasDisk && (!store.full || outputOfAddress(owner) !== undefined)
       this.#append(letter, { owner, seconds, sender })
       if (publishes) this.publish(letter)
     }

@@ -3,6 +3,7 @@ import { dirname } from 'node:path'
 import { loadConfig, type Config } from '../../config/config.ts'
 import { parseFile, valueAt, type ProblemPlace } from '../../config/file.ts'
 import { faultText, type ReadFile } from '../../config/files.ts'
+import { outputWarnings } from '../../config/outputs.ts'
 import type { Flags } from '../../config/overrides.ts'
 import { ConfigError, firstProblems, type Problem } from '../../config/problem.ts'
 import { readToken } from '../../platform/files/admin-files.ts'
@@ -52,6 +53,7 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {
     return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
   }
+  for (const [path, message] of outputWarnings(config)) warnings.push({ ...placeOf(path), message })
   const attempt = async (path: readonly PropertyKey[], read: () => unknown): Promise<void> => {
     try {
       await read()

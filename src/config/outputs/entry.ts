@@ -6,6 +6,7 @@ import { destinationNameRule, isDestinationName } from '../../destinations/addre
 import { isTenantName, isTenantTopic, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { BufferDefinition } from '../../outputs/definition.ts'
+import { compileExpression } from '../../outputs/expression.ts'
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
 import type { Problem } from '../problem.ts'
@@ -61,7 +62,7 @@ export class Entry implements EntryContext {
   readonly name: string
   readonly tenant: string | undefined
   readonly #path: readonly string[]
-  readonly #values: BufferValues
+  readonly #values: BufferValues & { readonly stream?: string | undefined }
   readonly #sources: EntrySources
   readonly #texts: string[] = []
 
@@ -99,6 +100,13 @@ export class Entry implements EntryContext {
       .filter((line) => line.trim() !== '')
     if (lines === undefined || lines.length === 1) return lines?.[0]
     return void this.wrong(key, `${besideFile(this.#sources.file.source, name)} must have one line, with the secret`)
+  }
+
+  readonly expression: EntryContext['expression'] = (key, source) => {
+    const expression = compileExpression(source)
+    if (expression.usesPublisher && this.#values.stream !== undefined)
+      this.wrong(key, 'a stream does not store client and user: use filter in place of stream')
+    return expression
   }
 
   /** @param key of the filters, which have no prefix of a tenant */

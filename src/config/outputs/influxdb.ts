@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { variables } from '../../outputs/cel/variables.ts'
-import { compileExpression, type Expression } from '../../outputs/expression.ts'
+import type { Expression } from '../../outputs/expression.ts'
 import { nameOf } from '../../outputs/http/line-protocol.ts'
 import { expression } from '../expression.ts'
 import { nonEmptyText } from '../schema-parts.ts'
@@ -43,11 +43,11 @@ export const influxdbKind = outputKind({
     if (!url) return undefined
     const target = targetOf(url, url.href, 'Token', values, entry)
     const settings = {
-      measurement: compileExpression(values.measurement ?? JSON.stringify(entry.name)),
+      measurement: entry.expression('measurement', values.measurement ?? JSON.stringify(entry.name)),
       tags: compiled('tags', values.tags ?? { topic: 'topic' }, entry),
       fields: values.fields && compiled('fields', values.fields, entry),
       integers: new Set(values.integers),
-      timestamp: values.timestamp === undefined ? undefined : compileExpression(values.timestamp),
+      timestamp: values.timestamp === undefined ? undefined : entry.expression('timestamp', values.timestamp),
     }
     if (settings.fields?.size === 0) entry.wrong('fields', 'must have a field')
     return {
@@ -91,5 +91,5 @@ function compiled(key: string, sources: Record<string, string>, entry: EntryCont
     } catch (error) {
       entry.wrong([key, name], (error as Error).message)
     }
-  return new Map(names.map((name) => [name, compileExpression(sources[name]!)]))
+  return new Map(names.map((name) => [name, entry.expression([key, name], sources[name]!)]))
 }

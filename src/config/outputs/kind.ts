@@ -1,5 +1,6 @@
 import type { z } from 'zod'
 import type { OutputDefinition } from '../../outputs/definition.ts'
+import type { Expression } from '../../outputs/expression.ts'
 
 /** What a kind needs to check one entry of `outputs` or `bridges`. */
 export interface EntryContext {
@@ -11,6 +12,8 @@ export interface EntryContext {
   file(key: string | readonly PropertyKey[], name: string, isSecret: boolean): string | undefined
   /** As `file`, for a secret on one line. */
   secret(key: string | readonly PropertyKey[], name: string): string | undefined
+  /** Compiles an expression that the schema has checked. */
+  expression(key: string | readonly PropertyKey[], source: string): Expression
 }
 
 export interface OutputDestination extends Pick<OutputDefinition, 'to' | 'loadSink'> {

@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { compileExpression } from '../../outputs/expression.ts'
 import { expression } from '../expression.ts'
 import { splitPassword } from '../replica.ts'
 import { fileName } from '../schema-parts.ts'
@@ -52,7 +51,9 @@ export const postgresKind = outputKind({
       url: access.url,
       password: passwordFile === undefined ? access.password : entry.secret('passwordFile', passwordFile),
       table: table === undefined ? [name] : pathOf(table),
-      columns: columns && new Map(Object.entries(columns).map(([key, source]) => [key, compileExpression(source)])),
+      columns:
+        columns &&
+        new Map(Object.entries(columns).map(([key, source]) => [key, entry.expression(['columns', key], source)])),
       skipsConflicts: onConflict === 'skip',
     }
     return {

@@ -1,7 +1,6 @@
 import { z } from 'zod'
 import { MqttError } from '../../mqtt/reason.ts'
 import { parseTopicName } from '../../mqtt/topic.ts'
-import { compileExpression } from '../../outputs/expression.ts'
 import { expression, textExpression } from '../expression.ts'
 import { flag } from '../schema-parts.ts'
 import { outputKind } from './kind.ts'
@@ -30,9 +29,9 @@ export const topicKind = outputKind({
     if (fault !== undefined) return void entry.wrong('topic', fault)
     const settings = {
       name: entry.name,
-      topic: compileExpression(topic),
+      topic: entry.expression('topic', topic),
       isForDestination,
-      payload: payload === undefined ? undefined : compileExpression(payload),
+      payload: payload === undefined ? undefined : entry.expression('payload', payload),
       qos,
       retain,
     }

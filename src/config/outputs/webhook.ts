@@ -1,4 +1,3 @@
-import { compileExpression } from '../../outputs/expression.ts'
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
 import { mayBeSecret, shownUrl, hidden } from '../secrets.ts'
@@ -31,7 +30,7 @@ export const webhookKind = outputKind({
     const to = isPathSecret ? `${url.origin}/${hidden}` : url.origin + url.pathname + shownUrl(url.search)
     const target = targetOf(url, to, 'Bearer', values, entry)
     const settings = {
-      body: values.body === undefined ? undefined : compileExpression(values.body),
+      body: values.body === undefined ? undefined : entry.expression('body', values.body),
       isBatched: (values.batch ?? 1) > 1,
       keys: values.secretFile === undefined ? [] : keysOf(values.secretFile, entry),
     }

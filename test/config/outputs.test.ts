@@ -1,0 +1,84 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { bundledSetting } from '../../src/cli/doctor/bundle-fields.ts'
+import { type Config, loadConfig } from '../../src/config/config.ts'
+import { outputWarnings } from '../../src/config/outputs.ts'
+import { settingsOf } from '../../src/config/settings.ts'
+import { createBroker } from '../../src/index.ts'
+
+const given = { flags: { config: 'godwit.yaml' }, env: {} }
+
+function load(text: string, files: Record<string, string> = {}): Config {
+  const readFile = (path: string): string => {
+    const found = path === 'godwit.yaml' ? text : files[path]
+    if (found === undefined) throw Object.assign(new Error(path), { code: 'ENOENT' })
+    return found
+  }
+  return loadConfig({ ...given, readFile })
+}
+
+const hook = 'to: "http://127.0.0.1/"'
+const database = 'filter: a, to: "postgres://127.0.0.1/db"'
+
+test.each([
+  [`o: { ${hook} }`, 'outputs.o.filter: is missing: give filter or stream'],
+  ['o: { filter: a }', 'outputs.o.to: is missing: must be one of'],
+  ['o: { filter: a, to: "ftp://u:s3cret@h" }', 'outputs.o.to: a text that may be secret: must be one of'],
+  [`o: { filter: [], ${hook} }`, 'outputs.o.filter: must have a topic filter'],
+  [`o: { filter: a/#/b, ${hook} }`, 'outputs.o.filter'],
+  [`o: { filter: a, stream: s, ${hook} }`, 'outputs.o.stream: "s": is not possible together with filter'],
+  [`o: { stream: s, keep: 1h, ${hook} }`, 'outputs.o.keep: is not possible together with stream'],
+  [`o: { stream: s, when: "user == 'a'", ${hook} }`, 'outputs.o.when: a stream does not store client and user'],
+  [`o: { filter: a, table: t, ${hook} }`, 'outputs.o.table: "t": is no setting of an output of the kind webhook'],
+  [`o: { ${database}, tabel: t }`, 'outputs.o.tabel: unknown key, did you mean "table"?'],
+  [`o: { ${database}, onConflict: x }`, 'outputs.o.onConflict: must be reject, skip, not "x"'],
+  [`o: { ${database}, keep: soon }`, 'outputs.o.keep'],
+  [`o: { ${database}, passwordFile: ./none }`, 'outputs.o.passwordFile: cannot read none: no such file'],
+  [`a/b: { ${database} }`, 'outputs.a/b: must be a name of'],
+])('refuses %s', (entry, message) => {
+  expect(() => load(`outputs: { ${entry} }`)).toThrow(message)
+})
+
+test('has defaults, and adds the prefix of the tenant', () => {
+  const [output] = load(`outputs: { o: { filter: [a/#, b, b], tenant: north, ${hook} } }`).outputs!
+  const filters = ['$tenant/north/a/#', '$tenant/north/b']
+  expect(output).toMatchObject({ filters, maxBytes: 2 ** 30, overflow: 'reject', keepSeconds: 3600, batch: 1 })
+})
+
+test('a reload notices a change of a secret file', () => {
+  const text = `outputs: { o: { ${database}, passwordFile: p } }`
+  const [a, same, other] = ['a\n', 'a\n', 'b\n'].map((p) => load(text, { p }).outputs![0]!.fingerprint)
+  expect([a === same, a === other]).toEqual([true, false])
+})
+
+test('warns of a stream or tenant that is not configured, and of a broker without a store', () => {
+  const warnings = outputWarnings(load(`durability: memory\noutputs: { o: { stream: s, tenant: t, ${hook} } }`))
+  expect(warnings.map(([path]) => path.join('.'))).toEqual(['outputs.o', 'outputs.o.stream', 'outputs.o.tenant'])
+})
+
+const secret = 'S3cretS3cretS3cretS3cretS3cretS3cret'
+
+test.each([
+  `postgres://app:${secret}@127.0.0.1/db`,
+  ` postgres://app:${secret}@127.0.0.1/db`,
+  `https://127.0.0.1/hook?key=${secret}`,
+  `https://127.0.0.1/hooks/${secret}`,
+])('settings and bundles do not show the secret in "%s"', (to) => {
+  const config = load(`outputs: { private: { filter: a, to: "${to}" } }`)
+  const settings = settingsOf(config, given).filter(({ key }) => key.startsWith('outputs.'))
+  expect(settings.map(({ key }) => key)).toEqual(['outputs.private.filter', 'outputs.private.to'])
+  expect(JSON.stringify([settings, config.outputs![0]!.to])).not.toContain(secret)
+  const bundled = settings.flatMap((setting) => bundledSetting(setting, () => 'hash'))
+  expect(JSON.stringify(bundled)).not.toMatch(/private|127|S3cret/)
+})
+
+test('createBroker takes outputs, and names the option with a mistake', async () => {
+  const listen = 'tcp://127.0.0.1:0'
+  const copy = { filter: 'a/#', to: 'topic', topic: '"b/" + levels[1]' }
+  await expect(createBroker({ listen, outputs: { copy: { ...copy, batch: 0 } } })).rejects.toThrow(
+    /^option outputs.copy.batch: must be a whole number/,
+  )
+  const broker = await createBroker({ listen, outputs: { copy } })
+  onTestFinished(() => broker.close())
+  broker.publish({ topic: 'a/1', payload: 'x' })
+  await expect.poll(() => broker.outputs.get('copy')).toMatchObject({ sent: 1 })
+})
