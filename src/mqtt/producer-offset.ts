@@ -1,5 +1,5 @@
 import type { Message } from './message.ts'
-import { userPropertyOf } from './user-properties.ts'
+import { endOfText, findUserProperty } from './user-properties.ts'
 
 // A bridge numbers its messages for another godwit, which drops those that it has already.
 //
@@ -22,7 +22,8 @@ export function formatProducerOffset(offset: number, atMs: number, producer?: st
   return producer === undefined ? numbers : `${numbers} ${producer}`
 }
 
-const valuePattern = /^(\d{1,15}) (-?\d{1,15})(?: (.{1,1000}))?$/s
+const [space, minus, zero] = [0x20, 0x2d, 0x30]
+const maxDigits = 15
 const propertyName = Buffer.from(producerOffsetProperty)
 
 /** What one connection has told about its messages. */
@@ -37,20 +38,42 @@ export class ProducerState {
   atMs = 0
   /** A message was refused. A later one would move the mark past it. */
   hasGap = false
+  /** Where `#number` reads. */
+  #at = 0
 
   /** Reads the property of the next message. False: it is not valid. */
   read({ properties, qos }: Message): boolean {
-    const value = qos === 1 ? userPropertyOf(properties, propertyName) : undefined
-    this.isNumbered = value !== undefined
-    if (value === undefined) return true
-    const [, offset, atMs, producer = this.producer] = valuePattern.exec(value) ?? []
-    if (offset === undefined || producer === '') return false
+    const start = qos === 1 && properties !== undefined ? findUserProperty(properties, propertyName) : -1
+    this.isNumbered = start >= 0
+    if (start < 0) return true
+    const block = properties!
+    const end = endOfText(block, start)
+    this.#at = start + 2
+    const offset = this.#number(block, end)
+    const atMs = this.#number(block, end)
+    const producer = this.#at < end ? Buffer.from(block.subarray(this.#at, end)).toString() : this.producer
+    if (!(offset >= 0) || Number.isNaN(atMs) || producer === '') return false
     if (producer !== this.producer) this.key = undefined
-    if (producer !== this.producer || Number(offset) <= this.offset) this.hasGap = false
+    if (producer !== this.producer || offset <= this.offset) this.hasGap = false
     this.producer = producer
-    this.offset = Number(offset)
-    this.atMs = Number(atMs)
+    this.offset = offset
+    this.atMs = atMs
     return true
+  }
+
+  /** Reads a decimal integer and the space after it. NaN: there is none. */
+  #number(block: Uint8Array, end: number): number {
+    const isNegative = block[this.#at] === minus
+    const start = this.#at + (isNegative ? 1 : 0)
+    let value = 0
+    let at = start
+    for (; at < end && block[at] !== space; at++) {
+      const digit = block[at]! - zero
+      value = digit >= 0 && digit <= 9 ? value * 10 + digit : Number.NaN
+    }
+    this.#at = at + 1
+    if (at === start || at - start > maxDigits) return Number.NaN
+    return isNegative ? -value : value
   }
 
   /** The message that is being handled is refused. */

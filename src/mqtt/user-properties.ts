@@ -1,7 +1,8 @@
-import { copyBytes, sameBytes } from './bytes.ts'
+import { sameBytes } from './bytes.ts'
 
 const userProperty = 0x26
 const payloadFormatIndicator = 0x01
+const maxUnusedBytes = 64
 // A leading U+FEFF is part of the text [MQTT-1.5.4-3].
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
@@ -10,23 +11,29 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
  * @param name in UTF-8
  */
 export function userPropertyOf(block: Uint8Array | undefined, name: Uint8Array): string | undefined {
-  if (block === undefined) return undefined
+  const at = block === undefined ? -1 : findUserProperty(block, name)
+  return at < 0 ? undefined : decoder.decode(block!.subarray(at + 2, endOfText(block!, at)))
+}
+
+/** Where the first value of a user property begins, with its length; -1: there is none. */
+export function findUserProperty(block: Uint8Array, name: Uint8Array): number {
   for (let at = 0; at < block.length;) {
     const id = block[at++]
     const start = at + 2
     at = id === payloadFormatIndicator ? at + 1 : endOfText(block, at)
     if (id !== userProperty) continue
-    const end = endOfText(block, at)
-    if (sameBytes(name, block, start, at)) return decoder.decode(block.subarray(at + 2, end))
-    at = end
+    if (sameBytes(name, block, start, at)) return at
+    at = endOfText(block, at)
   }
-  return undefined
+  return -1
 }
 
 /** `Message.properties` without the user properties that have one of these names; the same block if it has none. */
 export function withoutUserProperties(block: Uint8Array, names: readonly Uint8Array[]): Uint8Array | undefined {
-  let kept: Uint8Array[] | undefined
+  // Start and end of each part that is kept.
+  let kept: number[] | undefined
   let keptFrom = 0
+  let length = block.length
   for (let at = 0; at < block.length;) {
     const start = at
     const id = block[at++]
@@ -35,12 +42,22 @@ export function withoutUserProperties(block: Uint8Array, names: readonly Uint8Ar
     const isNamed = isOneOf(names, block, start + 3, at)
     at = endOfText(block, at)
     if (!isNamed) continue
-    ;(kept ??= []).push(block.subarray(keptFrom, start))
+    ;(kept ??= []).push(keptFrom, start)
+    length -= at - start
     keptFrom = at
   }
   if (kept === undefined) return block
-  const rest = Buffer.concat([...kept, block.subarray(keptFrom)])
-  return rest.length === 0 ? undefined : copyBytes(rest, 0, rest.length)
+  if (length === 0) return undefined
+  // A view is much cheaper than a copy, but keeps the removed bytes in memory.
+  if (block.length - length <= maxUnusedBytes) {
+    if (length === kept[1]) return block.subarray(0, length)
+    if (length === block.length - keptFrom) return block.subarray(keptFrom)
+  }
+  kept.push(keptFrom, block.length)
+  const rest = Buffer.allocUnsafeSlow(length)
+  for (let part = 0, to = 0; part < kept.length; part += 2)
+    for (let at = kept[part]!; at < kept[part + 1]!; at++) rest[to++] = block[at]!
+  return rest
 }
 
 function isOneOf(names: readonly Uint8Array[], block: Uint8Array, start: number, end: number): boolean {
@@ -48,6 +65,6 @@ function isOneOf(names: readonly Uint8Array[], block: Uint8Array, start: number,
   return false
 }
 
-function endOfText(block: Uint8Array, at: number): number {
+export function endOfText(block: Uint8Array, at: number): number {
   return at + 2 + ((block[at]! << 8) | block[at + 1]!)
 }

@@ -195,6 +195,22 @@ describe('in a cluster', () => {
       }
   })
 
+  test('clients that connect together share the exchange with other nodes', () => {
+    let writes = 0
+    const cluster = new TestCluster(['a', 'b', 'c'], { presence: true, crosses: () => void writes++ })
+    writes = 0
+    const clients = Array.from({ length: 500 }, (_, at) => cluster.dial('a', `lamp-${at}`))
+    cluster.until(() => clients.at(-1)!.state === 'connected', 100)
+    expect(writes).toBeLessThan(100)
+  })
+
+  test('a node that does not answer delays CONNACK for a limited time', () => {
+    const { cluster, watcher } = watched()
+    cluster.crash('a', 'kill', true)
+    const lamp = cluster.dial('b', 'lamp')
+    cluster.until(() => lamp.state === 'connected' && eventsOf(watcher).length === 1, 1500)
+  })
+
   test('a tenant sees only its own clients', () => {
     const cluster = new TestCluster(['a', 'b'], { presence: true, logIns: true })
     const users = ['ann@north', 'ann@south', 'ann']

@@ -49,6 +49,15 @@ describe('on one node', () => {
     ])
   })
 
+  test.each([0, 1, 2])('other properties stay as they are when it is at position %i', (position) => {
+    const { subscriber, bridge } = setUp()
+    const others = Object.entries({ a: '1', b: '2' })
+    const sent = [...others.slice(0, position), ['producer-offset', '1 1 p'] as const, ...others.slice(position)]
+    send(bridge, 'a', '', { properties: { userProperties: Object.fromEntries(sent) } })
+    const received = subscriber.takePackets().find((packet) => packet.cmd === 'publish')
+    expect(Object.entries(received!.properties!.userProperties!)).toEqual(others)
+  })
+
   test.each(['', '1', '1 2', 'a 2 p', '-1 2 p'])('the value "%s" closes the connection', (value) => {
     const { subscriber, bridge } = setUp()
     expect([send(bridge, 'a', '', marked(value)), bridge.closed, payloads(subscriber)]).toEqual([undefined, true, []])

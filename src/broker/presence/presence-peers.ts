@@ -40,7 +40,8 @@ const settleMs = 1000
 const lostAfterMs = 10_000
 /** Nodes report a lost one in the order of their names, so usually only the first does. */
 const rankMs = 2000
-const changesPerCall = 200
+/** Client ids and user names can be long, and frames have a limit. */
+const callCharacters = 16_000
 
 /** Knows the clients of other nodes, and keeps the events of this node behind theirs. */
 export class PresencePeers {
@@ -151,8 +152,10 @@ export class PresencePeers {
   }
 
   #send(nodes: readonly string[], changes: readonly Change[]): void {
-    for (let at = 0; at < changes.length; at += changesPerCall) {
-      const write = this.#writerOf(changes.slice(at, at + changesPerCall))
+    for (let end = 0; end < changes.length;) {
+      const start = end
+      for (let size = 0; size < callCharacters && end < changes.length;) size += JSON.stringify(changes[end++]).length
+      const write = this.#writerOf(changes.slice(start, end))
       for (const node of nodes) this.#calls.call(node, 0, write, () => {})
     }
   }

@@ -20,8 +20,8 @@ interface ProducerPosition {
   readonly atMs: number
 }
 
-/** Marks for another node, or a request for one. */
-type MarkCall = { readonly marks: readonly [key: string, mark: Mark][] } | { readonly key: string; readonly by: string }
+/** A mark for another node, or a request for one. */
+type MarkCall = { readonly key: string; readonly mark: Mark } | { readonly key: string; readonly by: string }
 
 const maxMarks = 100_000
 /** Longest time for which the first message of a connection waits for the marks of other nodes. */
@@ -83,14 +83,14 @@ export class ProducerMarks {
   /** Handles a call of another node. */
   called(text: string, answer: () => void): void {
     const call = JSON.parse(text) as MarkCall
-    if ('marks' in call) {
-      for (const [key, mark] of call.marks) if (isLater(mark, this.#marks.get(key))) this.#set(key, mark)
+    if ('mark' in call) {
+      if (isLater(call.mark, this.#marks.get(call.key))) this.#set(call.key, call.mark)
       return answer()
     }
     const mark = this.#marks.get(call.key)
     if (mark === undefined) return answer()
     this.#store.whenDurable(this.#store.sync(), () => {
-      this.#calls.call(call.by, 0, writerOf({ marks: [[call.key, mark]] }), () => {})
+      this.#calls.call(call.by, 0, writerOf({ key: call.key, mark }), () => {})
       answer()
     })
   }
@@ -101,8 +101,10 @@ export class ProducerMarks {
     if (waiting === 0) return
     const marks = new Map<string, Mark>()
     for (const { key, mark } of this.#pending.splice(0, waiting < 0 ? Infinity : waiting)) marks.set(key, mark)
-    const write = writerOf({ marks: [...marks] })
-    for (const node of this.#calls.linked()) this.#calls.call(node, 0, write, () => {})
+    for (const [key, mark] of marks) {
+      const write = writerOf({ key, mark })
+      for (const node of this.#calls.linked()) this.#calls.call(node, 0, write, () => {})
+    }
   }
 
   #set(key: string, mark: Mark): void {
