@@ -122,10 +122,11 @@ function defaultText(schema, key) {
 }
 
 function valueText({ type, const: only, enum: names, minimum, maximum, items, anyOf }, key) {
-  if (Array.isArray(type)) return type.map((one) => valueText({ type: one }, key)).join(' or ')
+  if (Array.isArray(type)) return type.map((one) => valueText({ type: one, items }, key)).join(' or ')
   if (anyOf) return anyOf.map((one) => valueText(one, key)).join(' or ')
   if (names ?? only) return (names ?? [only]).map(code).join(', ')
   if (type === 'integer') return `${sizeText(minimum, key)} to ${sizeText(maximum, key)}`
+  if (type === 'array' && items === undefined) return 'list'
   if (type === 'array') return `list of ${items.enum ? valueText(items, key) : `${valueText(items, key)}s`}`
   if (type === 'number') return `${minimum} to ${maximum}`
   return { boolean: '`true`, `false`', object: 'map', string: 'text' }[type]
