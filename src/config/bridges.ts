@@ -113,13 +113,15 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
   if (stateTopic !== undefined) checked(entry, 'stateTopic', () => parseTopicName(localText(stateTopic)))
   for (const key of ['clientId', 'username'] as const) checked(entry, key, () => validText(values[key] ?? ''))
   if (values.tls && !urls.some((url) => /^(mqtts|wss):/.test(url))) entry.wrong('tls', 'needs a URL with mqtts or wss')
+  const password = passwordFile && entry.secret('passwordFile', passwordFile)
+  if (Buffer.byteLength(password ?? '') > 65_535) entry.wrong('passwordFile', 'has more than 65,535 bytes')
   const tls = tlsOf(values.tls, entry, sources)
   const stateOf = (id: string): string => stateTopic ?? `$SYS/broker/connection/${id}/state`
   const settings: BridgeSettings = {
     ...values,
     ...{ name, urls, out, in: incoming, username, clientId: values.clientId, maxInflight: values.maxInflight },
     ...{ maxPacketBytes: values.maxPacketBytes, messagesPerSecond: values.messagesPerSecond },
-    password: passwordFile && entry.secret('passwordFile', passwordFile),
+    password,
     localStateTopic: state === 'off' ? undefined : (stateTopic === undefined ? '' : tenantPrefix) + stateOf(name),
     remoteStateTopic: state === 'both' ? stateOf : undefined,
   }

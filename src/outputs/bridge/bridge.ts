@@ -84,8 +84,7 @@ export class Bridge implements Sink {
         incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
         acknowledged: (first, packetId, reason) => outgoing.flight!.acknowledged(first, packetId, reason),
         pinged: (count) => outgoing.flight!.pinged(count),
-        subscribed: (_, reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
-        unsubscribed: () => this.#connection!.subscriptions.answered(0, clock.now()),
+        subscribed: (reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
         ended: (end) => void (outgoing.ended(end) || lost(end.why)),
       },
       (result) => {
@@ -120,8 +119,9 @@ export class Bridge implements Sink {
     const { log, clock } = this.#host
     const { filters } = bridgeTables(this.#broker.parts.store)
     const hasConnected = filters.has(`${settings.name}/subscribed`)
-    if (hasConnected && !connack.sessionPresent && !settings.cleanStart) {
-      log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
+    if (hasConnected && !connack.sessionPresent && !settings.cleanStart && settings.sessionExpirySeconds > 0) {
+      if (settings.in.length > 0)
+        log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
       this.#retained!.restart()
     }
     if (!hasConnected) filters.set(`${settings.name}/subscribed`, [])

@@ -25,8 +25,8 @@ export interface BridgeLinkEvents {
   incoming(chunk: Uint8Array, start: number, body: number, end: number): void
   /** PUBACK, PUBREC or PUBCOMP. */
   acknowledged(first: number, packetId: number, reason: number): void
-  subscribed(packetId: number, reason: number): void
-  unsubscribed(packetId: number): void
+  /** SUBACK or UNSUBACK. */
+  subscribed(reason: number): void
   /** @param count PINGRESP packets so far */
   pinged(count: number): void
   /** Not called after `close`. */
@@ -169,8 +169,8 @@ export class BridgeLink implements StreamEvents, FrameSink {
       if (seconds !== undefined) this.#keepAliveMs = seconds * 1000
       this.#events.connack({ ...packet, reasonCode })
     } else if (packet.cmd === 'pingresp') this.#events.pinged(++this.#pongs)
-    else if (packet.cmd === 'suback') this.#events.subscribed(packet.messageId!, packet.granted[0] as number)
-    else if (packet.cmd === 'unsuback') this.#events.unsubscribed(packet.messageId!)
+    else if (packet.cmd === 'suback') this.#events.subscribed((packet.granted[0] ?? 0x80) as number)
+    else if (packet.cmd === 'unsuback') this.#events.subscribed(0)
     else if (packet.cmd === 'disconnect') {
       const reason = packet.reasonCode ?? 0
       this.#end({ why: `the remote broker has disconnected: ${reasonName(reason)}`, isByRemote: true, reason })

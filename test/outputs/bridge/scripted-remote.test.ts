@@ -1,0 +1,193 @@
+import type { IPublishPacket } from 'mqtt-packet'
+import { expect, test } from 'vitest'
+import { Reason } from '../../../src/mqtt/reason.ts'
+import { eventually, numbers, partsOf, scriptedRemote, startSite, watch } from './kit.ts'
+
+const publish = (topic: string, payload: string, more: Partial<IPublishPacket> = {}): IPublishPacket => ({
+  ...{ cmd: 'publish', topic, payload, qos: 1, messageId: 1, dup: false, retain: false },
+  ...more,
+})
+
+test.each([
+  ['a return code', { returnCode: 1 }],
+  ['no answer', 'close'],
+] as const)('falls back to plain MQTT 3.1.1 after %s, and does not send an echo again', async (_, refusal) => {
+  const remote = await scriptedRemote()
+  remote.connack = (packet) => (packet.protocolVersion === 5 || 'bridgeMode' in packet ? refusal : {})
+  const local = await startSite({ url: remote.url, both: 'a' })
+  await local.connected()
+  remote.send(publish('a', 'echo'))
+  await eventually(() => remote.of('puback').length).toBe(1)
+  local.publish('a', 'own')
+  await eventually(() => remote.accepted).toEqual(['own'])
+})
+
+test('obeys the receive maximum, maximum QoS, packet size and missing retain support', async () => {
+  const remote = await scriptedRemote()
+  remote.connack = () => ({
+    properties: { receiveMaximum: 3, maximumQoS: 1, maximumPacketSize: 200, retainAvailable: false },
+  })
+  remote.answer = (payload) => (Number(payload) < 10 ? 0 : 'silent')
+  const local = await startSite({ url: remote.url, out: 'a', in: 'b', qos: 2 })
+  await local.connected()
+  for (const payload of ['x'.repeat(200), ...numbers(20)]) local.publish('a', payload, { qos: 2, retain: true })
+  await eventually(() => remote.of('publish').length).toBeGreaterThanOrEqual(13)
+  remote.send(publish('b', 'round trip'))
+  await eventually(() => remote.of('puback').length).toBe(1)
+  expect(remote.of('publish').map(({ qos, retain }) => [qos, retain])).toEqual(Array(13).fill([1, false]))
+  remote.answer = () => 0
+  remote.cut()
+  await local.shows({ sent: 20, deadLetters: 1 })
+  expect(remote.accepted).toEqual(numbers(20))
+})
+
+test('keeps to the rate', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, out: 'a', in: 'b', messagesPerSecond: 0.001 })
+  for (const n of numbers(5)) local.publish('a', n)
+  await eventually(() => remote.accepted).toEqual(['0'])
+  remote.send(publish('b', 'round trip'))
+  await eventually(() => remote.of('puback').length).toBe(1)
+  expect(remote.accepted).toEqual(['0'])
+})
+
+test('reconnects when a PUBACK does not come', { tags: ['slow'] }, async () => {
+  const remote = await scriptedRemote()
+  remote.answer = () => (remote.of('connect').length === 1 ? 'silent' : 0)
+  const local = await startSite({ url: remote.url, out: 'a', timeoutSeconds: 1 })
+  local.publish('a', 'x')
+  await local.shows({ sent: 1, deadLetters: 0 })
+  expect(new Set(remote.of('connect').map(({ clientId }) => clientId)).size).toBe(1)
+})
+
+test('QoS 0 is confirmed by a PINGRESP', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, out: 'a', qos: 0 })
+  for (const n of numbers(20)) local.publish('a', n)
+  await local.shows({ sent: 20 })
+  expect([remote.accepted, remote.of('publish').some(({ qos }) => qos > 0)]).toEqual([numbers(20), false])
+})
+
+test('a message that ends each connection becomes a dead letter', async () => {
+  const remote = await scriptedRemote()
+  remote.answer = (payload) => (payload === '0' || payload === '5' ? 'close' : 0)
+  const local = await startSite({ url: remote.url, out: 'a', protocol: '3.1.1' })
+  for (const n of numbers(10)) local.publish('a', n)
+  await local.shows({ sent: 8, deadLetters: 2, lagMessages: 0 })
+  expect(remote.accepted).toEqual(['1', '2', '3', '4', '6', '7', '8', '9'])
+})
+
+test.for([
+  ['disconnects', 'close', 12],
+  ['is full', Reason.quotaExceeded, 1],
+  ['denies', Reason.notAuthorized, 2],
+] as const)(
+  'while the remote broker %s for all messages, none is a dead letter',
+  { tags: ['slow'] },
+  async ([, answer, tries]) => {
+    const remote = await scriptedRemote()
+    remote.answer = () => answer
+    const local = await startSite({ url: remote.url, out: 'a' })
+    for (const n of numbers(10)) local.publish('a', n)
+    while (remote.of('publish').length < tries)
+      await local.shows({ sent: 0, deadLetters: 0 }).then(() => new Promise(setImmediate))
+    remote.answer = () => 0
+    await local.shows({ sent: 10, deadLetters: 0 })
+    expect(remote.accepted.toSorted()).toEqual(numbers(10))
+  },
+)
+
+test('a refused subscription is shown, and a removed one is ended', async () => {
+  const remote = await scriptedRemote()
+  remote.granted = (filter) => (filter === 'secret' ? Reason.notAuthorized : 1)
+  const local = await startSite({ url: remote.url, in: ['secret', 'a'] })
+  await local.shows({ warning: 'the remote broker refuses the subscription to secret (notAuthorized)' })
+  await local.configure({ url: remote.url, in: 'a' })
+  await eventually(() => remote.of('unsubscribe')).toMatchObject([{ unsubscriptions: ['secret'] }])
+})
+
+test('a wrong password blocks the bridge', async () => {
+  const remote = await scriptedRemote()
+  remote.connack = () => ({ reasonCode: Reason.badUserNameOrPassword })
+  const local = await startSite({ url: remote.url, out: 'a' })
+  await local.shows({ state: 'blocked' })
+})
+
+test('incoming messages reach topics with $ only if an entry names them', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, in: [{ filter: '#', remotePrefix: 'r/' }, '$SYS/edge/#'] })
+  await local.connected()
+  const topics = [
+    'r/$SYS/broker/x',
+    '$SYS/broker/x',
+    'r/$delayed/1/a',
+    'r/$tenant/north/a',
+    'other',
+    'r/a',
+    '$SYS/edge/x',
+  ]
+  for (const [at, topic] of topics.entries()) remote.send(publish(topic, 'x', { messageId: at + 1, retain: true }))
+  await eventually(() => remote.of('puback').map(({ reasonCode }) => reasonCode)).toEqual([
+    ...Array<number>(5).fill(0x87),
+    0,
+    0,
+  ])
+  expect(['$SYS/broker/x', '$tenant/north/a', 'a', '$SYS/edge/x'].map(local.retained)).toEqual([
+    undefined,
+    undefined,
+    'x',
+    'x',
+  ])
+})
+
+test('an incoming message is acknowledged only when it is durable', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, in: 'a' })
+  await local.connected()
+  const { store } = local.node.broker.parts
+  const whenDurable = store.whenDurable.bind(store)
+  const held: Parameters<typeof whenDurable>[] = []
+  store.whenDurable = (...call) => void held.push(call)
+  const before = store.next
+  remote.send(publish('a', 'x', { retain: true }))
+  await eventually(() => held.some(([lsn]) => lsn >= before)).toBe(true)
+  expect(remote.of('puback')).toEqual([])
+  store.whenDurable = whenDurable
+  for (const call of held) whenDurable(...call)
+  await eventually(() => remote.of('puback').length).toBe(1)
+})
+
+test('an incoming QoS 2 message is published once, also after a restart', async () => {
+  const remote = await scriptedRemote()
+  const first = await startSite({ url: remote.url, in: 'a', qos: 2 })
+  await first.connected()
+  remote.send(publish('a', 'x', { qos: 2 }))
+  await eventually(() => remote.of('pubrec').length).toBe(1)
+  await first.node.close()
+  const second = await startSite({ url: remote.url, in: 'a', qos: 2 }, { data: first.data })
+  const here = await watch(second.port)
+  await eventually(() => remote.of('subscribe').length).toBe(2)
+  remote.send(publish('a', 'x', { qos: 2, dup: true }))
+  remote.send({ cmd: 'pubrel', messageId: 1 })
+  remote.send(publish('a', 'y', { qos: 2 }))
+  await here.has(['a y'])
+  await eventually(() => remote.of('pubcomp').length).toBe(1)
+})
+
+test.each([
+  [{ url: 'mqtt://user:secret@host' }, /url.*without user and password/],
+  [{ url: 'https://host' }, /url.*must be a URL/],
+  [{ out: [] }, /give out, in or both/],
+  [{ out: 'a/#/b' }, /out.*"#" must be the whole last level/],
+  [{ out: '$share/g/a' }, /only `in`/],
+  [{ in: '$tenant/x/#' }, /topics of tenants/],
+  [{ localPrefix: '+/' }, /prefix cannot have wildcards/],
+  [{ stateTopic: 'a/#' }, /stateTopic.*wildcard/],
+  [{ passwordFile: '/nowhere/password.txt', username: 'u' }, /passwordFile.*no such file/],
+  [{ tls: { alpn: 'x' } }, /needs a URL with mqtts/],
+  [{ url: 'mqtts://host', tls: { ca: 'package.json' } }, /no certificate in PEM/],
+])('the configuration %j is refused', (settings, message) => {
+  const load = () => partsOf({ bridges: { b: { url: 'mqtt://host', out: 'a', ...settings } } })
+  expect(load).toThrow(message)
+  expect(load).not.toThrow(/secret/)
+})
