@@ -10,7 +10,7 @@ export const First = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 }
 /** Packet ids up to this one are for messages, those above it for the bridge itself. */
 export const maxMessageId = 65_000
 
-export interface LinkEnd {
+export interface BridgeLinkEnd {
   readonly why: string
   /** The remote broker or the network has closed the connection; otherwise the bridge has. */
   readonly isByRemote: boolean
@@ -30,7 +30,7 @@ export interface BridgeLinkEvents {
   /** @param count PINGRESP packets so far */
   pinged(count: number): void
   /** Not called after `close`. */
-  ended(end: LinkEnd): void
+  ended(end: BridgeLinkEnd): void
 }
 
 const pageBytes = 64 * 1024
@@ -177,7 +177,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
     } else throw protocolError('MQTT-4.13.1-1', `it has sent ${packet.cmd}`)
   }
 
-  #end(end: LinkEnd): void {
+  #end(end: BridgeLinkEnd): void {
     if (this.#state === 'closed') return
     this.close(false)
     this.#events.ended(end)

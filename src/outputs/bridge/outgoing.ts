@@ -4,7 +4,7 @@ import type { Position } from '../sink.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
 import { InFlightMessages, RemotePacketIds } from './in-flight.ts'
-import type { LinkEnd } from './link.ts'
+import type { BridgeLinkEnd } from './link.ts'
 import type { BridgeSettings } from './settings.ts'
 
 /** Reason codes that concern the content of a message. */
@@ -117,7 +117,7 @@ export class BridgeOutgoing {
   }
 
   /** The connection has ended. @returns true: the output was told, by the result of a batch */
-  ended({ why, isByRemote, reason = Reason.unspecifiedError }: LinkEnd): boolean {
+  ended({ why, isByRemote, reason = Reason.unspecifiedError }: BridgeLinkEnd): boolean {
     const first = this.#unsettled(1)[0]
     const isAlone = this.#flight?.count === 1 && this.#host.clock.now() - this.#sentMs < disconnectWithinMs
     const wasProbe = this.#probe !== undefined
