@@ -1,8 +1,7 @@
-import { Buffer } from 'node:buffer'
 import type pg from 'pg'
 import { copyFrom } from '../../platform/postgres/copy.ts'
+import type { CopyRows } from './rows.ts'
 import type { TargetTable } from './table.ts'
-import type { Cell } from './values.ts'
 
 // With synchronous_commit=off, a crash of the database would lose confirmed rows. Other values are the administrator's choice.
 // The time limits keep abandoned sessions from accumulating behind a lock, and from holding one.
@@ -14,7 +13,7 @@ const mostParameters = 32_767
 
 interface RowInsertion {
   readonly table: TargetTable
-  readonly rows: readonly Cell[][]
+  readonly rows: CopyRows
   readonly skipsConflicts: boolean
   /** The last statement of the transaction. It is sent with COMMIT, so a client that hangs never holds its locks. */
   readonly last: string
@@ -25,11 +24,12 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
   const { table, rows, skipsConflicts, last } = insertion
   const target = `${table.name} (${table.columns.join()})`
   if (table.takesCopy && !skipsConflicts)
-    return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, copyData(rows))
+    return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, rows.bytes())
   await client.query(begin)
+  const cells = rows.cells()
   const step = Math.floor(mostParameters / table.columns.length)
-  for (let at = 0; at < rows.length; at += step) {
-    const part = rows.slice(at, at + step)
+  for (let at = 0; at < cells.length; at += step) {
+    const part = cells.slice(at, at + step)
     let count = 0
     const values = part.map((row) => `(${row.map(() => `$${++count}`).join()})`).join()
     await client.query(
@@ -38,20 +38,4 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
     )
   }
   await client.query(`${last}; commit`)
-}
-
-const special = /[\\\n\r\t]/
-const specials = new RegExp(special, 'g')
-const escaped: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' }
-
-/** The text format of COPY. */
-function copyData(rows: readonly Cell[][]): Buffer {
-  let text = ''
-  for (const row of rows)
-    for (let at = 0; at < row.length; at++) {
-      const cell = row[at] ?? null
-      text += cell === null ? '\\N' : special.test(cell) ? cell.replace(specials, (one) => escaped[one]!) : cell
-      text += at === row.length - 1 ? '\n' : '\t'
-    }
-  return Buffer.from(text)
 }

@@ -5,12 +5,13 @@ import type pg from 'pg'
 import type { Clock } from '../../host.ts'
 import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
 import type { Expression } from '../expression.ts'
-import { type Batch, type OpenResult, type Position, RecordError, type SendResult, type Sink } from '../sink.ts'
+import { type Batch, type OpenResult, type Position, type SendResult, type Sink } from '../sink.ts'
 import { failureOf, isCausedByContent, reasonOf } from './failures.ts'
 import { insertRows } from './insert.ts'
 import { movePosition, positionsName, readPosition } from './positions.ts'
+import { CopyRows } from './rows.ts'
 import { partitionKey, prepareTable, type TargetTable } from './table.ts'
-import { type Cell, type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
+import { type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
 
 export interface PostgresSinkSettings extends PostgresAccess {
   /** Of the output. */
@@ -23,8 +24,6 @@ export interface PostgresSinkSettings extends PostgresAccess {
 }
 
 const batchCharacters = 2 ** 20
-/** With its escapes, a row must fit into a string of V8. */
-const rowCharacters = 250 * 2 ** 20
 /** How long the server may be silent. The time to send a batch over a slow link is added. */
 const silenceMs = 30_000
 const slowLinkCharactersPerMs = 32
@@ -86,23 +85,17 @@ export class PostgresSink implements Sink {
   batch(): Batch {
     const shape = this.#shape
     const types = this.#session?.table?.types ?? shape.columns.map(() => anyType)
-    const rows: Cell[][] = []
-    let characters = 0
+    const rows = new CopyRows()
     return {
       get isFull() {
-        return characters >= batchCharacters
+        return rows.characters >= batchCharacters
       },
-      add: (record) => {
-        const row = shape.row(record, types)
-        let length = 0
-        for (const cell of row) length += (cell?.length ?? 0) + 1
-        if (length > rowCharacters) throw new RecordError('the row is larger than 250 MiB as text')
-        characters += length
-        rows.push(row)
-      },
-      send: (end, done) => this.#send(rows, end, silenceMs + characters / slowLinkCharactersPerMs, done),
+      add: (record) => rows.add(shape.row(record, types)),
+      send: (end, done) => this.#send(rows, end, silenceMs + rows.characters / slowLinkCharactersPerMs, done),
       preview: () =>
-        rows.map((row) => JSON.stringify(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]])))),
+        rows
+          .cells()
+          .map((row) => JSON.stringify(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]])))),
     }
   }
 
@@ -111,7 +104,7 @@ export class PostgresSink implements Sink {
     this.#session = undefined
   }
 
-  #send(rows: readonly Cell[][], end: Position, limitMs: number, done: (result: SendResult) => void): void {
+  #send(rows: CopyRows, end: Position, limitMs: number, done: (result: SendResult) => void): void {
     const session = this.#session!
     const { failures, connection } = session
     session.unanswered++
@@ -126,7 +119,7 @@ export class PostgresSink implements Sink {
     })
   }
 
-  async #commit(client: pg.Client, session: SinkSession, rows: readonly Cell[][], end: Position): Promise<SendResult> {
+  async #commit(client: pg.Client, session: SinkSession, rows: CopyRows, end: Position): Promise<SendResult> {
     const { name, skipsConflicts } = this.#settings
     const table = session.table!
     const last = movePosition(table.positions, name, session.position, end)
