@@ -4,7 +4,7 @@ import { wholeNumber } from '../api/fields.ts'
 import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { readText } from '../mqtt/text.ts'
-import { parseFilter, parseTopicName, type QoS } from '../mqtt/topic.ts'
+import { parseFilter, parseTopicName } from '../mqtt/topic.ts'
 import type { BridgeRule, BridgeSettings } from '../outputs/bridge/settings.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import type { DialTls } from '../platform/net/dial.ts'
@@ -173,7 +173,7 @@ function rulesOf(key: 'out' | 'in' | 'both', values: BridgeValues, tenantPrefix:
       if (key !== 'out' && /^\$(delayed|tx)(\/|$)/.test(local))
         throw new Error('incoming topics cannot begin with $delayed or $tx')
       const prefixes = { sourcePrefix: tenantPrefix + localPrefix, targetPrefix: remotePrefix }
-      return { source: tenantPrefix + local, target: remote, ...prefixes, qos: (given.qos ?? values.qos) as QoS, group }
+      return { source: tenantPrefix + local, target: remote, ...prefixes, qos: given.qos ?? values.qos, group }
     })
     return rule ?? []
   })
