@@ -1,9 +1,12 @@
 import { describe, expect, test } from 'vitest'
+import { loadConfig } from '../../src/config/config.ts'
 import { defaultLimits } from '../../src/services/limits.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { powerCut, rejoin, seeds, send } from '../publish/producer.ts'
+import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
+import { RawClient } from '../support/raw.ts'
 
 interface PresenceEvent {
   readonly event: string
@@ -82,6 +85,18 @@ describe('on one node', () => {
     lamp.close()
     expect([take(watcher), send(watcher, '$events/a')]).toEqual([[], 0])
   })
+})
+
+test('an output gets events', async () => {
+  const states = { filter: '$events/#', to: 'topic', topic: "'state/' + levels[2]", payload: 'payload.event' }
+  const file = JSON.stringify({ presence: true, outputs: { states } })
+  const { presence, outputs, destinations } = loadConfig({ flags: { config: 'a.yaml' }, env: {}, readFile: () => file })
+  const broker = await startBroker({ data: temporaryFolder(), config: { presence, outputs, destinations } })
+  const watcher = await RawClient.connect(broker, 5)
+  await watcher.subscribe('state/lamp', 0)
+  await (await RawClient.connect(broker, 5, { clientId: 'lamp' })).disconnect()
+  for (const event of ['connected', 'disconnected'])
+    expect(String((await watcher.expect('publish')).payload)).toBe(event)
 })
 
 function eventsOf({ texts }: TestClient, id = 'lamp'): PresenceEvent[] {
