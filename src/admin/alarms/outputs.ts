@@ -39,7 +39,7 @@ export class OutputAlarms {
   }
 }
 
-function* causesOf(stats: OutputStats): Generator<AlarmCause> {
+function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
   const { name, state, problem = 'no answer', lagBytes, maxBytes = Infinity } = stats
   const waiting = counted(stats.lagMessages, 'message')
   if (state === 'removed')
