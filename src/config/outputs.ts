@@ -56,22 +56,21 @@ function keysOfKinds(): Record<string, z.ZodType> {
   return Object.fromEntries([...keys].map(([key, json]) => [key, z.unknown().optional().meta(json)]))
 }
 
-const outputSchema = object(
-  { ...commonShape, ...keysOfKinds() } as typeof commonShape,
-  'a map with filter and to',
-).transform((values, context) => {
-  const wrong = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })
-  const kind = kindOf(values.to)
-  if (kind === undefined) return (wrong('to', toRule), z.NEVER)
-  for (const key of Object.keys(values))
-    if (!(key in commonShape || key in kind.shape)) wrong(key, `is no setting of an output of the kind ${kind.name}`)
-  if (values.filter === undefined && values.stream === undefined) wrong('filter', 'give filter or stream')
-  if (values.filter !== undefined && values.stream !== undefined)
-    wrong('stream', 'is not possible together with filter')
-  const own = z.object(kind.shape).safeParse(values)
-  for (const issue of own.error?.issues ?? []) context.addIssue({ ...issue })
-  return { ...values, kind, own: { ...own.data, to: values.to, batch: values.batch } }
-})
+const outputSchema = object({ ...commonShape, ...keysOfKinds() }, 'a map with filter and to').transform(
+  (values, context) => {
+    const wrong = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })
+    const kind = kindOf(values.to)
+    if (kind === undefined) return (wrong('to', toRule), z.NEVER)
+    for (const key of Object.keys(values))
+      if (!(key in commonShape || key in kind.shape)) wrong(key, `is no setting of an output of the kind ${kind.name}`)
+    if (values.filter === undefined && values.stream === undefined) wrong('filter', 'give filter or stream')
+    if (values.filter !== undefined && values.stream !== undefined)
+      wrong('stream', 'is not possible together with filter')
+    const own = z.object(kind.shape).safeParse(values)
+    for (const issue of own.error?.issues ?? []) context.addIssue({ ...issue })
+    return { ...values, kind, own: { ...own.data, to: values.to, batch: values.batch } }
+  },
+)
 
 export const outputsSchema = sectionSchema('outputs', outputSchema)
 

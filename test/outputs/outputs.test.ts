@@ -153,7 +153,10 @@ test('an output whose messages are all rejected is blocked when the dead letters
   const broker = await start({ deadLetters, outputs: { o: { filter: 'a/#', to: hook.url } } })
   hook.status = () => 400
   broker.publish(...Array.from({ length: 30 }, (_, n) => n))
-  await broker.shows({ state: 'blocked', lastError: expect.stringContaining('no room for more dead letters') })
+  await broker.shows({
+    state: 'blocked',
+    lastError: expect.stringContaining('no room for more dead letters') as string,
+  })
   hook.status = () => 200
   await broker.outputs.resume('o')
   await broker.deadLetters.replay({ all: true })

@@ -180,7 +180,8 @@ class ModelSink implements Sink {
   position: Position | undefined = undefined
   /** The time of each batch. */
   readonly requests: number[] = []
-  #connection: { readonly lost: (why: string) => void; isOpen: boolean; readonly waiting: (() => void)[] } | undefined
+  #connection:
+    { readonly lost: (why: string) => void; isOpen: boolean; readonly waiting: (() => SendResult)[] } | undefined
   /** Batches that follow a failed one are not run. */
   #skips = 0
   readonly #world: World
@@ -241,7 +242,7 @@ class ModelSink implements Sink {
     const answers = (this.#answers = connection.waiting.length === 1 ? [] : this.#answers)
     answers.push(done)
     this.#world.later(() => {
-      if (connection === this.#connection) answers.shift()!((connection.waiting.shift() as typeof run)())
+      if (connection === this.#connection) answers.shift()!(connection.waiting.shift()!())
     })
   }
 

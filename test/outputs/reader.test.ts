@@ -96,7 +96,10 @@ test.each(['refused', 'unconvertible'] as const)('is blocked before dead letters
     .run(600_000)
     .start()
     .run(600_000)
-  expect(world.reader.attempts.failure).toMatchObject({ type: 'blocked', why: expect.stringContaining('no room') })
+  expect(world.reader.attempts.failure).toMatchObject({
+    type: 'blocked',
+    why: expect.stringContaining('no room') as string,
+  })
   expect(source.letters.length).toBeLessThanOrEqual(300)
   expect(source.progress.offset).toBeLessThanOrEqual(source.letters.length)
   source.maxLetters = Infinity
