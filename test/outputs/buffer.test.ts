@@ -37,7 +37,7 @@ function setUp(
       cluster.machine(node).process.enter(() => outputs.buffers(cluster.machine(node)).configure(definitions)),
     /** Packs messages into segments early. */
     pack: (node: string) => Object.assign(hosted(node)!.destination.tailLimit, { offsets: 3 }),
-    drain(node: string) {
+    drain: (node: string) => {
       let isDone: boolean | undefined
       cluster.machine(node).process.enter(() => cluster.node(node).drain(1000, ({ done }) => (isDone = done)))
       cluster.until(() => isDone !== undefined, 60_000)
@@ -360,6 +360,8 @@ describe('in a cluster, an output', () => {
     const filters = ['$SYS/broker/version']
     const { cluster, table, runners } = setUp('ab', { filters }, { limits: { sysSeconds: 1 } })
     cluster.run(3000)
-    expect(table.rows).toMatchObject([{ text: expect.stringContaining('test'), node: runners()[0], client: '' }])
+    expect(table.rows).toMatchObject([
+      { text: expect.stringContaining('test') as unknown, node: runners()[0], client: '' },
+    ])
   })
 })

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync, symlinkSync } from 'node:fs'
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { connect, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
+import { connect, connectAsync, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { format } from '../../src/store/index/format.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
@@ -47,6 +47,41 @@ test.skipIf(!hasRelease)(
     await Promise.all(publishing)
     expect(await load.findErrors()).toEqual([])
     await Promise.all(states.map((state) => state.expectWhole()))
+  },
+)
+
+test.skipIf(!hasRelease)(
+  `an output gets the messages of a node of ${release}, without their publisher`,
+  { timeout: 300_000 },
+  async () => {
+    const config = join(temporary(), 'godwit.yaml')
+    const output = { filter: 'in/#', to: 'topic', topic: "'out'", payload: "text + ' from ' + client", retain: false }
+    writeFileSync(config, JSON.stringify({ outputs: { copy: output } }))
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease() }
+    const cluster = await Cluster.start(['old', 'new'], () => place)
+    const upgraded = cluster.node('new')
+    await upgraded.stop()
+    Object.assign(upgraded, { main, flags: ['--config', config] })
+    await upgraded.start()
+    await cluster.untilConnected()
+    await expect
+      .poll(() => upgraded.ask('/v1/outputs/copy').catch(() => {}), patient)
+      .toMatchObject({ state: 'running' })
+
+    const texts: string[] = []
+    const clients = await Promise.all(cluster.nodes.map(({ url, name }) => connectAsync(url, { clientId: name })))
+    onTestFinished(() => clients.forEach((client) => client.end(true)))
+    await clients[0]!
+      .on('message', (_, payload) => texts.push(String(payload)))
+      .subscribeAsync(['in/#', 'out'], { qos: 1 })
+    await cluster.untilConsistent()
+    for (const [at, client] of clients.entries()) await client.publishAsync('in/a', `${at}`, { qos: 1, retain: true })
+    await expect.poll(() => texts.toSorted(), patient).toEqual(['0', '0 from ', '1', '1 from new'])
+
+    // The buffer cannot move to the old release.
+    expect(await upgraded.ask('/v1/cluster/drain', 'POST', {})).toMatchObject({
+      unmoved: ['$output/copy: no reachable node has a release that can take it'],
+    })
   },
 )
 
