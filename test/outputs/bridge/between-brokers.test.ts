@@ -164,7 +164,7 @@ test('WebSocket, TLS with a client certificate, and a fallback address', async (
     [{}, /self.signed/],
   ] as const) {
     await local.configure({ url: remote.tls, tls: wrong, out: 'a' })
-    await eventually(async () => (await local.outputs.get('b')).lastError ?? '').toMatch(why)
+    await eventually(async () => (await local.outputs.get('b'))?.lastError ?? '').toMatch(why)
   }
 })
 
