@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { receiver } from '../support/http-outputs.ts'
 import { canMount } from '../support/mounts.ts'
 import { outputRounds } from '../support/output-rounds.ts'
-import { temporary } from '../support/program.ts'
+import { freePort, temporary } from '../support/program.ts'
 import { caseCount, givenSeed } from '../support/size.ts'
 import { Influxd } from './influxd.ts'
 
@@ -31,9 +31,12 @@ test.runIf(canMount)('InfluxDB and godwit fail: no message is lost, doubled or o
       pause: () => server.signal('SIGSTOP'),
       resume: () => server.signal('SIGCONT'),
       fill: () => expect(() => writeFileSync(filler, Buffer.alloc(33 * 2 ** 20))).toThrow('ENOSPC'),
-      // After a failed write of its log, InfluxDB refuses points until it is restarted.
+      // After a failed write of its log, InfluxDB refuses points until it is restarted. That start cuts off the incomplete
+      // entry, and InfluxDB 1.6 loses the points that it confirms from then until the next start. So godwit cannot reach it then.
       async free() {
+        await server.end('SIGKILL')
         rmSync(filler)
+        await server.start(await freePort())
         await server.end('SIGKILL')
         await server.start()
       },

@@ -38,7 +38,6 @@ export class Influxd {
       [logging]
       level = "warn"
       [http]
-      bind-address = "127.0.0.1:${port}"
       log-enabled = false
       ${http}`
     writeFileSync(config, text)
@@ -53,10 +52,11 @@ export class Influxd {
     return `influxdb://127.0.0.1:${this.port}/iot`
   }
 
-  async start(): Promise<void> {
-    const program = (this.#program = new Program('influxd', ['run', '-config', this.#config]))
+  async start(port = this.port): Promise<void> {
+    const env = { INFLUXDB_HTTP_BIND_ADDRESS: `127.0.0.1:${port}` }
+    const program = (this.#program = new Program('influxd', ['run', '-config', this.#config], { env }))
     const ping = (): Promise<unknown> =>
-      this.#fetch('/ping').then(
+      this.#fetch(port, '/ping').then(
         ({ status }) => status,
         () => program.err.text,
       )
@@ -74,7 +74,7 @@ export class Influxd {
 
   /** The rows without their empty columns, and with the name of their measurement as `_`. */
   async query(q: string): Promise<Row[]> {
-    const response = await this.#fetch('/query', new URLSearchParams({ q, db: 'iot' }))
+    const response = await this.#fetch(this.port, '/query', new URLSearchParams({ q, db: 'iot' }))
     const { error, series = [] } = ((await response.json()) as QueryAnswer).results[0]!
     if (error !== undefined) throw new Error(error)
     return series.flatMap(({ name, columns, values }) =>
@@ -85,8 +85,8 @@ export class Influxd {
     )
   }
 
-  #fetch(path: string, body?: URLSearchParams): Promise<Response> {
+  #fetch(port: number, path: string, body?: URLSearchParams): Promise<Response> {
     const headers = { authorization: `Basic ${btoa('admin:secret')}`, connection: 'close' }
-    return fetch(`http://127.0.0.1:${this.port}${path}`, { headers, ...(body && { method: 'POST', body }) })
+    return fetch(`http://127.0.0.1:${port}${path}`, { headers, ...(body && { method: 'POST', body }) })
   }
 }
