@@ -25,6 +25,8 @@ interface WebhookPart extends Content {
 
 const types = { json: 'application/json', text: 'text/plain; charset=utf-8', bytes: 'application/octet-stream' }
 const properties = compileExpression('properties')
+/** Consecutive messages mostly have the same time, and formatting it is slow. */
+let lastTime = { ms: NaN, text: '' }
 
 export function webhookSink(target: HttpTarget, settings: WebhookSettings, clock: Pick<Clock, 'wall'>): Sink {
   return new HttpSink<WebhookPart>(target, {
@@ -46,9 +48,12 @@ function messageJson(record: OutputRecord): string {
   const { message, client, user } = record
   const { encoding, json } = payloadOf(message.payload())
   const { topic, qos, retain } = message
-  const time = new Date(record.atMs)
-  const head = JSON.stringify({ id: record.id(), time, topic: topic.shown, qos, retain, client, user, encoding })
-  return `${head.slice(0, -1)},"properties":${toJson(properties.evaluate(record) ?? {})},"payload":${json}}`
+  if (record.atMs !== lastTime.ms) lastTime = { ms: record.atMs, text: new Date(record.atMs).toISOString() }
+  return (
+    `{"id":"${record.id()}","time":"${lastTime.text}","topic":${JSON.stringify(topic.shown)},"qos":${qos},"retain":${retain},` +
+    `"client":${JSON.stringify(client)},"user":${JSON.stringify(user)},"encoding":"${encoding}",` +
+    `"properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},"payload":${json}}`
+  )
 }
 
 /** A payload that is JSON stays as it is written, so that large numbers keep their digits. */
