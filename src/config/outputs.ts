@@ -5,13 +5,11 @@ import type { OutputDefinition } from '../outputs/definition.ts'
 import type { Config } from './config.ts'
 import { condition } from './expression.ts'
 import { bridgeOf } from './bridges.ts'
-import { type ParsedFile, parseFile } from './file.ts'
+import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
-import { optionPrefix } from './options.ts'
 import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
 import type { OutputKind } from './outputs/kind.ts'
 import { outputKinds } from './outputs/kinds.ts'
-import type { OutputSections } from './outputs/sections.ts'
 import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
 
@@ -86,20 +84,6 @@ export function outputsOf(file: ParsedFile | undefined, readFile: ReadFile, prob
     ...Object.entries(outputs).flatMap(([name, values]) => outputOf(name, values, sources) ?? []),
     ...Object.entries(bridges).map(([name, values]) => bridgeOf(name, values, sources)),
   ]
-}
-
-/** Adds the outputs of a program to those of the file, and replaces those with the same name. */
-export function withGivenOutputs(
-  inFile: readonly OutputDefinition[],
-  sections: OutputSections | undefined,
-  readFile: ReadFile,
-  problems: Problem[],
-): readonly OutputDefinition[] {
-  if (sections?.outputs === undefined && sections?.bridges === undefined) return inFile
-  const found: Problem[] = []
-  const given = outputsOf(parseFile('', JSON.stringify(sections), found), readFile, found)
-  for (const { key = '', message } of found) problems.push({ source: optionPrefix + key, message })
-  return [...new Map([...inFile, ...given].map((output) => [output.name, output])).values()]
 }
 
 /** What is valid, and probably not meant. */

@@ -192,7 +192,7 @@ class ModelSink implements Sink {
 
   open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
     if (this.#connection) throw new Error('opened twice')
-    const connection = (this.#connection = { lost, isOpen: false as boolean, waiting: [] })
+    const connection = (this.#connection = { lost, isOpen: false, waiting: [] })
     this.#skips = 0
     this.#world.later(() => {
       if (connection !== this.#connection) return

@@ -1,6 +1,6 @@
-import { createRequire } from 'node:module'
 import type { ASTNode, Environment } from '@marcbachmann/cel-js'
 import type { RE2JS } from 're2js'
+import { loadPackage } from '../../platform/load-package.ts'
 import { RecordError } from '../sink.ts'
 import { variables } from './variables.ts'
 
@@ -23,15 +23,12 @@ interface LibraryError extends Error {
   readonly range?: { readonly start: number }
 }
 
-/** Synchronous, because the configuration is checked synchronously. */
-const load = (name: string): unknown => createRequire(import.meta.url)(name)
-
 const parameters = ['_0', '_1', '_2', '_3']
 let loaded: Environment | undefined
 
 function environment(): Environment {
   if (loaded) return loaded
-  const cel = load('@marcbachmann/cel-js') as { Environment: typeof Environment }
+  const cel = loadPackage('@marcbachmann/cel-js') as { Environment: typeof Environment }
   loaded = new cel.Environment({ homogeneousAggregateLiterals: false, enableOptionalTypes: true })
   for (const [name, { type }] of variables) loaded.registerVariable(name, type)
   for (const name of parameters) loaded.registerVariable(name, 'dyn')
@@ -87,7 +84,7 @@ export function libraryFunction(count: number, write: (names: string[]) => strin
 
 /** A regular expression that runs in linear time. @throws RecordError */
 export function compilePattern(pattern: string): RE2JS {
-  const re2 = load('re2js') as { RE2JS: typeof RE2JS }
+  const re2 = loadPackage('re2js') as { RE2JS: typeof RE2JS }
   try {
     return re2.RE2JS.compile(pattern)
   } catch (error) {

@@ -1,0 +1,21 @@
+import type { OutputDefinition } from '../../outputs/definition.ts'
+import { parseFile } from '../file.ts'
+import type { ReadFile } from '../files.ts'
+import { optionPrefix } from '../options.ts'
+import { outputsOf } from '../outputs.ts'
+import type { Problem } from '../problem.ts'
+import type { OutputSections } from './sections.ts'
+
+/** Adds the outputs of a program to those of the file, and replaces those with the same name. */
+export function withGivenOutputs(
+  inFile: readonly OutputDefinition[],
+  sections: OutputSections | undefined,
+  readFile: ReadFile,
+  problems: Problem[],
+): readonly OutputDefinition[] {
+  if (sections?.outputs === undefined && sections?.bridges === undefined) return inFile
+  const found: Problem[] = []
+  const given = outputsOf(parseFile('', JSON.stringify(sections), found), readFile, found)
+  for (const { key = '', message } of found) problems.push({ source: optionPrefix + key, message })
+  return [...new Map([...inFile, ...given].map((output) => [output.name, output])).values()]
+}
