@@ -74,7 +74,7 @@ export function parseFile(source: string, text: string, problems: Problem[]): Pa
       const path = [...issue.path, key]
       const hint = didYouMean(key, known)
       // In `{ … }`, a value without a key, or the rest of one after a comma, is a key without a value.
-      const isValue = valueAt(values, path) === null && (hint === '' || /\W/.test(key))
+      const isValue = (valueAt(values, path) ?? null) === null && (hint === '' || /\W/.test(key))
       return {
         ...where(path, true),
         ...(isValue && { key: [...issue.path, hidden].join('.') }),

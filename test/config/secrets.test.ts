@@ -54,7 +54,7 @@ test('each text that the schema describes as a secret, or as a file with one, co
     return type === 'string' && /^(File with|Token|Private key)/.test(description)
   })
   expect(described.length).toBeGreaterThan(8)
-  expect(described.filter((one) => !secretKeys.includes(one))).toEqual([])
+  expect(described.filter((one) => !isSecretName(one.key.replaceAll('[]', '.0')))).toEqual([])
 })
 
 describe('an error shows no secret', () => {

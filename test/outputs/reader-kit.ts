@@ -192,7 +192,8 @@ class ModelSink implements Sink {
 
   open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
     if (this.#connection) throw new Error('opened twice')
-    const connection = (this.#connection = { lost, isOpen: false, waiting: [] })
+    this.#connection = { lost, isOpen: false, waiting: [] }
+    const connection = this.#connection
     this.#skips = 0
     this.#world.later(() => {
       if (connection !== this.#connection) return

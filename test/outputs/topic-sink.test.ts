@@ -7,6 +7,7 @@ import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/mqtt/message.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
 import type { CreateSink } from '../../src/outputs/definition.ts'
+import { compileExpression } from '../../src/outputs/expression.ts'
 import { type OutputRecord, RecordError, type SendResult, type Sink } from '../../src/outputs/sink.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 
@@ -21,8 +22,9 @@ function load(values: object): Promise<CreateSink> {
   const wrong = (_: unknown, message: string): never => {
     throw new Error(message)
   }
+  const expression: EntryContext['expression'] = (_, source) => compileExpression(source)
   const checked = { ...z.object(topicKind.shape).parse(values), to: 'topic' }
-  return topicKind.destination(checked, { name: 'copy', wrong } as unknown as EntryContext)!.loadSink()
+  return topicKind.destination(checked, { name: 'copy', wrong, expression } as unknown as EntryContext)!.loadSink()
 }
 
 async function preview(values: object, sample: OutputRecord): Promise<string[]> {

@@ -118,7 +118,8 @@ export class CelCompiler {
     }
     if (!typeNames.has(name))
       throw new ExpressionError(
-        `"${name}" is none of ${[...variables.keys()].join(', ')}; a text needs quotes inside the expression`,
+        // A long name may be a secret that was pasted at the wrong key.
+        `${name.length > 10 ? 'the name' : `"${name}"`} is none of ${[...variables.keys()].join(', ')}; a text needs quotes inside the expression`,
         at,
       )
     const type = libraryFunction(0, () => name)!()
