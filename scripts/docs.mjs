@@ -121,10 +121,12 @@ function defaultText(schema, key) {
   return code(value) + (size === String(value) ? '' : ` (${size})`)
 }
 
-function valueText({ type, const: only, enum: names, minimum, maximum, items, anyOf }, key) {
+function valueText({ type, const: only, enum: names, minimum, exclusiveMinimum, maximum, items, anyOf }, key) {
   if (Array.isArray(type)) return type.map((one) => valueText({ type: one, items }, key)).join(' or ')
   if (anyOf) return anyOf.map((one) => valueText(one, key)).join(' or ')
   if (names ?? only) return (names ?? [only]).map(code).join(', ')
+  if (exclusiveMinimum !== undefined && maximum === undefined) return `number above ${exclusiveMinimum}`
+  if ((type === 'integer' || type === 'number') && minimum === undefined) return 'number'
   if (type === 'integer') return `${sizeText(minimum, key)} to ${sizeText(maximum, key)}`
   if (type === 'array' && items === undefined) return 'list'
   if (type === 'array') return `list of ${items.enum ? valueText(items, key) : `${valueText(items, key)}s`}`

@@ -115,7 +115,12 @@ export function withoutPastedSecret(problem: Problem, file: ParsedFile | undefin
 }
 
 export function valueAt(values: unknown, path: readonly PropertyKey[]): unknown {
-  return path.reduce<unknown>((value, key) => (value as Record<PropertyKey, unknown> | null)?.[key], values)
+  // A single text may stand for a list, and its index must not select a character.
+  return path.reduce<unknown>(
+    (value, key) =>
+      typeof value === 'string' && key === 0 ? value : (value as Record<PropertyKey, unknown> | null)?.[key],
+    values,
+  )
 }
 
 /** Cached pairs by key for each map. */

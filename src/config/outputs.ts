@@ -48,7 +48,14 @@ function keysOfKinds(): Record<string, z.ZodType> {
       const known = keys.get(key)
       keys.set(
         key,
-        known ? { type: json.type, description: `${known.description} ${description}` } : { ...json, description },
+        known
+          ? {
+              type: json.type,
+              minimum: json.minimum,
+              maximum: json.maximum,
+              description: `${known.description} ${description}`,
+            }
+          : { ...json, description },
       )
     }
   return Object.fromEntries([...keys].map(([key, json]) => [key, z.unknown().optional().meta(json)]))

@@ -96,8 +96,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       for (const { offset, why } of rejections) {
         const message = this.#messageAt(offset)?.keep()
         if (message === undefined) continue
-        stream.lose('refused-by-client', message)
-        deadLetters.add('refused-by-client', bufferAddress(this.name), message, 1, why)
+        stream.lose('output-rejected', message)
+        deadLetters.add('output-rejected', bufferAddress(this.name), message, 1, why)
       }
       this.save(progress)
     })

@@ -52,6 +52,8 @@ export interface OutputStats {
 
 /** An output whose stream is on this node. Changes are durable when the store has synced. */
 export interface HostedOutput {
+  /** The offset that the next new message gets. */
+  readonly end: number
   stats(): OutputStats
   pause(): void
   /** Also ends the wait before the next attempt. */

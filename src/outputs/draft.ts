@@ -1,6 +1,6 @@
 import type { Log } from '../host.ts'
 import type { Expression } from './expression.ts'
-import { type Batch, type OutputRecord, type Position, RecordError } from './sink.ts'
+import { type Batch, NothingToSend, type OutputRecord, type Position, RecordError } from './sink.ts'
 import type { Rejection } from './source.ts'
 
 /** Dead letters are written in one step, which must be short. */
@@ -23,7 +23,7 @@ export class Draft {
   count = 0
   /** The offset of the first of them. */
   first = 0
-  /** They do not meet `when`. */
+  /** They do not meet `when`, or give nothing to send. */
   skipped = 0
   /** Those of them for which `when` has failed. */
   undecided = 0
@@ -76,6 +76,7 @@ export class Draft {
       this.batch.add(record)
       if (this.count++ === 0) this.first = offset
     } catch (err) {
+      if (err instanceof NothingToSend) return void this.skipped++
       // Otherwise one message would stop the broker at each start.
       if (!(err instanceof RecordError) && this.rejections.length === 0)
         this.#log.error({ err, offset }, 'a message could not be converted')

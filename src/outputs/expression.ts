@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
 import { checkedTime } from './cel/functions.ts'
@@ -17,6 +18,7 @@ export interface Expression {
   readonly type: string
   /** It reads `client` or `user`. */
   readonly usesPublisher: boolean
+  readonly usesText: boolean
   /** Expressions share the parsed payload of a record. Undefined: it reads a field that is not there. @throws RecordError */
   evaluate(record: OutputRecord): Value | undefined
 }
@@ -33,6 +35,7 @@ export function compileExpression(source: string): Expression {
     source,
     type: checkTypes(source),
     usesPublisher: compiler.used.has('client') || compiler.used.has('user'),
+    usesText: compiler.used.has('text'),
     evaluate(record) {
       try {
         budget.reset(record.message.payloadLength)
@@ -43,6 +46,12 @@ export function compileExpression(source: string): Expression {
       }
     },
   }
+}
+
+/** For an expression that has given undefined. */
+export function whyNoValue({ source, usesText }: Expression, { message }: OutputRecord): string {
+  const isBinary = usesText && !isUtf8(message.payload())
+  return `${source} ${isBinary ? 'reads text, but the payload is not UTF-8; raw has its bytes' : 'reads a field that the message does not have'}`
 }
 
 /** Pays for writing the result, and replaces durations by their text. */

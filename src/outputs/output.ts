@@ -30,6 +30,10 @@ export class LocalOutput implements HostedOutput {
     return this.#running !== undefined
   }
 
+  get end(): number {
+    return this.buffer.end
+  }
+
   start(): void {
     const { buffer } = this
     const { tasks } = buffer.hosted.destination.context

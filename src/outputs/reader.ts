@@ -174,8 +174,8 @@ export class OutputReader {
       const missing = (this.#source.read(resumed.offset, true)?.offset ?? this.#source.end) - resumed.offset
       if (resumed.offset < progress.offset)
         log.warn(
-          { ...fields, missing },
-          'the destination has lost messages; those that are still stored are sent again',
+          { ...fields, noLongerStored: missing },
+          'the destination is behind: it has lost data, or another one was used in between; it gets the stored messages since its position',
         )
       this.#source.save(resumed)
     }

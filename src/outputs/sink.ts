@@ -62,6 +62,9 @@ export class RecordError extends Error {
   override readonly name = 'RecordError'
 }
 
+/** There is nothing to send for this message. It is counted as skipped. */
+export class NothingToSend extends RecordError {}
+
 export interface Batch {
   /** It takes no more messages. */
   readonly isFull: boolean

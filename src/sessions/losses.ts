@@ -11,6 +11,7 @@ export const losses = [
   'damaged',
   'not-allowed',
   'too-many-attempts',
+  'output-rejected',
 ] as const
 export type MessageLoss = (typeof losses)[number]
 

@@ -65,6 +65,7 @@ test('ls, show, status and the metrics have the lag; pause, resume and rewind ch
   expect(sink.payloads).toEqual(['1'])
   await run('outputs resume readings')
   await reaches({ state: 'running', lagMessages: 0 })
+  expect(await run('outputs rewind readings --to 99999 --yes', 5)).toContain('the output ends at offset 4')
   expect(await run('outputs rewind readings --to 2', 2)).toContain('confirm with --yes')
   expect(await run('outputs rewind readings --to 2 --yes')).toContain('continues at offset 2, with a lag of 2')
   await expect.poll(() => sink.payloads, patient).toEqual(['1', '2', '3', '2', '3'])
@@ -89,6 +90,10 @@ test('why names the filter, the error of the destination, and a full buffer', as
   const { broker, run, sink, reaches } = await start({ maxBytes: 2000 })
   expect(await run('why --outputs plant/1')).toBe('readings\tyes\tit is sent to https://example.com/hook\talone\n')
   expect(await run('why --outputs door')).toContain('\tno\tthe topic does not match plant/#\t')
+  expect(await run('why --outputs plant/1 --payload bad')).toContain(
+    '\tno\tit becomes a dead letter: the payload is bad',
+  )
+  expect(await run('why --outputs plant/1 --payload nothing')).toContain('\tno\tit gives no row')
   sink.result = { type: 'blocked', why: 'status 401\u001b[2J' }
   await publish(broker, 'plant/1', '1')
   await reaches({ state: 'blocked' })
@@ -105,8 +110,9 @@ test('why names the filter, the error of the destination, and a full buffer', as
 
 test('a dead letter and a dropped message have one alarm each', async () => {
   const { broker, run, outputs, reaches } = await start({ maxBytes: 1000, overflow: 'drop-oldest' })
-  await publish(broker, 'plant/1', 'bad')
-  await reaches({ deadLetters: 1, lagMessages: 0 })
+  await publish(broker, 'plant/1', 'bad', 'nothing')
+  await reaches({ deadLetters: 1, skipped: 1, lagMessages: 0 })
+  expect(await run('dlq ls')).toContain('output-rejected')
   expect(await alarmsAt(broker)).toMatchObject([{ alarm: 'dead-letters', names: { source: '$output/readings' } }])
   const { id } = JSON.parse(await run('dlq ls --json')) as { id: number }
   expect(await run(`dlq show ${id}`)).toContain('detail\tthe payload is bad\n')

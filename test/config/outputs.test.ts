@@ -25,6 +25,7 @@ test.each([
   ['o: { filter: a, to: "ftp://u:s3cret@h" }', 'outputs.o.to: a text that may be secret: must be one of'],
   [`o: { filter: [], ${hook} }`, 'outputs.o.filter: must have a topic filter'],
   [`o: { filter: a/#/b, ${hook} }`, 'outputs.o.filter'],
+  [`o: { filter: $share/g/a, ${hook} }`, '"$share/g/a": must not be a shared subscription'],
   [`o: { filter: a, stream: s, ${hook} }`, 'outputs.o.stream: "s": is not possible together with filter'],
   [`o: { stream: s, keep: 1h, ${hook} }`, 'outputs.o.keep: is not possible together with stream'],
   [`o: { stream: s, when: "user == 'a'", ${hook} }`, 'outputs.o.when: a stream does not store client and user'],

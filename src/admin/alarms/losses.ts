@@ -25,6 +25,7 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
     '(godwit sessions rm ID)',
   'too-large': 'raise the Maximum Packet Size of the client, or publish smaller messages',
   'refused-by-client': 'the client has answered with an error code: see its log',
+  'output-rejected': 'an output could not convert it, or its destination has rejected it: see godwit dlq show',
   'session-ended':
     'unless the session was deleted on purpose, let the client connect without Clean Start and with a longer session ' +
     'expiry (at most limits.sessionExpirySeconds)',
@@ -80,7 +81,7 @@ export class LossAlarms {
     if (loss === 'session-ended' && persistent === false) return
     // These have the alarms `overtaken` and `dead-letters`, with the name of the output.
     const isOfOutput = isDestinationKey(key) && outputOfAddress(clientIdOf(key)) !== undefined
-    if (isOfOutput && (loss === 'queue-full' || loss === 'refused-by-client')) return
+    if (isOfOutput && (loss === 'queue-full' || loss === 'output-rejected')) return
     const id = `${loss} ${key}`
     if (this.#dropped.repeat(id, 1)) return
     const internal = internalSessionText(key)

@@ -8,7 +8,7 @@ import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing } from '../problem.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
-import { explainOutput } from './why.ts'
+import { explainOutput, refusingOutput } from './why.ts'
 
 /** A preview ends when messages of this size were read. */
 const previewBytes = 512 * 1024
@@ -41,6 +41,15 @@ export class OutputAdmin {
     this.#configured(name)
     await this.#durably(name, () => apply(output))
     return summaryOf(output.stats(), this.#node)
+  }
+
+  rewind(name: string, to: StreamStart): Promise<OutputSummary> {
+    return this.change(name, (output) => {
+      const { end } = output
+      if (typeof to === 'object' && 'offset' in to && to.offset > end)
+        throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
+      output.rewind(to)
+    })
   }
 
   /** @returns the number of messages that were not sent */
@@ -92,16 +101,29 @@ export class OutputAdmin {
   }
 
   /** @param hasPayload false: `when` is not evaluated */
-  why(sample: OutputSample, tenant: string | undefined, hasPayload: boolean): OutputExplanation[] {
+  async why(sample: OutputSample, tenant: string | undefined, hasPayload: boolean): Promise<OutputExplanation[]> {
     const { limits, clock } = this.#broker.parts
     const record = sampleRecord(sample, tenant, limits, clock.wall())
     const { configured, hosted } = this.#outputs
-    return [...configured.values()].map((output) => {
-      const stats = hosted.get(output.name)?.stats()
-      const [host] = this.#broker.destinations.directory.nodesOf(this.#outputs.addressOf(output.name))
-      const verdict = explainOutput({ output, filters: this.#filtersOf(output), stats, host }, record, hasPayload)
-      return { name: output.name, ...(stats && { node: this.#node }), ...verdict }
-    })
+    const all = await Promise.all(
+      [...configured.values()].map(async (output) => {
+        const stats = hosted.get(output.name)?.stats()
+        const [host] = this.#broker.destinations.directory.nodesOf(this.#outputs.addressOf(output.name))
+        return {
+          output,
+          filters: this.#filtersOf(output),
+          stats,
+          host,
+          sink: await this.#outputs.previewSink(output.name),
+        }
+      }),
+    )
+    const refusing = refusingOutput(all, record)
+    return all.map((one) => ({
+      name: one.output.name,
+      ...(one.stats && { node: this.#node }),
+      ...explainOutput(one, record, hasPayload, refusing),
+    }))
   }
 
   /** Undefined: it reads a stream whose definition is on another node. */

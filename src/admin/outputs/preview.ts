@@ -6,7 +6,8 @@ import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../mqtt/topic.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
 import { verdictOf } from '../../outputs/draft.ts'
-import type { Batch, OutputRecord, Sink } from '../../outputs/sink.ts'
+import { whyNoValue } from '../../outputs/expression.ts'
+import { type Batch, NothingToSend, type OutputRecord, type Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../services/limits.ts'
 import { payloadOf, propertiesOf } from '../messages.ts'
 import { parseField } from '../problem.ts'
@@ -42,11 +43,11 @@ export function whyNoMatch(filters: readonly string[], topic: Topic): string | u
 }
 
 /** Undefined: the message meets the condition of the output. */
-export function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | undefined {
+function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | undefined {
   if (when === undefined || verdictOf(when, record) === 'met') return undefined
   try {
     const isMissing = when.evaluate(record) === undefined
-    return `when: ${when.source} ${isMissing ? 'reads a field that the message does not have' : 'is not true'}`
+    return `when: ${isMissing ? whyNoValue(when, record) : `${when.source} is not true`}`
   } catch (error) {
     return `when: ${(error as Error).message}`
   }
@@ -72,7 +73,7 @@ export class Preview {
   addStored(record: OutputRecord, nowMs: number): void {
     const { topic, expiresAtMs } = record.message
     const outcome: PreviewOutcome =
-      expiresAtMs <= nowMs ? { result: 'skipped', why: 'it has expired' } : this.#outcomeOf(record)
+      expiresAtMs <= nowMs ? { result: 'skipped', why: 'it has expired' } : this.add(record)
     this.#messages.push({ offset: record.offset, topic: topic.shown, ...outcome })
   }
 
@@ -82,7 +83,7 @@ export class Preview {
     const why = filters && whyNoMatch(filters, topic)
     this.#messages.push({
       topic: topic.shown,
-      ...(why === undefined ? this.#outcomeOf(record) : { result: 'skipped', why }),
+      ...(why === undefined ? this.add(record) : { result: 'skipped', why }),
     })
   }
 
@@ -90,7 +91,8 @@ export class Preview {
     return { messages: this.#messages, preview: this.#batches.flatMap((batch) => batch.preview()) }
   }
 
-  #outcomeOf(record: OutputRecord): PreviewOutcome {
+  /** Adds a message that has matched the filter. */
+  add(record: OutputRecord): PreviewOutcome {
     const why = whyUnmet(this.#output, record)
     if (why !== undefined) return { result: 'skipped', why }
     const last = this.#batches.at(-1)
@@ -99,7 +101,7 @@ export class Preview {
     try {
       batch.add(record)
     } catch (error) {
-      return { result: 'dead-letter', why: (error as Error).message }
+      return { result: error instanceof NothingToSend ? 'skipped' : 'dead-letter', why: (error as Error).message }
     }
     if (isNew) this.#batches.push(batch)
     this.#lastSize = isNew ? 1 : this.#lastSize + 1

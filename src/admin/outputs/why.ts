@@ -1,8 +1,10 @@
 import type { OutputExplanation } from '../../api/outputs.ts'
+import { hiddenPrefixLength } from '../../mqtt/tenant-name.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { ConfiguredOutput, OutputStats } from '../../outputs/control.ts'
-import type { OutputRecord } from '../../outputs/sink.ts'
+import type { OutputRecord, Sink } from '../../outputs/sink.ts'
 import { counted } from '../alarms/alarm.ts'
-import { whyNoMatch, whyUnmet } from './preview.ts'
+import { Preview, whyNoMatch } from './preview.ts'
 
 interface KnownOutput {
   readonly output: ConfiguredOutput
@@ -12,25 +14,50 @@ interface KnownOutput {
   readonly stats: OutputStats | undefined
   /** The node that has its buffer or stream, reachable or not. */
   readonly host: string | undefined
+  /** For a preview. */
+  readonly sink: Sink
 }
 
-/** The checks are in the order of a real message: filter ─▶ room in the buffer ─▶ `when` ─▶ state. */
+/** A full buffer refuses a message with QoS 1 or 2 for the other outputs too. */
+export function refusingOutput(all: readonly KnownOutput[], { message }: OutputRecord): string | undefined {
+  if (message.qos === 0) return undefined
+  return all.find(({ filters, stats }) => stats?.isFull && filters && !whyNoMatch(filters, message.topic))?.output.name
+}
+
+function whyOtherTenant({ tenant }: ConfiguredOutput, topic: string): string | undefined {
+  const length = hiddenPrefixLength(topic)
+  const theirs = length === 0 ? undefined : TenantTopicPrefix.tenantOf(topic.slice(0, length))
+  if (theirs === tenant) return undefined
+  const [own, other] = [tenant, theirs].map((name) => (name === undefined ? 'no tenant' : `the tenant ${name}`))
+  return `the output belongs to ${own}, and the message to ${other}`
+}
+
+/** The checks are in the order of a real message: filter ─▶ room in the buffer ─▶ `when` ─▶ conversion ─▶ state. */
 export function explainOutput(
-  { output, filters, stats, host }: KnownOutput,
+  { output, filters, stats, host, sink }: KnownOutput,
   record: OutputRecord,
   hasPayload: boolean,
+  refusing: string | undefined,
 ): Pick<OutputExplanation, 'answer' | 'text'> {
   const { topic, qos } = record.message
   const mismatch = filters && whyNoMatch(filters, topic)
-  if (mismatch !== undefined) return { answer: 'no', text: mismatch }
+  if (mismatch !== undefined) return { answer: 'no', text: whyOtherTenant(output, topic.name) ?? mismatch }
   if (stats === undefined && host === undefined)
     return { answer: 'no', text: 'no node has its buffer or stream; see godwit status' }
   if (stats?.isFull) {
     const effect = qos === 0 ? 'is dropped' : 'is refused for all recipients'
     return { answer: 'no', text: `its buffer is full, so the message ${effect}; repair the output, or raise maxBytes` }
   }
-  const unmet = hasPayload ? whyUnmet(output, record) : undefined
-  if (unmet !== undefined) return { answer: 'no', text: unmet }
+  if (refusing !== undefined)
+    return {
+      answer: 'no',
+      text: `the buffer of output ${refusing} is full, so the message is refused for all recipients`,
+    }
+  if (hasPayload) {
+    const { result, why } = new Preview(output, sink).add(record)
+    if (why !== undefined)
+      return { answer: 'no', text: result === 'skipped' ? why : `it becomes a dead letter: ${why}` }
+  }
   const condition = hasPayload || output.when === undefined ? '' : `, if ${output.when.source}`
   if (stats === undefined)
     return { answer: 'queued', text: `it waits for node ${host}, which has the output${condition}` }

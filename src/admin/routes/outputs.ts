@@ -9,14 +9,14 @@ export function outputRoutes(admin: OutputAdmin): readonly Route[] {
     show: ({ path }) => admin.show(path.name),
     pause: ({ path }) => admin.change(path.name, (output) => output.pause()),
     resume: ({ path }) => admin.change(path.name, (output) => output.resume()),
-    rewind: ({ path, body }) => admin.change(path.name, (output) => output.rewind(body.to)),
+    rewind: ({ path, body }) => admin.rewind(path.name, body.to),
     delete: async ({ path }) => ({ messages: await admin.delete(path.name) }),
     add: ({ path, body }) => admin.add(path.name, body).then(() => ({})),
     test: ({ path, body }) => admin.test(path.name, body),
     preview: ({ path, query }) => admin.preview(path.name, query.from, query.limit),
     why: {
-      handle: ({ body: { tenant, payload, ...sample } }) => ({
-        outputs: admin.why({ ...sample, payload: payload ?? '' }, tenant, payload !== undefined),
+      handle: async ({ body: { tenant, payload, ...sample } }) => ({
+        outputs: await admin.why({ ...sample, payload: payload ?? '' }, tenant, payload !== undefined),
       }),
       combine: combineExplanations,
     },

@@ -14,6 +14,7 @@ import { positions } from './destination.tsx'
 const columns: Column<OutputSummary>[] = [
   { head: 'Name', cell: ({ name }) => <a href={linkTo('output', { name })}>{visible(name)}</a> },
   { head: 'State', cell: (row) => <State {...row} /> },
+  { head: 'Last error', cell: (row) => visible(row.lastError ?? row.warning ?? '') },
   { head: 'Kind', cell: (row) => row.kind },
   { head: 'Destination', cell: (row) => <Code text={row.to} /> },
   { head: 'Node', cell: (row) => row.node },

@@ -4,9 +4,8 @@ import { RecordError } from '../sink.ts'
 import { charactersPerStep, type CostBudget } from './cost.ts'
 import { type CelFunction, compilePattern, libraryFunction } from './library.ts'
 import { checkedInteger, isMap, isNumber, keysOf, typeName, wrongTypes } from './operators.ts'
+import { maxSeconds, unixMs } from '../unix-time.ts'
 
-/** The end of the year 9999, which is the last time in CEL. */
-const maxSeconds = 253_402_300_799
 const minSeconds = -62_135_596_800
 const rfc3339 = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d(?:\.\d{1,9})?)(Z|[+-]\d\d:?\d\d)?$/i
 const maxPatternLength = 256
@@ -18,7 +17,7 @@ export function checkedTime(time: Date): Date {
   throw new RecordError('a time must be in the years 1 to 9999')
 }
 
-/** A number that is too large for seconds is taken as milliseconds, microseconds or nanoseconds. A text without a zone is UTC. */
+/** A text without a zone is UTC. */
 function timestamp(value: unknown): Date {
   if (value instanceof Date) return value
   if (typeof value === 'string') {
@@ -30,10 +29,7 @@ function timestamp(value: unknown): Date {
     return checkedTime(new Date(ms))
   }
   if (!isNumber(value)) throw wrongTypes('timestamp()', value)
-  const number = Number(value)
-  if (number <= maxSeconds) return checkedTime(new Date(Math.round(number * 1000)))
-  const perMs = number <= maxSeconds * 1e3 ? 1 : number <= maxSeconds * 1e6 ? 1e3 : 1e6
-  return checkedTime(new Date(typeof value === 'bigint' ? Number(value / BigInt(perMs)) : number / perMs))
+  return checkedTime(new Date(unixMs(value)))
 }
 
 /** @param constant the pattern, if the expression has it as a literal */

@@ -1,6 +1,7 @@
 import { compileExpression, type Expression, type Value } from '../expression.ts'
 import { isList } from '../json.ts'
-import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
+import { NothingToSend, type OutputRecord, RecordError, type Sink } from '../sink.ts'
+import { unixMs } from '../unix-time.ts'
 import { type HttpTarget, type Failure, HttpSink } from './http-sink.ts'
 import { fieldValueOf, isScalar, measurementOf, nameOf, type Scalar, textOf, timestampOf } from './line-protocol.ts'
 
@@ -22,7 +23,7 @@ const wholePayload = compileExpression('payload')
 
 export function influxdbSink(target: HttpTarget, settings: PointSettings): Sink {
   return new HttpSink(target, {
-    part: (record) => ({ content: lineOf(record, settings) }),
+    part: (record) => ({ content: pointOf(record, settings) }),
     request: (parts) => ({
       headers: { 'content-type': 'text/plain; charset=utf-8' },
       body: Buffer.from(parts.map(({ content }) => content).join('')),
@@ -37,6 +38,16 @@ function failure(status: number, text: string): Failure | undefined {
   if (status !== 400) return text.startsWith('{"error":"retention policy not found') ? 'blocked' : undefined
   if (/partial write|unable to parse|parsing failed|type conflict|line protocol/i.test(text)) return 'rejected'
   return !text.startsWith('{') || /\b(database|db|bucket|org|organization)\b/i.test(text) ? 'blocked' : 'rejected'
+}
+
+/** An empty payload deletes a retained message, so it is no error if it gives no point. */
+function pointOf(record: OutputRecord, settings: PointSettings): string {
+  try {
+    return lineOf(record, settings)
+  } catch (error) {
+    if (!(error instanceof RecordError) || record.message.payloadLength > 0) throw error
+    throw new NothingToSend('the payload is empty, and gives no point')
+  }
 }
 
 function lineOf(record: OutputRecord, settings: PointSettings): string {
@@ -111,6 +122,5 @@ function timeOf(value: Value | undefined): number | undefined {
   if (typeof value === 'string')
     return /^\d{4}-\d\d-\d\d[T ].*(Z|[+-]\d\d:?\d\d)$/i.test(value) ? Date.parse(value) : NaN
   if (typeof value !== 'number' && typeof value !== 'bigint') return NaN
-  // Devices count in seconds or milliseconds. As milliseconds, smaller numbers would be before 1974.
-  return value < 1e11 ? Math.round(Number(value) * 1000) : Number(value)
+  return unixMs(value)
 }

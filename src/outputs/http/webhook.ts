@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Bytes, Clock } from '../../host.ts'
 import { digests } from '../../platform/passwords/digests.ts'
-import { compileExpression, type Expression } from '../expression.ts'
+import { compileExpression, type Expression, whyNoValue } from '../expression.ts'
 import { asBuffer, parseJson, toJson } from '../json.ts'
 import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
 import { type HttpTarget, type OutgoingRequest, HttpSink, type Part } from './http-sink.ts'
@@ -38,7 +38,7 @@ export function webhookSink(target: HttpTarget, settings: WebhookSettings, clock
 function contentOf(record: OutputRecord, { body, isBatched }: WebhookSettings): Content {
   if (body === undefined) return { type: types.json, content: messageJson(record) }
   const value = body.evaluate(record)
-  if (value === undefined) throw new RecordError('body reads a field that the message does not have')
+  if (value === undefined) throw new RecordError(`body: ${whyNoValue(body, record)}`)
   if (isBatched) return { type: types.json, content: `{"id":"${record.id()}","body":${toJson(value)}}` }
   if (value instanceof Uint8Array) return { type: types.bytes, content: Buffer.from(value) }
   return typeof value === 'string' ? { type: types.text, content: value } : { type: types.json, content: toJson(value) }

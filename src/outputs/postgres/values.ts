@@ -4,6 +4,7 @@ import { Buffer, isUtf8 } from 'node:buffer'
 import type { Expression, Value } from '../expression.ts'
 import { asBuffer, isList, toJson } from '../json.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
+import { unixMs } from '../unix-time.ts'
 
 type ColumnKind = 'json' | 'bytes' | 'time' | 'text' | 'other'
 
@@ -96,7 +97,7 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
   if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
   if (typeof value === 'object') return toJson(value)
-  if (kind === 'time' && (typeof value === 'number' || typeof value === 'bigint')) return timeOf(unixMs(Number(value)))
+  if (kind === 'time' && (typeof value === 'number' || typeof value === 'bigint')) return timeOf(unixMs(value))
   return String(value)
 }
 
@@ -108,9 +109,6 @@ function arrayOf(values: readonly Value[], kind: ColumnKind): string {
   })
   return `{${elements.join()}}`
 }
-
-/** Devices count in seconds or milliseconds. 10^11 is the year 5138 in the first unit, and 1973 in the second. */
-const unixMs = (time: number): number => (Math.abs(time) < 1e11 ? Math.round(time * 1000) : time)
 
 /** Consecutive messages mostly have the same time, and formatting it costs as much as the rest of a row. */
 const lastTime = { ms: NaN, text: '' }

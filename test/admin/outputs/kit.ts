@@ -1,7 +1,7 @@
 import type { OutputDefinition } from '../../../src/outputs/definition.ts'
-import { type Batch, RecordError, type SendResult, type Sink } from '../../../src/outputs/sink.ts'
+import { type Batch, NothingToSend, RecordError, type SendResult, type Sink } from '../../../src/outputs/sink.ts'
 
-/** A destination whose answers a test decides. It rejects the payload `bad`. */
+/** A destination whose answers a test decides. It rejects the payload `bad`, and skips `nothing`. */
 export class ScriptedSink implements Sink {
   readonly window = 1
   readonly payloads: string[] = []
@@ -19,6 +19,7 @@ export class ScriptedSink implements Sink {
       add({ message }) {
         const payload = Buffer.from(message.payload()).toString()
         if (payload === 'bad') throw new RecordError('the payload is bad')
+        if (payload === 'nothing') throw new NothingToSend('it gives no row')
         payloads.push(payload)
       },
       send: (_end, done) => {

@@ -30,6 +30,8 @@ test.each([
   ['1600000000.25', '1600000000250000001'],
   ['1600000000250', '1600000000250000001'],
   ['"2020-09-13T14:26:40.25+02:00"', '1600000000250000001'],
+  ['1600000000250999', '1600000000250000001'],
+  ['1600000000250999999', '1600000000250000001'],
   ['null', '1700000000123000001'],
 ])('the timestamp %s', async (json, time) => {
   expect(await lineOf({ timestamp: 'payload.t', fields: { v: 1 }, tags: {} }, recordOf(`{"t":${json}}`))).toBe(
@@ -38,7 +40,8 @@ test.each([
 })
 
 test.each<[string, object, string]>([
-  ['', {}, 'gives no field'],
+  ['', {}, 'the payload is empty'],
+  ['', { fields: { v: 'payload.v' } }, 'the payload is empty'],
   ['{"a":null}', {}, 'gives no field'],
   ['{"":1}', {}, 'the name of a field is empty'],
   ['{"a\\nb":1}', {}, 'the name of a field has a control character'],
@@ -53,7 +56,7 @@ test.each<[string, object, string]>([
   ['#a', { measurement: 'payload' }, 'comment'],
   ['{}', { measurement: 'payload.none' }, 'the measurement is empty'],
   ['2020-09-13T14:26:40', { timestamp: 'payload' }, 'the timestamp is no time'],
-  ['1600000000250000', { timestamp: 'payload' }, 'the timestamp is no time'],
+  ['9999999999999', { timestamp: 'payload' }, 'the timestamp is no time'],
 ])('dead letter %#', async (payload, settings, why) => {
   await expect(lineOf(settings, recordOf(payload))).rejects.toMatchObject({
     name: 'RecordError',
