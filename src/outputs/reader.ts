@@ -120,7 +120,10 @@ export class OutputReader {
     const change = this.#change
     if (change === undefined) return
     this.#change = undefined
+    const wasOpen = this.isOpen
     this.#close()
+    // A bridge sends its last acknowledgements when the disk has the messages. The next connection must not come before them.
+    if (wasOpen && change.target !== undefined) this.#sync()
     this.#grace.stop()
     this.#linger.stop()
     this.#target = change.target

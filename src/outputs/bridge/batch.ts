@@ -92,8 +92,8 @@ export class BridgeBatch implements Batch {
     const { mark } = this.#context
     if (mark.isOn(message)) return
     const topic = this.#context.remoteTopic(message.topic)
-    // It was buffered before the configuration changed.
-    if (topic === undefined) throw new RecordError('no entry of `out` matches the topic')
+    if (topic === undefined)
+      throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
     const { properties, source, payloadStart: from, payloadEnd: to, retain, expiresAtMs } = message
     const start = this.#used
     const markStart = start + (properties?.length ?? 0)

@@ -11,7 +11,7 @@ import { type BridgeLink, maxMessageId } from './link.ts'
 import { LoopMark } from './loop-mark.ts'
 import { BridgeOutgoing } from './outgoing.ts'
 import { RetainedCopy } from './retained-copy.ts'
-import type { BridgeSettings, DialUrl } from './settings.ts'
+import { type BridgeSettings, type DialUrl, mayOverlap } from './settings.ts'
 import { BridgeSubscriptions } from './subscriptions.ts'
 import { bridgeTables } from './tables.ts'
 
@@ -84,7 +84,10 @@ export class Bridge implements Sink {
         incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
         acknowledged: (first, packetId, reason) => outgoing.flight!.acknowledged(first, packetId, reason),
         pinged: (count) => outgoing.flight!.pinged(count),
-        subscribed: (reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
+        subscribed: (reason) => {
+          this.#connection!.incoming.expectRetained()
+          this.#connection!.subscriptions.answered(reason, clock.now())
+        },
         ended: (end) => void (outgoing.ended(end) || lost(end.why)),
       },
       (result) => {
@@ -107,9 +110,9 @@ export class Bridge implements Sink {
     this.#connector.cancel()
     this.#outgoing.detach()
     if (connection === undefined) return
-    connection.incoming.close()
+    connection.link.ignoreInput()
     // Without DISCONNECT, the remote broker publishes the will, which is the state.
-    connection.link.close(this.#settings.remoteStateTopic === undefined)
+    connection.incoming.close(() => connection.link.leave(this.#settings.remoteStateTopic === undefined))
     this.#publishState('0')
   }
 
@@ -168,14 +171,4 @@ export class Bridge implements Sink {
     const message = new Message(this.#broker.parts.topics.named(topic), 1, true, payload, 0, 1, properties)
     if (this.#broker.admission.submit('bridge', message) === undefined) this.#state = state
   }
-}
-
-/** Whether two filters can match the same topic. */
-function mayOverlap(one: string, other: string): boolean {
-  const levels = other.split('/')
-  for (const [at, level] of one.split('/').entries()) {
-    if (level === '#' || levels[at] === '#') return true
-    if (level !== '+' && levels[at] !== '+' && level !== levels[at]) return false
-  }
-  return true
 }

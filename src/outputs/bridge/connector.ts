@@ -137,7 +137,7 @@ export class BridgeConnector {
     this.#attempt = {
       deadlineMs: this.#clock.now() + timeoutSeconds * 1000,
       expire: () => fail(`no answer within ${timeoutSeconds} s`),
-      cancel: () => (link ? link.close(false) : stopDialing()),
+      cancel: () => (link ? link.close() : stopDialing()),
     }
   }
 

@@ -22,6 +22,8 @@ type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, e
 const maxWaitingBytes = 8 * 1024 * 1024
 const frameOverheadBytes = 100
 const refusalShownMs = 60_000
+/** Time after a SUBACK in which retained messages are taken as its result. */
+const replayMs = 2000
 
 /**
  * Publishes the messages that arrive on one connection.
@@ -51,6 +53,9 @@ export class BridgeIncoming {
   #refusal: { readonly why: string; readonly atMs: number } | undefined = undefined
   #refused = 0
   #isClosed = false
+  #syncs = 0
+  #whenAcknowledged: (() => void) | undefined = undefined
+  #replay: { readonly untilMs: number; readonly topics: Set<string> } | undefined = undefined
 
   constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, mark: LoopMark, host: Host, broker: Broker) {
     this.#link = link
@@ -100,9 +105,17 @@ export class BridgeIncoming {
     if (this.#waitingBytes <= maxWaitingBytes) this.#link.pause(false)
   }
 
-  /** The remote broker sends again what was not acknowledged. */
-  close(): void {
+  /** Call it at a SUBACK, which the retained messages of the filter follow. */
+  expectRetained(): void {
+    if (this.#link.version === 4) this.#replay = { untilMs: this.#host.clock.now() + replayMs, topics: new Set() }
+  }
+
+  /** Takes no more messages, so the remote broker sends them again. @param done called when those taken are acknowledged */
+  close(done: () => void): void {
     this.#isClosed = true
+    this.#sendWhenDurable()
+    if (this.#syncs === 0) done()
+    else this.#whenAcknowledged = done
   }
 
   /** False: the packet must wait. */
@@ -160,6 +173,7 @@ export class BridgeIncoming {
     const properties = forwardedProperties(source, block)
     if (block.payloadIsText) checkPayloadFormat(source.subarray(payloadStart, payloadEnd))
     if (this.#mark.isOn({ properties, source, payloadStart, payloadEnd })) return undefined
+    if ((first & 1) === 1 && this.#isEcho(topic, source.subarray(payloadStart, payloadEnd))) return undefined
     const marked = this.#mark.addedTo(properties, source, payloadStart, payloadEnd)
     const seconds = block.messageExpirySeconds
     const expiresAtMs = seconds < 0 ? Infinity : this.#host.clock.now() + seconds * 1000
@@ -178,6 +192,15 @@ export class BridgeIncoming {
     )
     message.sender = this.#sender
     return message
+  }
+
+  /** MQTT 3.1.1 drops the mark, and answers each subscription with all retained messages, also those that the bridge has sent. */
+  #isEcho({ name }: Topic, payload: Uint8Array): boolean {
+    if (this.#replay && this.#host.clock.now() > this.#replay.untilMs) this.#replay = undefined
+    if (this.#replay === undefined || this.#replay.topics.has(name)) return false
+    this.#replay.topics.add(name)
+    const own = ruleFor(this.#settings.out, name) && this.#broker.parts.retained.get(name)
+    return own !== undefined && !this.#mark.isOn(own) && Buffer.compare(own.payload(), payload) === 0
   }
 
   #submit(message: Message): boolean {
@@ -211,10 +234,11 @@ export class BridgeIncoming {
     const { store } = this.#broker.parts
     const acks = this.#acks
     this.#acks = []
-    if (this.#isClosed) return
+    if (acks.length === 0) return
+    this.#syncs++
     store.whenDurable(store.sync(), () => {
-      if (this.#isClosed) return
       for (let at = 0; at < acks.length; at += 3) this.#link.acknowledge(acks[at]!, acks[at + 1]!, acks[at + 2])
+      if (--this.#syncs === 0) this.#whenAcknowledged?.()
     })
   }
 

@@ -47,7 +47,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
   readonly #clock: Clock
   readonly #events: BridgeLinkEvents
   readonly #frames = new FrameDecoder(this)
-  #state: 'connecting' | 'connected' | 'closed' = 'connecting'
+  #state: 'connecting' | 'connected' | 'leaving' | 'closed' = 'connecting'
   #keepAliveMs: number
   #pongs = 0
   #pingedMs: number
@@ -114,16 +114,27 @@ export class BridgeLink implements StreamEvents, FrameSink {
     if (this.#keepAliveMs > 0 && nowMs - this.#pingedMs >= this.#keepAliveMs * 0.75) this.ping()
   }
 
-  /** @param isOrderly with DISCONNECT, which discards the will */
-  close(isOrderly: boolean): void {
+  /** Ends the events. Packets can be sent until `leave`. */
+  ignoreInput(): void {
+    if (this.#state !== 'closed') this.#state = 'leaving'
+    this.#frames.close()
+  }
+
+  /** Closes after all output is written. @param saysDisconnect discards the will */
+  leave(saysDisconnect: boolean): void {
     if (this.#state === 'closed') return
-    const saysDisconnect = isOrderly && this.#state === 'connected'
     if (saysDisconnect) this.send({ cmd: 'disconnect' })
     this.#flush()
     this.#state = 'closed'
+    this.#stream.end()
+  }
+
+  close(): void {
+    if (this.#state === 'closed') return
+    this.#flush()
+    this.#state = 'closed'
     this.#frames.close()
-    if (saysDisconnect) this.#stream.end()
-    else this.#stream.destroy()
+    this.#stream.destroy()
   }
 
   fail(why: string): void {
@@ -131,7 +142,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
   }
 
   data(chunk: Bytes): void {
-    if (this.#state === 'closed') return
+    if (this.#state === 'closed' || this.#state === 'leaving') return
     this.#aliveMs = this.#clock.now()
     try {
       this.#frames.receive(chunk)
@@ -178,8 +189,8 @@ export class BridgeLink implements StreamEvents, FrameSink {
   }
 
   #end(end: BridgeLinkEnd): void {
-    if (this.#state === 'closed') return
-    this.close(false)
+    if (this.#state === 'closed' || this.#state === 'leaving') return
+    this.close()
     this.#events.ended(end)
   }
 

@@ -17,6 +17,7 @@ const temporary = new Set<number>([
 const pauseMs = 1000
 /** Refusals that become dead letters after each accepted message. */
 const trustedRefusals = 100
+const maxDeniedTopics = 1000
 /** Disconnects after which a message is suspected, and the time within which one must follow the message. */
 const suspectDisconnects = 3
 const disconnectWithinMs = 5000
@@ -25,7 +26,8 @@ const disconnectWithinMs = 5000
  * Sends the batches of a bridge in order, and decides what a refusal means.
  *
  * A refusal or a disconnect may concern one message, or all: a missing permission, a full disk, a broken link. So a message becomes
- * a dead letter only if the remote broker has just accepted another one. If there is none, a later message is sent as a probe.
+ * a dead letter only if the remote broker has accepted another one since it first refused this message or its topic. If there is
+ * none, a later message is sent as a probe.
  *
  *   refused ─▶ probe ─┬─ accepted ─▶ the message again ─ refused ─▶ dead letter
  *                     └─ refused ─▶ pause, and start again
@@ -46,6 +48,12 @@ export class BridgeOutgoing {
   /** After a refusal, nothing is sent until all are answered and this time has come. */
   #resumeMs: number | undefined = undefined
   #trust = 0
+  /** The last accepted message has overtaken a refused one. */
+  #isOvertaken = false
+  /** Topics that the remote broker has refused while it accepted others. */
+  readonly #denied = new Set<string>()
+  /** Topics that it has refused in this series of probes. */
+  readonly #probed = new Set<string>()
   /** The remote godwit has refused a message, so its next 0x97 only asks for a repetition. */
   #followsRefusal = false
   #hasProgress = false
@@ -83,6 +91,7 @@ export class BridgeOutgoing {
     )
     this.#window = 1
     this.#trust = 0
+    this.#probed.clear()
   }
 
   detach(): void {
@@ -181,9 +190,14 @@ export class BridgeOutgoing {
   #sendProbe(flight: InFlightMessages, nowMs: number): boolean {
     if (this.isIdle) return true
     const others = this.#unsettled(Infinity).slice(1)
-    // The next message changes the order least, but it may be refused for the same reason.
-    const probe =
-      others[others.length === 0 || this.#suspect.probes++ === 0 ? 0 : this.#host.random.below(others.length)]
+    // Each message that this one overtakes has a refused topic, so the order of the others is kept.
+    let probe = this.#probed.size === 0 ? undefined : others.find((other) => !this.#probed.has(topicOf(other)))
+    if (probe === undefined && others.length > 0) {
+      // The cause may be the content. The next message changes the order least, but it may be refused for the same reason.
+      const turn = this.#suspect.probes++
+      probe =
+        others[turn === 0 || this.#probed.size > 0 ? turn % others.length : this.#host.random.below(others.length)]
+    }
     this.#needsProbe = false
     if (probe === undefined) return false
     this.#transmit(flight, probe, undefined, nowMs)
@@ -198,6 +212,8 @@ export class BridgeOutgoing {
     if (reason >= 0x80) return this.#refused(message, reason, isProbe)
     this.#settle(message, true)
     this.#trust = trustedRefusals
+    this.#isOvertaken = isProbe || this.#resumeMs !== undefined
+    if (this.#denied.size > 0) this.#denied.delete(topicOf(message))
     if (this.#resumeMs !== undefined) return
     if (!isProbe) this.#window++
     this.warning = undefined
@@ -206,8 +222,11 @@ export class BridgeOutgoing {
   #refused(message: OutgoingMessage, reason: number, isProbe: boolean): void {
     const nowMs = this.#host.clock.now()
     const why = `the remote broker refuses the message: ${reasonName(reason)}`
-    const isFinal = invalidContent.has(reason) || (!temporary.has(reason) && this.#trust > 0)
-    if (isFinal) {
+    const topic = topicOf(message)
+    const isDenied = !temporary.has(reason) && this.#trust > 0 && (this.#isOvertaken || this.#denied.has(topic))
+    if (isDenied || invalidContent.has(reason)) {
+      if (this.#denied.size >= maxDeniedTopics) this.#denied.clear()
+      if (isDenied) this.#denied.add(topic)
       this.#trust = Math.max(0, this.#trust - 1)
       this.#settle(message, why)
       this.#followsRefusal = this.#flight!.hasOffsets
@@ -218,9 +237,12 @@ export class BridgeOutgoing {
     this.#resumeMs = nowMs
     if (this.#followsRefusal && reason === Reason.quotaExceeded) return void (this.#followsRefusal = false)
     this.warning = why
-    this.#needsProbe = !temporary.has(reason) && !isProbe && this.#unsettled(2).length > 1
-    if (this.#needsProbe) this.#suspected(message)
-    else this.#resumeMs += pauseMs
+    if (!isProbe) this.#probed.clear()
+    const isNewTopic = !this.#probed.has(topic)
+    this.#probed.add(topic)
+    this.#needsProbe = !temporary.has(reason) && isNewTopic && this.#unsettled(2).length > 1
+    if (!this.#needsProbe) this.#resumeMs += pauseMs
+    else if (!isProbe) this.#suspected(message)
   }
 
   #suspected({ offset }: OutgoingMessage): { disconnects: number } {
@@ -245,7 +267,10 @@ export class BridgeOutgoing {
       const rejected: { offset: number; why: string }[] = []
       for (const { offset, outcome } of batch.messages)
         if (typeof outcome === 'string') rejected.push({ offset, why: outcome })
-      if (this.isIdle) this.warning = undefined
+      if (this.isIdle) {
+        this.warning = undefined
+        this.#isOvertaken = false
+      }
       batch.done({ type: 'confirmed', rejected })
     }
   }
@@ -266,4 +291,8 @@ export class BridgeOutgoing {
     // Waiting for the rate is no failure of the remote broker.
     if (this.#tokens < 1 && this.#flight?.count === 0) this.#progressMs = nowMs
   }
+}
+
+function topicOf({ topic }: OutgoingMessage): string {
+  return Buffer.from(topic).toString()
 }

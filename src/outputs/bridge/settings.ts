@@ -64,3 +64,19 @@ export function mappedTopic({ target, sourcePrefix, targetPrefix }: BridgeRule, 
     : targetPrefix.slice(0, -1)
   return name !== '' && topicMatches(target, name) ? name : undefined
 }
+
+/** Whether two filters can match the same topic. */
+export function mayOverlap(one: string, other: string): boolean {
+  const levels = other.split('/')
+  for (const [at, level] of one.split('/').entries()) {
+    if (level === '#' || levels[at] === '#') return true
+    if (level !== '+' && levels[at] !== '+' && level !== levels[at]) return false
+  }
+  return true
+}
+
+/** Whether the filter `wide` matches each topic that `narrow` matches. */
+export function covers(wide: string, narrow: string): boolean {
+  if (!topicMatches(wide, narrow)) return false
+  return !narrow.endsWith('#') || (wide.endsWith('#') && wide.split('/').length <= narrow.split('/').length)
+}

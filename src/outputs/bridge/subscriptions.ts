@@ -1,10 +1,11 @@
 import type { Log } from '../../host.ts'
+import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
 import { reasonName } from '../../mqtt/reason.ts'
 import type { QoS } from '../../mqtt/topic.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
-import type { BridgeSettings } from './settings.ts'
+import { type BridgeSettings, covers, mayOverlap } from './settings.ts'
 
 /** The id before it is that of the state message. */
 const packetId = maxMessageId + 2
@@ -33,8 +34,12 @@ export class BridgeSubscriptions {
     this.#key = `${settings.name}/subscribed`
     for (const { source, group, qos } of settings.in.toReversed())
       this.#wanted.set(group === undefined ? source : `$share/${group}/${source}`, qos)
+    this.#removeCovered(
+      link.version === 5 && connack.properties?.userProperties?.[producerOffsetProperty] === undefined,
+    )
     const stored = table.get(this.#key) ?? []
-    this.#todo = [...new Set([...(connack.sessionPresent ? stored : []), ...this.#wanted.keys()])]
+    // Old filters are removed last, so that a topic of an old and a new one always has a subscription.
+    this.#todo = [...new Set([...this.#wanted.keys(), ...(connack.sessionPresent ? stored : [])])]
     if (JSON.stringify(stored) !== JSON.stringify(this.#todo)) table.set(this.#key, [...this.#todo])
   }
 
@@ -74,6 +79,23 @@ export class BridgeSubscriptions {
       this.#refused.set(filter, reason)
     }
     this.#sendNext(nowMs)
+  }
+
+  /** A broker may send a message once for each subscription that matches, as Mosquitto does with MQTT 5. */
+  #removeCovered(warns: boolean): void {
+    const wanted = this.#wanted
+    const plain = (): string[] => [...wanted.keys()].filter((filter) => !filter.startsWith('$share/'))
+    for (const narrow of plain()) {
+      const wide = plain().find((other) => other !== narrow && covers(other, narrow))
+      if (wide === undefined) continue
+      wanted.set(wide, Math.max(wanted.get(wide)!, wanted.get(narrow)!) as QoS)
+      wanted.delete(narrow)
+    }
+    const filters = plain().filter((one, _, all) =>
+      all.some((other) => other !== one && one.startsWith('$') === other.startsWith('$') && mayOverlap(one, other)),
+    )
+    if (warns && filters.length > 0)
+      this.#log.warn({ filters }, 'entries of `in` overlap in part; the remote broker may send their messages twice')
   }
 
   #sendNext(nowMs: number): void {

@@ -27,6 +27,8 @@ test.each(['5', '3.1.1'])('MQTT %s: messages pass in both directions once, with 
   remote.publish('r/b', 'not bridged')
   remote.publish('r/a/in', 'x', { qos: 2 })
   await here.has(['l/a/out 0', 'l/a/out 1', 'l/a/out 2', 'l/a/in x'])
+  // The client reports a QoS 2 message at its PUBREL, which a later message may overtake.
+  await eventually(() => there.got).toContain('r/a/in x')
   local.publish('l/a', 'end')
   await eventually(() => there.got.slice(3)).toEqual(['r/b not bridged', 'r/a/in x', 'r/a end'])
 })

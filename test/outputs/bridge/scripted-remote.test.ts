@@ -191,3 +191,77 @@ test.each([
   expect(load).toThrow(message)
   expect(load).not.toThrow(/secret/)
 })
+
+test('messages wait when the remote broker begins to deny all of them', { tags: ['slow'] }, async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, out: 'a' })
+  local.publish('a', 'first')
+  await local.shows({ sent: 1 })
+  remote.answer = () => Reason.notAuthorized
+  for (const n of numbers(10)) local.publish('a', n)
+  await local.shows({ warning: 'the remote broker refuses the message: notAuthorized', deadLetters: 0 })
+  remote.answer = () => 0
+  await local.shows({ sent: 11, deadLetters: 0 })
+})
+
+test.each([1, 250])('the order is kept behind 250 denied messages with %i topics', async (topics) => {
+  const remote = await scriptedRemote()
+  remote.answer = (payload) => (payload === 'denied' ? Reason.notAuthorized : 0)
+  const local = await startSite({ url: remote.url, out: 'a/#' })
+  for (let n = 0; n < 250; n++) local.publish(`a/${n % topics}`, 'denied')
+  for (const n of numbers(20)) local.publish(`a/allowed/${Number(n) % 3}`, n)
+  await local.shows({ sent: 20, deadLetters: 250 })
+  expect(remote.accepted).toEqual(numbers(20))
+})
+
+test('a filter that another one includes gets no subscription', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({
+    url: remote.url,
+    in: [{ filter: 'a/b', qos: 2 }, 'a/#', 'c/+', 'c/+/#', '$SYS/a', '+/a'],
+  })
+  await local.connected()
+  const made = remote.of('subscribe').map(({ subscriptions: [one] }) => `${one!.topic} ${one!.qos}`)
+  expect(made.toSorted()).toEqual(['$SYS/a 1', '+/a 1', 'a/# 2', 'c/+/# 1'])
+})
+
+test.each(['local', 'both'])('with state: %s, an orderly stop acknowledges what was published', async (state) => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, in: 'a', state })
+  await local.connected()
+  const { admission } = local.node.broker
+  const submit = admission.submit.bind(admission)
+  await new Promise((stopped) => {
+    admission.submit = (...call) => (queueMicrotask(() => stopped(local.node.drain())), submit(...call))
+    remote.send(publish('a', 'x'))
+  })
+  await eventually(() => remote.of('puback').length).toBe(1)
+})
+
+test('with MQTT 3.1.1, an own retained message does not come back at the subscription', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite()
+  const here = await watch(local.port)
+  local.publish('a', 'own', { retain: true })
+  remote.granted = () => (queueMicrotask(() => remote.send(publish('a', 'own', { retain: true }))), 1)
+  await local.configure({ url: remote.url, both: 'a', protocol: '3.1.1' })
+  await eventually(() => remote.of('puback').length).toBe(1)
+  remote.send(publish('a', 'other', { retain: true }))
+  await here.has(['a own', 'a other'])
+})
+
+test('the waiting messages of a removed entry become dead letters', async () => {
+  const remote = await scriptedRemote()
+  remote.connack = () => 'close'
+  const local = await startSite({ url: remote.url, out: ['a', 'b'] })
+  for (const topic of ['a', 'b']) local.publish(topic, topic)
+  await local.configure({ url: remote.url, out: 'b' })
+  remote.connack = () => ({})
+  await local.shows({ sent: 1, deadLetters: 1 })
+})
+
+test('a tenant gets the state under stateTopic', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite({ url: remote.url, out: 'a', tenant: 'north', stateTopic: 'state' })
+  await eventually(() => local.retained('$tenant/north/state')).toBe('1')
+})
