@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import mqtt from 'mqtt'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { breakingProxy, eventually, numbers, startSite, watch } from '../outputs/bridge/kit.ts'
 import { outputRounds } from '../support/output-rounds.ts'
 import { freePort, Program, temporary } from '../support/program.ts'
@@ -120,3 +120,20 @@ test.each(bySize(['5'], ['5'], ['5', '3.1.1']))(
     })
   },
 )
+
+test('messages wait while Mosquitto is at its memory_limit', async () => {
+  const remote = await startMosquitto('memory_limit 1000000', 'max_queued_messages 0')
+  const session = { host: '127.0.0.1', port: remote.port, clientId: 'reader', clean: false }
+  const away = await mqtt.connectAsync(session)
+  await away.subscribeAsync('a', { qos: 1 })
+  await away.endAsync()
+  const local = await startSite({ url: remote.url, out: 'a' })
+  for (const n of numbers(150)) local.publish('a', n.padEnd(10_000))
+  await eventually(async () => (await local.outputs.resume('b')).retries).toBeGreaterThan(8)
+  const got = new Set<string>()
+  const reader = mqtt.connect({ ...session, reconnectPeriod: 50 })
+  onTestFinished(() => void reader.end(true))
+  reader.on('error', () => {}).on('message', (_, payload) => got.add(String(payload).trim()))
+  await local.shows({ sent: 150, deadLetters: 0 })
+  await eventually(() => [...got].toSorted()).toEqual(numbers(150).toSorted())
+})
