@@ -9,7 +9,7 @@ import { type AcceptedLink, BridgeConnector } from './connector.ts'
 import { BridgeIncoming } from './incoming.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
 import { LoopMark } from './loop-mark.ts'
-import { BridgeOutgoing } from './outgoing.ts'
+import { batchWindow, BridgeOutgoing } from './outgoing.ts'
 import { RetainedCopy } from './retained-copy.ts'
 import { type BridgeSettings, type DialUrl, mayOverlap } from './settings.ts'
 import { BridgeSubscriptions } from './subscriptions.ts'
@@ -26,7 +26,7 @@ const maxSubscribeDelayMs = 10_000
  *   Admission ◀───────────────────────────────── BridgeIncoming ◀──────┘
  */
 export class Bridge implements Sink {
-  readonly window = 32
+  readonly window = batchWindow
   readonly #settings: BridgeSettings
   readonly #context: SinkContext
   readonly #host: Host

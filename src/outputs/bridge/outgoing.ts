@@ -14,6 +14,8 @@ const temporary = new Set<number>([
   ...[Reason.quotaExceeded, Reason.messageRateTooHigh, Reason.packetIdInUse, Reason.serverBusy],
   ...[Reason.serverShuttingDown, Reason.sessionTakenOver, Reason.keepAliveTimeout, Reason.administrativeAction],
 ])
+/** Most batches that wait for an answer. */
+export const batchWindow = 32
 const pauseMs = 1000
 /** Refusals that become dead letters after each accepted message. */
 const trustedRefusals = 100
@@ -56,6 +58,8 @@ export class BridgeOutgoing {
   readonly #probed = new Set<string>()
   /** The remote godwit has refused a message, so its next 0x97 only asks for a repetition. */
   #followsRefusal = false
+  /** The last refusal was not a temporary one. */
+  #isDenied = false
   #hasProgress = false
   #needsProbe = false
   #probe: OutgoingMessage | undefined = undefined
@@ -119,10 +123,16 @@ export class BridgeOutgoing {
   tick(nowMs: number): void {
     const { timeoutSeconds } = this.#settings
     if (this.isIdle) return
-    // A new connection also gets fuller batches, which have more candidates for a probe.
-    if (nowMs - this.#progressMs > timeoutSeconds * 1000)
+    if (nowMs - this.#progressMs > (this.#lacksProbes() ? pauseMs : timeoutSeconds * 1000))
       this.#flight?.link.fail(this.warning ?? `no acknowledgement within ${timeoutSeconds} s`)
     else this.#schedule()
+  }
+
+  /** Small batches with refused topics fill the window. A new connection gets fuller ones, with more candidates for a probe. */
+  #lacksProbes(): boolean {
+    const batches = this.#batches
+    if (this.warning === undefined || this.#probe !== undefined || batches.length < batchWindow) return false
+    return this.#isDenied && batches.filter(({ isFull, messages }) => !isFull && messages.length < 100).length > 1
   }
 
   /** The connection has ended. @returns true: the output was told, by the result of a batch */
@@ -237,6 +247,7 @@ export class BridgeOutgoing {
     this.#resumeMs = nowMs
     if (this.#followsRefusal && reason === Reason.quotaExceeded) return void (this.#followsRefusal = false)
     this.warning = why
+    this.#isDenied = !temporary.has(reason)
     if (!isProbe) this.#probed.clear()
     const isNewTopic = !this.#probed.has(topic)
     this.#probed.add(topic)

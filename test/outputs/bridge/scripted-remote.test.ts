@@ -214,6 +214,22 @@ test.each([1, 250])('the order is kept behind 250 denied messages with %i topics
   expect(remote.accepted).toEqual(numbers(20))
 })
 
+test(
+  'denied messages that arrive one by one do not hold back later ones until the timeout',
+  { tags: ['slow'] },
+  async () => {
+    const remote = await scriptedRemote()
+    remote.answer = (payload) => (payload === 'denied' ? Reason.notAuthorized : 0)
+    const local = await startSite({ url: remote.url, out: 'a/#', timeoutSeconds: 600 })
+    for (let lag = 1; lag <= 36; lag++) {
+      local.publish('a/denied', 'denied')
+      await local.shows({ lagMessages: lag })
+    }
+    local.publish('a/allowed', 'allowed')
+    await local.shows({ sent: 1, deadLetters: 36 })
+  },
+)
+
 test('a filter that another one includes gets no subscription', async () => {
   const remote = await scriptedRemote()
   const local = await startSite({
