@@ -395,10 +395,11 @@ class BrokerNode implements RunningNode {
 
   /** What a reload of this configuration would do to clients. */
   effectsOf(next: Config): Promise<ReloadEffects> {
-    const { auth, tenants } = next
+    const { auth, listenerAuth, tenants } = next
     const policySet = policySetOf(next, this.#hooks)
     const judge = this.#parts.access.judge(next)
-    const access = { requiresLogIn: auth !== undefined, judge, policySet, tenants }
+    const methodsOf = (name: string | undefined) => (name === undefined ? auth : listenerAuth?.get(name))?.order
+    const access = { methodsOf, listeners: this.#clientListeners.nextRules(next), judge, policySet, tenants }
     return inSlices(reloadEffects(this.broker.parts, access), this.#host.clock)
   }
 

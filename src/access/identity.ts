@@ -28,6 +28,12 @@ export interface Identity extends Affiliation {
   readonly permissions?: readonly Rule[]
 }
 
+/**
+ * Gives the identity that a client has after a reload; undefined: it must log in again.
+ * @param authName of the client's listener
+ */
+export type IdentityReview = (identity: Identity, authName?: string) => Identity | undefined
+
 /** The identity of a user in a file. */
 export function userIdentity(user: string, { tenant, groups }: Affiliation, source: CredentialSource): Identity {
   return { user, source, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }

@@ -1,5 +1,6 @@
-import type { Identity } from '../access/identity.ts'
+import type { IdentityReview } from '../access/identity.ts'
 import type { ByteStream } from '../host.ts'
+import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
 import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
 import type { ConnectionEvents } from '../mqtt/connection-events.ts'
 import { LogThrottle } from '../mqtt/log-throttle.ts'
@@ -258,13 +259,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /**
    * A client has opened a stream. Pass its bytes to the returned connection.
    * @param durability of messages that no rule covers
-   * @param allowAnonymous clients without credentials need not log in
    */
-  accept(stream: ByteStream, durability?: Durability, allowAnonymous = false): Client {
+  accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): Client {
     const { durabilityPolicy, watchdogs, wheel, limits } = this.parts
     const connection = new Connection<Session>(stream, this.#context)
     connection.durability = durability ?? durabilityPolicy.durability
-    connection.allowAnonymous = allowAnonymous
+    connection.listener = listener
     if (this.#draining) {
       connection.destroy()
       connection.closed()
@@ -503,7 +503,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again
    * @returns disconnects those clients. Call it after `replacePermissions`: their wills need the new permissions
    */
-  reviewLogIns(judge: (identity: Identity) => Identity | undefined): () => void {
+  reviewLogIns(judge: IdentityReview): () => void {
     const toDisconnect = this.#authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
       for (const client of toDisconnect) client.close(Reason.notAuthorized, 'log in again')

@@ -1,26 +1,27 @@
-import type { Identity } from '../access/identity.ts'
+import type { CredentialSource, Identity, IdentityReview } from '../access/identity.ts'
 import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../publish/admission/permission-checks.ts'
 import { type PolicySet, SessionPermissions } from '../services/access/authorization.ts'
-import { type Client, lacksLogIn } from '../services/client.ts'
+import { type Client, needsLogIn } from '../services/client.ts'
 import type { ConfiguredTenants } from '../services/tenants.ts'
-import type { Access } from './connect/authentication.ts'
 import type { BrokerServices } from '../services/services.ts'
 
-interface ReloadEffectParts extends Pick<BrokerServices, 'sessions' | 'watchdogs' | 'identities'> {
-  readonly access: Access
-}
+type ReloadEffectParts = Pick<BrokerServices, 'sessions' | 'watchdogs' | 'identities'>
 
 /** Log-ins and permissions that a reload would bring. */
 export interface NextAccess {
-  readonly requiresLogIn: boolean
+  /** The log-in methods of a listener; undefined: its clients need not log in. */
+  methodsOf(authName: string | undefined): readonly CredentialSource[] | undefined
+  /** The next rules of each listener, by its current ones. */
+  readonly listeners: ReadonlyMap<ListenerRules, ListenerRules>
   /** Gives the next identity for a current one; undefined: the client must log in again. */
-  readonly judge: (identity: Identity) => Identity | undefined
+  readonly judge: IdentityReview
   readonly policySet: PolicySet
   readonly tenants: ConfiguredTenants
 }
@@ -66,10 +67,11 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
 function nextIdentity(client: Client, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
   const logIn = parts.identities.get(client)
   if (!logIn) {
-    const isNewlyRequired = next.requiresLogIn && parts.access.logIns === undefined
-    return isNewlyRequired && lacksLogIn(client) ? false : undefined
+    const methods = next.methodsOf(client.listener.authName)
+    const rules = next.listeners.get(client.listener) ?? client.listener
+    return methods && client.state === 'connected' && needsLogIn(client, rules, methods) ? false : undefined
   }
-  const identity = next.judge(logIn.identity)
+  const identity = next.judge(logIn.identity, client.listener.authName)
   if (!identity) return false
   const { tenant } = identity
   const { named, others } = next.tenants

@@ -6,15 +6,25 @@ import type { OutputStream } from './io.ts'
 import { escapeControls } from './terminal.ts'
 import { clockText } from './text.ts'
 
-/** The log of a node: JSON lines, or short lines on a terminal. */
-export function createLog(level: LogLevel, stderr: OutputStream): Logger {
+/** Takes the JSON lines of a log. */
+export interface LogSink {
+  write(line: string): void
+}
+
+/** The log of a node. */
+export function createLog(level: LogLevel, sink: LogSink): Logger {
   const settings = {
     level,
     base: null,
     timestamp: pino.stdTimeFunctions.isoTime,
     formatters: { level: (label: string) => ({ level: label }) },
   }
-  return pino(settings, stderr.isTTY ? { write: (line: string) => void stderr.write(shortLine(line)) } : stderr)
+  return pino(settings, sink)
+}
+
+/** Writes JSON lines, or short lines on a terminal. */
+export function logStream(stream: OutputStream): LogSink {
+  return { write: (line) => void stream.write(stream.isTTY ? shortLine(line) : line) }
 }
 
 /** Gives each component of the node a log with a level of its own. */

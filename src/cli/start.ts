@@ -13,6 +13,7 @@ import { CliError, Exit, type Io, type Signal } from './io.ts'
 import { readTextFile, readTextPieces } from './read-file.ts'
 import { startFault } from './start/errors.ts'
 import { type StartInfo, startScreen } from './start/screen.ts'
+import { continueAs } from './start/user.ts'
 import { escapeControls } from './terminal.ts'
 
 /** `godwit start`: runs a node until a signal ends it. */
@@ -48,20 +49,28 @@ async function start(flags: Flags, io: Io): Promise<void> {
 
 async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; config: Config; log: Log }> {
   // The broker takes 0.1 s to load, so other commands do not load it.
-  const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { startNode }] = await Promise.all([
-    import('../config/config.ts'),
-    import('../config/settings.ts'),
-    import('./logger.ts'),
-    import('../node.ts'),
-  ])
+  const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { openLog }, { startNode }] =
+    await Promise.all([
+      import('../config/config.ts'),
+      import('../config/settings.ts'),
+      import('./logger.ts'),
+      import('./start/log-destinations.ts'),
+      import('../node.ts'),
+    ])
   useCompilers(true)
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
   const config = loadConfig(sources)
-  const log = createLog(config.logLevel, io.stderr)
+  continueAs(config.user)
+  const destinations = await openLog(config.logTo ?? ['stderr'], io)
+  const log = createLog(config.logLevel, destinations)
   const logLevels = createLogLevels(log, config.logLevel)
   const configuration: ConfigurationSource = {
-    read: (running) => inSlices(readConfig({ ...sources, running }), clock),
+    read(running) {
+      // Also when the new configuration turns out to be invalid.
+      destinations.reopen()
+      return inSlices(readConfig({ ...sources, running }), clock)
+    },
     settings: (loaded, withLines) => settings.settingsWithSecrets(loaded, sources, withLines),
     restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),
     applied: ({ logLevel }) => logLevels.configure(logLevel),
@@ -91,8 +100,10 @@ function startedOf(node: RunningNode, config: Config, { stdout, env, invocation 
     dashboard: isInteractive ? node.dashboardLink() : undefined,
     cluster: node.cluster,
     certificate: config.listeners.find(({ tls }) => tls)?.tls?.cert.file,
-    logIns: config.auth !== undefined,
-    rules: config.permissions !== undefined || config.auth?.acl !== undefined,
+    logIns: config.auth !== undefined || config.listenerAuth !== undefined,
+    rules:
+      config.permissions !== undefined ||
+      [config.auth, ...(config.listenerAuth?.values() ?? [])].some((auth) => auth?.acl),
     invocation,
   }
 }

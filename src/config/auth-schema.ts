@@ -118,6 +118,14 @@ export const authSchema = object(
 )
 export type FileAuth = z.output<typeof authSchema>
 
+export const listenerAuthSchema = object(
+  {
+    mosquitto: mosquitto.optional().describe('Files of Mosquitto for this listener.'),
+    certificate: certificate.optional().describe('Log-in with a client certificate. Needs `tls.requestCert`.'),
+  },
+  'a map with mosquitto or certificate, or {}',
+)
+
 /** Why passwords must not be sent to `url`; undefined if they may. The message does not contain the URL. */
 export function urlFault(url: string, allowPlaintext: boolean): string | undefined {
   if (!URL.canParse(url)) return 'is not a URL: write it like https://auth.example/mqtt'

@@ -13,6 +13,7 @@ import { publicJwk } from '../platform/identity/public-keys.ts'
 import { authOrder, type AuthStep, type FileAuth, type SameClientId, urlFault } from './auth-schema.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
+import { authNameOf, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */
@@ -60,10 +61,39 @@ export function* authOf(
 ): Steps<AuthConfig | undefined> {
   const auth = file?.values.auth
   if (!file || !auth) return undefined
-  const reader = new SecretReader(file, readFile, readPieces, problems)
-  const { users, mosquitto, jwt, certificate, scram, http } = auth
+  const reader = new SecretReader(file, ['auth'], readFile, readPieces, problems)
   if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId'))
     reader.wrong([], 'must configure how clients log in, or be left out')
+  return yield* openAuth(auth, asksForCertificates, reader)
+}
+
+/** As `authOf`, for the listeners that have their own `auth`, by their names. Undefined: none has. */
+export function* listenerAuthOf(
+  listeners: readonly RequestedListener[],
+  { file, readFile, readPieces }: Omit<AuthInput, 'asksForCertificates'>,
+  problems: Problem[],
+): Steps<ReadonlyMap<string, AuthConfig> | undefined> {
+  if (!file || !listeners.some(({ auth }) => auth)) return undefined
+  const byName = new Map<string, AuthConfig>()
+  for (const [at, listener] of listeners.entries()) {
+    const { auth, tls, where } = listener
+    const name = authNameOf(listener)
+    if (name === undefined) {
+      // Its user names would be unverified in a broker that gives sessions and quotas to users.
+      const message = 'needs auth, as another listener has it. For no log-in, add: auth: {}, allowAnonymous: true'
+      if (!file.values.auth) problems.push({ ...where(), message })
+      continue
+    }
+    if (byName.has(name))
+      problems.push({ ...where(), message: `another listener is also named ${name}: give each its own name` })
+    const reader = new SecretReader(file, ['listeners', at, 'auth'], readFile, readPieces, problems)
+    byName.set(name, yield* openAuth({ ...auth, sameClientId: 'refuse' }, tls?.requestCert === true, reader))
+  }
+  return byName
+}
+
+function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretReader): Steps<AuthConfig> {
+  const { users, mosquitto, jwt, certificate, scram, http } = auth
   if (mosquitto && mosquitto.password_file === undefined && mosquitto.acl_file === undefined)
     reader.wrong(['mosquitto'], 'must name a password_file or an acl_file')
   if (certificate && !asksForCertificates)
@@ -142,19 +172,27 @@ type KeyPath = readonly PropertyKey[]
 class SecretReader {
   readonly warnings: Problem[] = []
   readonly #file: ParsedFile
+  readonly #section: KeyPath
   readonly #readFile: ReadFile
   readonly #readPieces: ReadPieces
   readonly #problems: Problem[]
 
-  constructor(file: ParsedFile, readFile: ReadFile, readPieces: ReadPieces | undefined, problems: Problem[]) {
+  constructor(
+    file: ParsedFile,
+    section: KeyPath,
+    readFile: ReadFile,
+    readPieces: ReadPieces | undefined,
+    problems: Problem[],
+  ) {
     this.#file = file
+    this.#section = section
     this.#readFile = readFile
     this.#readPieces = readPieces ?? ((name, secret) => [readFile(name, secret)])
     this.#problems = problems
   }
 
   wrong(path: KeyPath, message: string): void {
-    this.#problems.push({ ...this.#file.where(['auth', ...path]), message })
+    this.#problems.push({ ...this.#file.where([...this.#section, ...path]), message })
   }
 
   *users(name: string): Steps<AuthConfig['users']> {

@@ -9,12 +9,13 @@ import { type ConfiguredTenants, noTenants } from '../services/tenants.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'
 import { type AdminConfig, adminListener } from './admin.ts'
-import { type AuthConfig, authOf } from './auth.ts'
+import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
 import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import type { Listener } from './listener.ts'
+import { type LogDestination, logDestinationsOf } from './log.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
 import { checkTogether, openListener, requestedListeners } from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
@@ -48,6 +49,12 @@ export interface Config {
   /** Number of I/O threads; undefined: `auto`. */
   readonly threads?: number | 'auto'
   readonly logLevel: LogLevel
+  /** Undefined: stderr. */
+  readonly logTo?: readonly LogDestination[] | undefined
+  /** User of the system for a process that root has started. */
+  readonly user?: string | undefined
+  /** Of all listeners together; undefined: no limit. */
+  readonly maxConnections?: number | undefined
   readonly limits: Limits
   /** Listeners without log-in may accept other machines. */
   readonly allowPublic: boolean
@@ -59,6 +66,8 @@ export interface Config {
   readonly admin: AdminConfig | undefined
   /** How clients log in; undefined: no log-in needed. */
   readonly auth: AuthConfig | undefined
+  /** What replaces `auth` for some listeners, by their `authName`. */
+  readonly listenerAuth?: ReadonlyMap<string, AuthConfig> | undefined
   /** Audit log of log-ins, refusals and administrative changes; undefined: none. */
   readonly audit: AuditConfig | undefined
   /** Permission rules; undefined: everything is allowed. */
@@ -150,10 +159,12 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const admin = adminListener(asked, problems)
   const asksForCertificates = wanted.some(({ tls }) => tls?.requestCert)
   const auth = yield* authOf({ file, readFile, readPieces, asksForCertificates }, problems)
+  const listenerAuth = yield* listenerAuthOf(wanted, { file, readFile, readPieces }, problems)
   const permissions = permissionsOf(file)
   const tracing = tracingOf(file, readFile, problems)
   const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
-  if (running && problems.length === 0) checkReload(running, { file, auth, permissions }, problems)
+  if (running && problems.length === 0)
+    checkReload(running, { file, auth, permissions, listeners, listenerAuth }, problems)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
   const limits = { ...defaultLimits, ...(limitBytes && limitsWithin(limitBytes, defaultLimits)) }
   const destinationEntries = [...(values?.queues ?? []), ...(values?.streams ?? [])]
@@ -170,12 +181,16 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     overflow: fromEnv.overflow ?? values?.overflow ?? 'drop-newest',
     threads: fromEnv.threads ?? values?.threads ?? 'auto',
     logLevel: fromFlags.logLevel ?? fromEnv.logLevel ?? values?.logLevel ?? 'info',
+    logTo: logDestinationsOf(file),
+    user: values?.user,
+    maxConnections: values?.maxConnections,
     limits: { ...limits, ...values?.limits, ...fromEnv.limits },
     allowPublic,
     cluster,
     replica: running ? running.config.replica : replica,
     admin,
     auth,
+    listenerAuth,
     audit: file && values?.audit && auditOf(file.source, values.audit.file),
     permissions,
     rates: values?.rates,

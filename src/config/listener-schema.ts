@@ -1,9 +1,10 @@
 import { z } from 'zod'
 import { AddressRange } from '../access/address-range.ts'
 import type { Durability } from '../store/port.ts'
-import { parsedText } from '../api/fields.ts'
+import { parsedText, wholeNumber } from '../api/fields.ts'
+import { listenerAuthSchema } from './auth-schema.ts'
 import { parseAddress } from './listener.ts'
-import { fileName, flag, object } from './schema-parts.ts'
+import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 import { isOrigin, originShape } from './origins.ts'
 
 // The strictest first.
@@ -17,6 +18,15 @@ export const address = parsedText('must be an address like tcp://127.0.0.1:1883'
   if (typeof parsed === 'string') throw new Error(parsed)
   return parsed
 })
+
+export const maxConnections = wholeNumber(0, 2 ** 31)
+
+const modeRule = "must be three octal digits like '660'"
+// YAML reads 660 and 0660 as a decimal number with the same digits.
+const socketMode = z
+  .union([z.string(), z.int()], modeRule)
+  .refine((mode) => /^0?[0-7]{3}$/.test(String(mode)), modeRule)
+  .transform((mode) => parseInt(String(mode), 8))
 
 const hostName = 'must be a host name like mqtt.example.com, or *.example.com'
 const host = z
@@ -44,7 +54,20 @@ const sni = object(
 const tls = object(
   {
     ...keyPair,
-    ca: fileName.optional().describe('Authorities whose client certificates are accepted (PEM).'),
+    ca: z
+      .union([fileName, z.array(fileName).min(1, 'must list a file')], 'must be a file name, or a list of them')
+      .optional()
+      .describe('Authorities whose client certificates are accepted (PEM): a file, or a list of files.'),
+    minVersion: z
+      .literal(['1.2', '1.3', 1.2, 1.3], 'must be 1.2 or 1.3')
+      .optional()
+      .meta({
+        type: ['string', 'number'],
+        description: 'Oldest version of TLS that is accepted: 1.2 (default) or 1.3.',
+      }),
+    ciphers: nonEmptyText
+      .optional()
+      .describe('Cipher suites for TLS 1.2, in the syntax of OpenSSL. Default: `ECDHE+AESGCM:ECDHE+CHACHA20`.'),
     requestCert: offByDefault.describe('Requires a certificate from every client. Needs `ca`.'),
     crl: z
       .array(fileName, 'must be a list')
@@ -66,12 +89,29 @@ const origin = z.string(originShape).refine((text) => isOrigin(text), originShap
 export const listenerSchema = object(
   {
     url: address.describe(
-      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one.',
+      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket.',
     ),
     tls: tls.optional().describe('Certificates. Required for `tls://` and `wss://`.'),
     allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),
+    trustUserNames: flag
+      .optional()
+      .describe(
+        'With `allowAnonymous` and `auth`: treats clients as Mosquitto does. If no method checks passwords, rules apply to any user name that a client sends.',
+      ),
+    auth: listenerAuthSchema
+      .optional()
+      .describe('Log-in and `acl_file` of this listener, instead of the general `auth`.'),
+    name: nonEmptyText
+      .max(256, 'must have at most 256 characters')
+      .optional()
+      .describe('Name by which sessions remember a listener with its own `auth`. Default: its `url`.'),
+    userNameAsClientId: flag
+      .optional()
+      .describe('Replaces each client id with the user name, and refuses clients without one.'),
+    maxConnections: maxConnections.optional().describe('Most open connections of this listener. Default: no limit.'),
+    socketMode: socketMode.optional().describe('Permissions of a Unix socket, such as `660`. Default: by the umask.'),
     durability: durability
       .optional()
       .describe('Durability of what clients publish here. Default: the general `durability`.'),

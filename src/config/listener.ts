@@ -3,14 +3,14 @@ import type { Durability } from '../store/port.ts'
 import { hostPortText, parseHostPort, type HostPort } from './host-port.ts'
 
 /** How clients reach a listener. */
-export type Transport = 'tcp' | 'tls' | 'ws' | 'wss'
+export type Transport = 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'
 
 export type { PemFile, TlsSettings }
 
 /** An address to bind. Port 0: any free one. */
 export interface ListenAddress extends HostPort {
   readonly transport: Transport
-  /** Path of the WebSocket URL; empty for tcp and tls. */
+  /** Path of the WebSocket URL or of the Unix socket; empty for tcp and tls. */
   readonly path: string
   /** No path is configured: all are accepted, and `path` is shown in messages. */
   readonly anyPath?: true
@@ -26,6 +26,14 @@ export interface Listener extends ListenAddress {
    * anonymous.
    */
   readonly allowAnonymous: boolean
+  /** Only with `allowAnonymous`: see `ListenerRules`. */
+  readonly trustUserNames?: boolean
+  readonly userNameAsClientId?: boolean
+  /** Its key in `Config.listenerAuth`; undefined: the general `auth` applies. */
+  readonly authName?: string
+  readonly maxConnections?: number
+  /** Permissions of a Unix socket. */
+  readonly socketMode?: number
   /** Addresses and networks of proxies, which must send the client's address. */
   readonly proxy?: readonly string[]
   /** Origins of web pages that may open a WebSocket; undefined: those of the same host. */
@@ -34,14 +42,15 @@ export interface Listener extends ListenAddress {
   readonly durability: Durability
 }
 
-const defaultPorts: Record<Transport, number> = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084 }
+const defaultPorts = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084 }
 const shape = /^(tcp|tls|ws|wss):\/\/(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?(\/[^\s?#]*)?$/i
 
 /** Parses `tcp://127.0.0.1:1883`. @returns an error message for an invalid address */
 export function parseAddress(text: string): ListenAddress | string {
+  if (/^unix:/i.test(text)) return parseSocketPath(text)
   const [, scheme, bracketed, portText, path = ''] = shape.exec(text) ?? []
   if (scheme === undefined || bracketed === undefined) return addressFault(text)
-  const transport = scheme.toLowerCase() as Transport
+  const transport = scheme.toLowerCase() as keyof typeof defaultPorts
   const address = parseHostPort(`${bracketed}:${portText ?? defaultPorts[transport]}`)
   if (typeof address === 'string') return address
   const { host, port } = address
@@ -51,9 +60,20 @@ export function parseAddress(text: string): ListenAddress | string {
   return { transport, host, port, ...(path === '' ? { path: '/mqtt', anyPath: true } : { path }) }
 }
 
+/** The size of `sun_path` on Linux, less its terminator. Node.js 20 would cut a longer path. */
+const maxSocketPathBytes = 107
+
+function parseSocketPath(text: string): ListenAddress | string {
+  const path = /^unix:\/\/(\/[^\0]*[^/\0])$/i.exec(text)?.[1]
+  if (path === undefined) return 'a Unix socket needs an absolute path: write it like unix:///run/godwit/mqtt.sock'
+  if (Buffer.byteLength(path) > maxSocketPathBytes)
+    return `the path of a Unix socket can have at most ${maxSocketPathBytes} bytes`
+  return { transport: 'unix', host: 'localhost', port: 0, path }
+}
+
 /** The inverse of `parseAddress`; `port` may be the actual port. */
 export function addressUrl({ transport, host, port, path }: ListenAddress): string {
-  return `${transport}://${hostPortText({ host, port })}${path}`
+  return `${transport}://${transport === 'unix' ? '' : hostPortText({ host, port })}${path}`
 }
 
 /** Whether only this machine can reach `host`. Unknown spellings count as public, to be safe. */

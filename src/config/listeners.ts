@@ -58,7 +58,19 @@ export function openListener(
 ): Listener {
   const { address, tls, proxy, origins, allowAnonymous } = wanted
   const url = addressUrl(address)
-  const listener = { ...address, url, allowAnonymous, durability, ...definedOnly({ proxy, origins }) }
+  const { userNameAsClientId, maxConnections, socketMode } = wanted
+  const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
+  const listener = {
+    ...{ ...address, url, allowAnonymous, durability },
+    ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
+    ...definedOnly({ authName: authNameOf(wanted) }),
+  }
+  if (address.transport === 'unix' && tls) {
+    problems.push({ ...wanted.where('tls'), message: 'a Unix socket cannot use TLS' })
+    return listener
+  }
+  if (socketMode !== undefined && address.transport !== 'unix')
+    problems.push({ ...wanted.where('socketMode'), message: `${url} is not a Unix socket` })
   if (origins && !address.transport.startsWith('ws'))
     problems.push({
       ...wanted.where('origins'),
@@ -78,13 +90,18 @@ export function openListener(
   return { ...listener, tls: openTls(tls, wanted, readFile, problems) }
 }
 
+/** The name of a listener that has its own `auth`. */
+export function authNameOf({ auth, name, address }: RequestedListener): string | undefined {
+  return auth && (name ?? addressUrl(address))
+}
+
 function openTls(
   tls: NonNullable<FileListener['tls']>,
   { where }: RequestedListener,
   readFile: ReadFile,
   problems: Problem[],
 ): TlsSettings {
-  const { requestCert, ca, crl, sni } = tls
+  const { requestCert, ca, crl, sni, minVersion, ciphers } = tls
   if (requestCert && ca === undefined)
     problems.push({ ...where('tls', 'requestCert'), message: 'needs a ca, to check the certificates of clients' })
   if (crl && !requestCert) problems.push({ ...where('tls', 'crl'), message: 'has no effect without requestCert: true' })
@@ -117,11 +134,18 @@ function openTls(
     if (passphrase === '') problems.push({ ...place, message: `${file} contains no passphrase` })
     return { cert, key, passphrase }
   }
+  const authorities = (named: string | readonly string[]): PemFile => {
+    if (typeof named === 'string') return pem(certificate, named, 'ca')
+    const files = named.map((file, at) => pem(certificate, file, 'ca', at))
+    return { file: files.map(({ file }) => file).join(', '), pem: files.map((file) => file.pem).join('\n') }
+  }
   checkHosts(sni, where, problems)
   return {
     ...pair(tls),
     requestCert,
-    ...(ca !== undefined && { ca: pem(certificate, ca, 'ca') }),
+    ...(ca !== undefined && { ca: authorities(ca) }),
+    ...(String(minVersion) === '1.3' && { minVersion: 'TLSv1.3' as const }),
+    ...definedOnly({ ciphers }),
     ...(crl && { crl: crl.map((file, at) => pem('-----BEGIN X509 CRL-----', file, 'crl', at)) }),
     ...(sni && { sni: sni.map(({ hosts, ...named }, at) => ({ hosts, ...pair(named, 'sni', at) })) }),
   }
@@ -145,15 +169,18 @@ function checkHosts(
 /** Checks that need all listeners: ports used twice, and public access without log-in. */
 export function checkTogether(
   listeners: readonly RequestedListener[],
-  { allowPublic, auth }: { readonly allowPublic: boolean; readonly auth: boolean },
+  { allowPublic, auth: hasGeneralAuth }: { readonly allowPublic: boolean; readonly auth: boolean },
   problems: Problem[],
 ): void {
   const taken = new Map<string, string>()
-  for (const { address, allowAnonymous, where } of listeners) {
+  for (const { address, allowAnonymous, auth: own, where } of listeners) {
+    const auth = hasGeneralAuth || own !== undefined
     const url = addressUrl(address)
-    const port = `${address.host.toLowerCase()} ${address.port}`
+    const isUnix = address.transport === 'unix'
+    const port = isUnix ? url : `${address.host.toLowerCase()} ${address.port}`
     const other = taken.get(port)
-    if (other !== undefined && address.port !== 0) {
+    if (other !== undefined && isUnix) problems.push({ ...where('url'), message: `${url} is listed twice` })
+    else if (other !== undefined && address.port !== 0) {
       problems.push({ ...where('url'), message: `${url} uses the same port as ${other}` })
     }
     taken.set(port, url)

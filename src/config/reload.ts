@@ -12,7 +12,7 @@ export interface Running {
   readonly open: readonly Listener[]
 }
 
-interface Next {
+interface Next extends Pick<Config, 'listeners' | 'listenerAuth'> {
   readonly file: ParsedFile | undefined
   readonly auth: AuthConfig | undefined
   readonly permissions: Config['permissions']
@@ -24,11 +24,15 @@ interface Next {
  */
 export function checkReload({ config, open }: Running, { file, ...next }: Next, problems: Problem[]): void {
   if (!file) return
+  const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? [])
+  for (const message of faults) problems.push({ ...file.where(['listeners']), message })
+  if (faults.length > 0 || open.every(({ authName }) => authName !== undefined)) return
   const { allowPublic, listeners = [] } = file.values
   const isIntended = ({ host, port }: Listener): boolean =>
     allowPublic === true ||
     (isLoopback(host) && listeners.some((now) => now.allowAnonymous && now.url.host === host && now.url.port === port))
-  const opened = config.auth && !next.auth ? open.filter((listener) => !isIntended(listener)) : []
+  const opened =
+    config.auth && !next.auth ? open.filter((listener) => listener.authName === undefined && !isIntended(listener)) : []
   for (const { url, host } of opened)
     problems.push({
       ...file.where([]),
@@ -43,6 +47,18 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
       'permissions are missing: every client could do everything. If this is intended, add a rule: ' +
       "{ effect: allow, who: everybody, actions: [publish, retain, will, subscribe, shared, receive], topics: ['#'] }",
   })
+}
+
+/** Why the new configuration does not say which log-ins and rules an open listener has. */
+function ownAuthFault({ url, authName }: Listener, config: Config, next: Omit<Next, 'file'>): string | undefined {
+  if (!config.listenerAuth && !next.listenerAuth) return undefined
+  if (!next.listeners.some((now) => now.url === url && now.authName === authName))
+    return `${url} is open: removing or renaming it, or adding or removing its auth, needs a restart`
+  if (authName === undefined) return undefined
+  const isRestricted = ({ permissions, listenerAuth }: Omit<Next, 'file'>): boolean =>
+    hasRules({ permissions, auth: listenerAuth?.get(authName) })
+  if (!isRestricted(config) || isRestricted(next)) return undefined
+  return `the acl_file of ${url} is missing: its clients could do everything. If this is intended, restart the broker`
 }
 
 function hasRules({ permissions, auth }: Pick<Next, 'permissions' | 'auth'>): boolean {

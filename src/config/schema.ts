@@ -8,7 +8,8 @@ import type { Overflow } from '../sessions/outbox-context.ts'
 import { authSchema } from './auth-schema.ts'
 import { deadLettersSchema } from './dead-letters.ts'
 import { parseHostPort } from './host-port.ts'
-import { address, durability, listenerSchema } from './listener-schema.ts'
+import { address, durability, listenerSchema, maxConnections } from './listener-schema.ts'
+import { logToSchema } from './log.ts'
 import { fileName, flag, object } from './schema-parts.ts'
 import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
@@ -307,6 +308,19 @@ export const fileSchema = object(
       .describe('Addresses at which clients connect. A flag or variable replaces the whole list.'),
     data: fields.data.optional(),
     logLevel: fields.logLevel.optional(),
+    logTo: logToSchema
+      .optional()
+      .describe(
+        'Destinations of the log: `stderr` (default), `stdout`, `syslog` and `{ file: FILE }`; `[]` for none. Changes need a restart.',
+      ),
+    user: z
+      .string('must be the name of a user')
+      .min(1, 'must be the name of a user')
+      .optional()
+      .describe('User of the system as which `godwit start` continues if root has started it. Changes need a restart.'),
+    maxConnections: maxConnections
+      .optional()
+      .describe('Most open connections of all listeners together. Default: what the limit of open files allows.'),
     allowPublic: fields.allowPublic.optional(),
     durability: fields.durability.optional(),
     durabilityByTopic: z

@@ -73,10 +73,13 @@ export function changesOf(before: readonly Setting[], after: readonly Setting[])
   })
 }
 
+const reloadedListenerKey =
+  /^listeners\.\d+\.(tls|proxy|origins|auth|allowAnonymous|trustUserNames|userNameAsClientId|maxConnections)\b/
+
 /** Whether a change of this setting takes effect only at the next start. */
 export function needsRestart(key: string): boolean {
-  if (/^listeners\./.test(key)) return !/^listeners\.\d+\.(tls|proxy|origins)\b/.test(key)
-  return /^(listeners|data|store|replica|cluster|admin|audit|tracing|durability|threads)(\.|$)/.test(key)
+  if (/^listeners\./.test(key)) return !reloadedListenerKey.test(key)
+  return /^(listeners|data|store|replica|cluster|admin|audit|tracing|durability|logTo|user|threads)(\.|$)/.test(key)
 }
 
 /** Values of a configuration by the keys of the file, for defaults. */

@@ -17,6 +17,7 @@ import { MqttError, Reason, reasonName, allowedReason } from './reason.ts'
 import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
 import type { LogThrottle } from './log-throttle.ts'
 import { PacketSender } from './sender.ts'
+import { defaultListenerRules, type ListenerRules } from './listener-rules.ts'
 import { isTls, wrongProtocolMessage } from './wrong-protocol.ts'
 import type { QoS, Topic, TopicTable } from './topic.ts'
 
@@ -84,8 +85,7 @@ export class Connection<S> implements StreamEvents {
   authenticationMethod: string | undefined = undefined
   /** Durability of the messages that arrive on the connection's listener. */
   durability: 'replicated' | 'fsync' | 'os' | 'memory' = 'fsync'
-  /** Whether the listener accepts clients without credentials. */
-  allowAnonymous = false
+  listener: ListenerRules = defaultListenerRules
   /** Sequence number of its CONNECT among all connections. */
   connectNumber = 0
   /** Undefined: no rate limit. */

@@ -3,7 +3,7 @@ import { PasswordCheck } from '../access/passwords.ts'
 import type { Policy } from '../access/rules.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
 import type { Access } from '../broker/connect/authentication.ts'
-import type { Identity } from '../access/identity.ts'
+import type { IdentityReview } from '../access/identity.ts'
 import type { AuthConfig } from '../config/auth.ts'
 import type { AuditConfig, Config } from '../config/config.ts'
 import { firstProblems } from '../config/problem.ts'
@@ -37,6 +37,7 @@ export class NodeAccess {
   readonly #file: AuditFile | undefined
   readonly #stopFlushing: () => void
   #auth: AuthConfig | undefined
+  #listenerAuth: Config['listenerAuth']
   #logIns: LogIns | undefined
 
   /** @param data the data directory, for secrets that must survive a restart. @throws AuditError, ClusterIdentityError */
@@ -60,12 +61,18 @@ export class NodeAccess {
   }
 
   /** Gives the identity that a connected client would have with another configuration, see `reviewOf`. */
-  judge(next: Config): (identity: Identity) => Identity | undefined {
-    return reviewOf(this.#auth, next.auth, this.#host.rehashed)
+  judge(next: Config): IdentityReview {
+    const { rehashed } = this.#host
+    const reviews = new Map<string | undefined, IdentityReview>([
+      [undefined, reviewOf(this.#auth, next.auth, rehashed)],
+    ])
+    for (const [name, auth] of next.listenerAuth ?? [])
+      reviews.set(name, reviewOf(this.#listenerAuth?.get(name), auth, rehashed))
+    return (identity, authName) => reviews.get(authName)?.(identity)
   }
 
   /** Applies the new log-in sources. @returns gives the current identity of a connected client, see `reviewOf` */
-  reload(next: Config): (identity: Identity) => Identity | undefined {
+  reload(next: Config): IdentityReview {
     this.#reopen()
     const judge = this.judge(next)
     const old = this.#logIns
@@ -94,8 +101,8 @@ export class NodeAccess {
     }
   }
 
-  #use({ auth }: Config): void {
-    const warnings = auth?.warnings ?? []
+  #use({ auth, listenerAuth }: Config): void {
+    const warnings = [auth, ...(listenerAuth?.values() ?? [])].flatMap((one) => one?.warnings ?? [])
     if (warnings.length > 0)
       this.#host.log.warn(
         { count: warnings.length, warnings: firstProblems(warnings) },
@@ -103,6 +110,10 @@ export class NodeAccess {
       )
     this.#auth = auth
     this.#logIns = this.access.logIns = auth && openLogIns(auth, this.#host)
+    this.#listenerAuth = listenerAuth
+    // They have no HTTP client, so there is nothing to close.
+    this.access.byListener =
+      listenerAuth && new Map([...listenerAuth].map(([name, own]) => [name, openLogIns(own, this.#host)]))
   }
 }
 

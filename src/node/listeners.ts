@@ -3,6 +3,7 @@ import type { Config } from '../config/config.ts'
 import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
 import type { Host, ByteStream, StreamEvents } from '../host.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
 import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../platform/net/listen-options.ts'
 import { openListener } from '../platform/net/listener.ts'
@@ -16,10 +17,18 @@ export interface ClientListenersOptions {
   readonly broker: Broker
   readonly host: Host
   readonly pending: PendingConnections
-  readonly config: Pick<Config, 'threads' | 'listeners'>
+  readonly config: Pick<Config, 'threads' | 'listeners' | 'maxConnections'>
+}
+
+/** The clients of a listener. */
+interface Clients {
+  readonly rules: ListenerRules
+  readonly streams: Set<ByteStream>
+  maxConnections: number | undefined
 }
 
 interface ClientListener {
+  readonly clients: Clients
   readonly listener: Listener
   readonly url: string
   readonly server: OpenListener
@@ -32,12 +41,16 @@ export class ClientListeners {
   readonly #endedSockets: EndedSockets
   readonly #threads: IoThreads
   readonly #servers: ClientListener[] = []
-  readonly #streams = new Set<ByteStream>()
+  /** Also of closed listeners. */
+  readonly #clients: Clients[] = []
+  #connections = 0
+  #maxConnections: number | undefined
   /** Callers of `empty` that still wait. */
   readonly #whenEmpty = new Set<() => void>()
 
   constructor(options: ClientListenersOptions) {
     this.#options = options
+    this.#maxConnections = options.config.maxConnections
     this.#endedSockets = new EndedSockets(options.host.clock)
     const { threads = 'auto', listeners } = options.config
     const needs = { hasTls: listeners.some(isSecure), hasWebSockets: listeners.some(isHttp) }
@@ -73,9 +86,11 @@ export class ClientListeners {
     for (const { url, settings } of this.#servers) if (settings.tls) yield [url, settings.tls.expiresMs]
   }
 
-  async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings'>> {
+  async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
     const { broker, host, pending } = this.#options
     const settings = await settingsOf(listener, host)
+    const clients: Clients = { rules: rulesOf(listener), streams: new Set(), maxConnections: listener.maxConnections }
+    this.#clients.push(clients)
     const server = await openListener({
       ...listener,
       settings,
@@ -83,37 +98,71 @@ export class ClientListeners {
       pending,
       endedSockets: this.#endedSockets,
       threads: this.#threads,
-      accept: (stream) => this.#accept(stream, listener),
-      closed: this.#ended,
+      accept: (stream) => this.#accept(stream, listener, clients),
+      closed: (stream) => this.#ended(stream, clients),
     })
-    return { server, settings }
+    return { server, settings, clients }
   }
 
-  #accept(stream: ByteStream, { durability, allowAnonymous }: Listener): StreamEvents {
-    this.#streams.add(stream)
-    return this.#options.broker.accept(stream, durability, allowAnonymous)
+  #accept(
+    stream: ByteStream,
+    { url, durability }: Listener,
+    { rules, streams, maxConnections }: Clients,
+  ): StreamEvents {
+    if (streams.size >= (maxConnections ?? Infinity))
+      return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
+    if (this.#connections >= (this.#maxConnections ?? Infinity))
+      return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#maxConnections} connections`)
+    streams.add(stream)
+    this.#connections++
+    return this.#options.broker.accept(stream, durability, rules)
   }
 
-  readonly #ended = (stream: ByteStream): void => {
-    this.#streams.delete(stream)
-    if (this.#streams.size === 0) for (const end of this.#whenEmpty) end()
+  #refuse(stream: ByteStream, setting: string, why: string): StreamEvents {
+    this.#options.pending.aboveMaximum(stream.remote, setting, why)
+    stream.destroy()
+    return { data() {}, closed() {} }
+  }
+
+  #ended(stream: ByteStream, { streams }: Clients): void {
+    if (streams.delete(stream) && --this.#connections === 0) for (const end of this.#whenEmpty) end()
+  }
+
+  /** The rules that each listener would have with a new configuration, by its current ones. */
+  nextRules({ listeners }: Config): ReadonlyMap<ListenerRules, ListenerRules> {
+    return new Map(
+      this.#servers.map((open) => {
+        const next = this.#entryOf(open, listeners)
+        return [open.clients.rules, next ? rulesOf(next) : open.clients.rules]
+      }),
+    )
+  }
+
+  /** Listeners with port 0 can have the same URL; their order tells them apart. */
+  #entryOf(open: ClientListener, listeners: readonly Listener[]): Listener | undefined {
+    const isSame = ({ url, authName }: Listener): boolean =>
+      url === open.listener.url && authName === open.listener.authName
+    return listeners.filter(isSame)[this.#servers.filter(({ listener }) => isSame(listener)).indexOf(open)]
   }
 
   /**
-   * Reads the certificates, trusted proxies and origins of a new configuration. A new set of listeners needs a restart.
+   * Reads the certificates, trusted proxies, origins, rules and limits of a new configuration. A new set of listeners needs a restart.
    * @returns applies them. @throws TlsFileError
    */
-  async prepareReload({ listeners }: Config): Promise<() => void> {
+  async prepareReload({ listeners, maxConnections }: Config): Promise<() => void> {
     const { host } = this.#options
     const changes = await Promise.all(
       this.#servers.map(async (open) => {
-        const next = listeners.find(({ url }) => url === open.listener.url)
-        return { open, settings: next && (await settingsOf(next, host)) }
+        const next = this.#entryOf(open, listeners)
+        return { open, next, settings: next && (await settingsOf(next, host)) }
       }),
     )
     return () => {
-      for (const { open, settings } of changes) {
-        if (!settings) continue
+      this.#maxConnections = maxConnections
+      for (const { open, next, settings } of changes) {
+        if (!next || !settings) continue
+        Object.assign(open.clients.rules, rulesOf(next))
+        open.clients.maxConnections = next.maxConnections
         open.settings = settings
         open.server.change(settings)
       }
@@ -128,7 +177,7 @@ export class ClientListeners {
   }
 
   disconnectAll(): void {
-    for (const stream of this.#streams) stream.destroy()
+    for (const { streams } of this.#clients) for (const stream of streams) stream.destroy()
   }
 
   /** Call it after `close`, when the clients are disconnected. */
@@ -138,7 +187,7 @@ export class ClientListeners {
 
   /** Resolves when no stream is open, or after `maxMs`. */
   async empty(maxMs: number): Promise<void> {
-    if (this.#streams.size === 0) return
+    if (this.#connections === 0) return
     await new Promise<void>((resolve) => {
       const end = (): void => {
         stopTimer()
@@ -149,6 +198,15 @@ export class ClientListeners {
       this.#whenEmpty.add(end)
     })
   }
+}
+
+function rulesOf({
+  authName,
+  allowAnonymous,
+  trustUserNames = false,
+  userNameAsClientId = false,
+}: Listener): ListenerRules {
+  return { authName, allowAnonymous, trustUserNames, userNameAsClientId }
 }
 
 /** @throws TlsFileError */

@@ -1,7 +1,7 @@
 import { CertificateAuthenticator } from '../access/certificate.ts'
 import { Chain } from '../access/chain.ts'
 import { HttpHook } from '../access/http-hook.ts'
-import type { Authenticator } from '../access/identity.ts'
+import type { Authenticator, CredentialSource } from '../access/identity.ts'
 import { JwtAuthenticator } from '../access/jwt.ts'
 import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../access/passwords.ts'
 import { Rehashing } from '../access/rehashing.ts'
@@ -28,6 +28,7 @@ export interface LogInHost extends Host {
 
 export interface LogIns {
   readonly chain: Chain
+  readonly methods: readonly CredentialSource[]
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined
   readonly separate: boolean
@@ -53,6 +54,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
       auth.order.map((step) => factories[step]()),
       host.check,
     ),
+    methods: auth.order,
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
     close: () => client?.close(),

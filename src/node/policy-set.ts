@@ -5,6 +5,14 @@ import { policiesOf } from '../config/permissions.ts'
 
 /** The permissions of a configuration, and its users. */
 export function policySetOf(config: Config, hooks: Hooks): PolicySet {
+  const { permissions, listenerAuth, listeners } = config
+  const general = setOf(config, hooks)
+  if (!listenerAuth) return general
+  const own = [...listenerAuth].map(([name, auth]) => [name, setOf({ permissions, auth }, hooks)] as const)
+  return { ...general, byListener: new Map(own), isUnused: listeners.every(({ authName }) => authName !== undefined) }
+}
+
+function setOf(config: Pick<Config, 'permissions' | 'auth'>, hooks: Hooks): PolicySet {
   const { auth } = config
   const policies = policiesOf(config)
   return {

@@ -1,6 +1,8 @@
 import { addressKey } from '../access/address.ts'
 import type { ClientInfo } from '../access/hooks.ts'
+import type { CredentialSource } from '../access/identity.ts'
 import type { Connection } from '../mqtt/connection.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { asError } from '../mqtt/reason.ts'
 import type { Session } from '../sessions/session.ts'
 
@@ -12,10 +14,20 @@ export function clientInfo({ clientId: id, username, topicPrefix, remote, versio
   return { id, username, tenant: topicPrefix?.tenant, remote, version }
 }
 
-/** Whether a client that has not logged in must disconnect when a reload makes log-ins necessary. */
-export function lacksLogIn({ state, allowAnonymous, username }: Client): boolean {
-  // Without log-ins the user name of CONNECT was not verified.
-  return state !== 'opened' && !(allowAnonymous && username === undefined)
+/**
+ * Whether a client must log in, on a listener that has log-ins.
+ * @param methods those of its listener
+ * @param hasPassword its CONNECT has one
+ */
+export function needsLogIn(
+  { username, peer }: Client,
+  { allowAnonymous, trustUserNames }: ListenerRules,
+  methods: readonly CredentialSource[],
+  hasPassword = false,
+): boolean {
+  if (!allowAnonymous) return true
+  if (!trustUserNames) return username !== undefined || hasPassword || peer.certificate !== undefined
+  return methods.some((method) => (method === 'certificate' ? peer.certificate : username) !== undefined)
 }
 
 /** The address by which failed log-ins are counted. */

@@ -35,6 +35,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   #subscriptions: PackedSubscriptions
   will: WillPacket | undefined = undefined
   username: string | undefined = undefined
+  authName: string | undefined = undefined
   /** Set by `Sessions` while the session is registered there. */
   tenant: Tenant | undefined = undefined
   /** Whose quotas it uses, and its size in `limits.sessionBytes`: 0 unless it is registered in `Sessions`. */

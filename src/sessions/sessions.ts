@@ -224,6 +224,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.number = number
     session.epoch = epoch
     session.username = username
+    session.authName = recovered.authName
     session.will = will
     session.endDueMs = endDueMs
     session.willDueMs = willDueMs

@@ -1,4 +1,5 @@
 import { Broker } from '../broker/broker.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import type { Client } from '../services/client.ts'
 import type { BrokerCoreOptions } from '../broker/options.ts'
 import type { ByteStream } from '../host.ts'
@@ -65,9 +66,9 @@ export class FaultyBroker extends Broker {
     this.#faults = faults
   }
 
-  override accept(stream: ByteStream, durability?: Durability, allowAnonymous?: boolean): Client {
+  override accept(stream: ByteStream, durability?: Durability, listener?: ListenerRules): Client {
     const delayed = new DelayedStream(stream, this.parts.clock, this.#faults)
-    const client = super.accept(delayed, durability, allowAnonymous)
+    const client = super.accept(delayed, durability, listener)
     this.#streams.set(client, delayed)
     return client
   }

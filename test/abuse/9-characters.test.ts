@@ -1,6 +1,6 @@
 import { PassThrough } from 'node:stream'
 import { describe, expect, test } from 'vitest'
-import { createLog } from '../../src/cli/logger.ts'
+import { createLog, logStream } from '../../src/cli/logger.ts'
 import { Reason } from '../../src/mqtt/reason.ts'
 import { eachRow, join } from '../standard/kit.ts'
 import { block, bytes, connect, hex, only5, packet, text, u16, versions, type Version } from '../standard/wire.ts'
@@ -75,7 +75,7 @@ describe('abuse 9: control characters', () => {
   /** The output of the command for these log lines. */
   function printed(log: readonly { level: 'debug' | 'info' | 'warn' | 'error'; fields: object; message: string }[]) {
     const stderr = Object.assign(new PassThrough(), { isTTY: false })
-    const pino = createLog('debug', stderr)
+    const pino = createLog('debug', logStream(stderr))
     for (const { level, fields, message } of log) pino[level](fields, message)
     const written = String(stderr.read() ?? '')
     return written === '' ? [] : written.trimEnd().split('\n')

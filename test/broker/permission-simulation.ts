@@ -1,3 +1,4 @@
+import { defaultListenerRules } from '../../src/mqtt/listener-rules.ts'
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import type { Identity } from '../../src/access/identity.ts'
 import { type Action, actions, compileRules, type Rule } from '../../src/access/rules.ts'
@@ -439,7 +440,7 @@ class SimulatedClient implements ByteStream {
     this.released = 0
     this.#parser = mqttPacket.parser({ protocolVersion: 5 })
     this.#parser.on('packet', (packet) => this.#packet(packet))
-    this.#connection = broker.accept(this, 'memory', true)
+    this.#connection = broker.accept(this, 'memory', { ...defaultListenerRules, allowAnonymous: true })
     const { user, clientId } = this.who
     this.#send({
       cmd: 'connect',

@@ -4,9 +4,11 @@ import type { Chain, LogIn } from '../../access/chain.ts'
 import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../access/hooks.ts'
 import {
   type Credentials,
+  type CredentialSource,
   type Denial,
   type DenyingSource,
   type Identity,
+  type IdentityReview,
   type PasswordTurn,
   sources,
 } from '../../access/identity.ts'
@@ -19,7 +21,7 @@ import {
   clientInfo,
   holdUntilAnswered,
   holdWhileConnected,
-  lacksLogIn,
+  needsLogIn,
 } from '../../services/client.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import type { BrokerServices } from '../../services/services.ts'
@@ -31,15 +33,19 @@ interface AuthenticationParts
   readonly access: Access
 }
 
-/** Where log-ins are checked and recorded. A reload replaces both members: read them on each use. */
+/** Where log-ins are checked and recorded. A reload replaces the members: read them on each use. */
 export interface Access {
   /** Undefined: clients need not log in. */
   logIns: LogInSources | undefined
+  /** What replaces `logIns` for some listeners, by their `authName`. */
+  byListener?: ReadonlyMap<string, LogInSources> | undefined
   audit: Audit | undefined
 }
 
 export interface LogInSources {
   readonly chain: Pick<Chain, 'authenticate'>
+  /** Those of `chain`. Default: all. */
+  readonly methods?: readonly CredentialSource[]
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined
   /** Users have separate client ids. Otherwise a client id whose session belongs to another user is refused. */
@@ -92,22 +98,32 @@ const maxWaitingLogIns = 10_000
 export class ClientAuthentication {
   readonly #parts: AuthenticationParts
   readonly #exchanges = new Map<Client, AuthExchange>()
+  /** Clients that wait for the answer of the log-in chain. */
+  readonly #loggingIn = new Set<Client>()
   readonly #backoff = new Backoff()
   readonly #passwords: PasswordQueue
   readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
   #waited = 0
   #waiting = 0
-  #wasRequired: boolean
 
   constructor(parts: AuthenticationParts) {
     this.#parts = parts
     this.#passwords = new PasswordQueue(parts, this.#backoff)
-    this.#wasRequired = this.isRequired
   }
 
   /** Clients must log in. */
   get isRequired(): boolean {
-    return this.#parts.access.logIns !== undefined
+    const { logIns, byListener } = this.#parts.access
+    return logIns !== undefined || byListener !== undefined
+  }
+
+  /** Undefined: the client need not log in. */
+  #logInsOf({ listener: { authName } }: Client): LogInSources | undefined {
+    const { logIns, byListener } = this.#parts.access
+    if (authName === undefined) return logIns
+    const own = byListener?.get(authName)
+    assert(own !== undefined, 'a reload keeps the log-ins of open listeners')
+    return own
   }
 
   /** Every user name is verified, so a session can belong to a user. */
@@ -126,19 +142,18 @@ export class ClientAuthentication {
   connect(client: Client, packet: ConnectPacket, then: (data: Uint8Array | undefined) => void): void {
     const { authenticationMethod: method, authenticationData: data } = packet
     if (method !== undefined) this.#beginExchange(client, { method, data, step: 'connect' }, packet, then)
-    else if (this.#needsLogIn(client, packet))
+    else if (this.#needsLogIn(client, packet.password !== undefined))
       this.#logIn(client, packet, () => this.#askHost(client, packet, undefined, then))
     else this.#askHost(client, packet, undefined, then)
   }
 
-  /** With `allowAnonymous` a client that sends no credentials need not log in. */
-  #needsLogIn(client: Client, { username, password }: ConnectPacket): boolean {
-    if (!this.isRequired) return false
-    const hasCredentials = username !== undefined || password !== undefined || client.peer.certificate !== undefined
-    return hasCredentials || !client.allowAnonymous
+  #needsLogIn(client: Client, hasPassword = false): boolean {
+    const logIns = this.#logInsOf(client)
+    return logIns !== undefined && needsLogIn(client, client.listener, logIns.methods ?? sources, hasPassword)
   }
 
   #logIn(client: Client, packet: ConnectPacket, then: () => void): void {
+    this.#loggingIn.add(client)
     const user = packet.username ?? ''
     const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
     const credentials = credentialsOf(client, packet, turn)
@@ -154,16 +169,18 @@ export class ClientAuthentication {
   }
 
   #askChain(client: Client, credentials: Credentials, then: () => void): void {
-    const { access } = this.#parts
-    const { logIns } = access
-    if (!logIns) return then()
+    const logIns = this.#logInsOf(client)
+    if (!logIns) {
+      this.#loggingIn.delete(client)
+      return then()
+    }
     holdUntilAnswered<LogIn>(
       client,
       (answer) => void logIns.chain.authenticate(credentials).then(answer),
       (logIn) => {
         if ('denied' in logIn && logIn.denied === clientLeft.message) return
         // A reload has replaced the sources that gave this answer.
-        if (access.logIns !== logIns) this.#askChain(client, credentials, then)
+        if (this.#logInsOf(client) !== logIns) this.#askChain(client, credentials, then)
         else this.#handleLogIn(client, credentials.username, logIn, then)
       },
     )
@@ -180,6 +197,7 @@ export class ClientAuthentication {
       this.#backoff.succeeded(addressOf(client), username ?? '')
     this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
     if (client.state === 'closed') return
+    this.#loggingIn.delete(client)
     client.username = identity.user
     if (identity.tenant !== undefined) client.topicPrefix = this.#parts.tenants.get(identity.tenant).topicPrefix
     this.#parts.identities.set(client, identity, username ?? '')
@@ -219,8 +237,8 @@ export class ClientAuthentication {
     packet: ConnectPacket | undefined,
     then: (data: Uint8Array | undefined) => void,
   ): void {
-    const { access, hooks } = this.#parts
-    const { logIns } = access
+    const { hooks } = this.#parts
+    const logIns = this.#logInsOf(client)
     const begin = step.method === scramMethod ? logIns?.scram : undefined
     // Where clients must log in, the host program alone cannot accept them.
     if (!begin && (logIns || !hooks.exchange))
@@ -247,10 +265,11 @@ export class ClientAuthentication {
 
   /** Checks client-final. */
   #scramFinal(client: Client, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
-    const { access, identities } = this.#parts
+    const { identities } = this.#parts
     const { user } = scram.exchange
     const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
-    if (scram.sources !== access.logIns) return deny({ denied: 'SCRAM: the users were reloaded meanwhile', busy: true })
+    if (scram.sources !== this.#logInsOf(client))
+      return deny({ denied: 'SCRAM: the users were reloaded meanwhile', busy: true })
     const answer = message ? scram.exchange.final(message) : noScramData
     if ('denied' in answer) return deny(answer)
     const known = identities.get(client)?.identity
@@ -404,22 +423,26 @@ export class ClientAuthentication {
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again
    * @returns the clients that must log in again
    */
-  review(judge: (identity: Identity) => Identity | undefined, clients: Iterable<Client>): readonly Client[] {
-    const isNewlyRequired = this.isRequired && !this.#wasRequired
-    this.#wasRequired = this.isRequired
+  review(judge: IdentityReview, clients: Iterable<Client>): readonly Client[] {
     return [...clients].filter((client) => {
       const logIn = this.#parts.identities.get(client)
-      if (!logIn) return isNewlyRequired && lacksLogIn(client)
-      const identity = judge(logIn.identity)
+      if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
+      const identity = judge(logIn.identity, client.listener.authName)
       if (!identity || this.#tenantRefusal(identity) !== undefined) return true
       logIn.identity = identity
       return false
     })
   }
 
+  /** A log-in that is not complete is checked against the new sources anyway. */
+  #isPastLogIn(client: Client): boolean {
+    return client.state !== 'opened' && !this.#loggingIn.has(client) && !this.#exchanges.get(client)?.scram
+  }
+
   /** The client has disconnected. */
   forget(client: Client): void {
     this.#exchanges.delete(client)
+    this.#loggingIn.delete(client)
     this.#passwords.forget(client)
     this.#parts.identities.delete(client)
   }

@@ -63,15 +63,28 @@ export class ConnectHandshake {
     const refusal = clientIdRefusal(packet, limits)
     if (refusal) return client.fail(refusal)
     if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
-    authentication.connect(client, packet, (authenticationData) =>
+    authentication.connect(client, packet, (authenticationData) => {
+      if (client.listener.userNameAsClientId && !this.#useNameAsClientId(client)) return
       this.#authorizeWill(client, packet.will, (will) =>
         this.#catchUp(client, () =>
           this.#locateSession(client, packet.clean, (epoch) =>
             this.#openSession(client, will ? { ...packet, will } : packet, authenticationData, epoch),
           ),
         ),
-      ),
-    )
+      )
+    })
+  }
+
+  /** @returns false when the client is refused */
+  #useNameAsClientId(client: Client): boolean {
+    const { username = '' } = client
+    const refusal =
+      username === ''
+        ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'this listener needs a user name as client id')
+        : clientIdRefusal({ clientId: username, version: client.version, clean: true }, this.#parts.limits)
+    if (refusal) client.fail(refusal)
+    else client.clientId = username
+    return !refusal
   }
 
   #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
@@ -224,6 +237,7 @@ export class ConnectHandshake {
     const { limits, permissions, throttle, sessions, cluster } = this.#parts
     session.will = packet.will
     session.username = client.username
+    session.authName = client.listener.authName
     session.rights = permissions.of(client)
     client.session = session
     if (packet.numbersMessages) client.producer = new ProducerState()
@@ -255,7 +269,10 @@ export class ConnectHandshake {
 }
 
 /** The reason code is 0x85, or 2 in 3.x [MQTT-3.1.3-8, -9]. */
-function clientIdRefusal({ clientId, version, clean }: ConnectPacket, limits: Limits): MqttError | undefined {
+function clientIdRefusal(
+  { clientId, version, clean }: Pick<ConnectPacket, 'clientId' | 'version' | 'clean'>,
+  limits: Limits,
+): MqttError | undefined {
   const bytes = Buffer.byteLength(clientId)
   if (bytes > limits.clientIdBytes)
     return new MqttError(

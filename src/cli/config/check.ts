@@ -47,7 +47,9 @@ interface Findings {
 /** Reads the files that only a start reads: certificates, tokens and the cluster directory. */
 export async function checkNamedFiles(config: Config): Promise<Findings> {
   const problems: Problem[] = []
-  const warnings: Problem[] = [...(config.auth?.warnings ?? [])]
+  const warnings: Problem[] = [config.auth, ...(config.listenerAuth?.values() ?? [])].flatMap(
+    (auth) => auth?.warnings ?? [],
+  )
   const file = config.file && parseFile(config.file.name, config.file.text, [])
   /** Flags and variables can also name most of these files. */
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {

@@ -83,6 +83,7 @@ function listenerText(url: string, hash: Hash): string {
   const address = parseAddress(url)
   if (typeof address === 'string') return '(set)'
   const { transport, host, port } = address
+  if (transport === 'unix') return `unix://${hash(address.path)}`
   const isGeneral = isLoopback(host) || host === '0.0.0.0' || host === '::'
   return `${transport}://${isGeneral ? host.replace(/.*:.*/, '[$&]') : hash(host)}:${port}`
 }

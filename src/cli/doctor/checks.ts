@@ -22,6 +22,7 @@ import { firstProblems, type Problem } from '../../config/problem.ts'
 import { attempt } from '../../platform/attempt.ts'
 import { isReadableByOthers } from '../../platform/files/file-access.ts'
 import { availableMemory } from '../../platform/memory.ts'
+import { socketPathFault } from '../../platform/net/unix-socket.ts'
 import { listening } from '../../platform/net/sockets.ts'
 import { maxSockets } from '../../platform/process.ts'
 import { TlsContexts } from '../../platform/tls/contexts.ts'
@@ -212,7 +213,19 @@ function latestChangeMs(data: string): number {
   return attempt(() => Math.max(0, ...readdirSync(data).map((name) => lstatSync(join(data, name)).mtimeMs))) ?? 0
 }
 
-async function port({ url, host, port: number }: Config['listeners'][number]): Promise<Finding> {
+async function socketPath(url: string, path: string): Promise<Finding> {
+  const fault = await socketPathFault(path).catch((error: Error) => error.message)
+  if (fault === undefined) return ok('port', `${url} is free`)
+  return {
+    level: 'error',
+    subject: 'port',
+    message: `cannot listen on ${url}: ${fault}`,
+    advice: 'remove the cause, or choose another path',
+  }
+}
+
+async function port({ url, transport, path, host, port: number }: Config['listeners'][number]): Promise<Finding> {
+  if (transport === 'unix') return socketPath(url, path)
   const server = createServer()
   try {
     await listening(server, { host, port: number })

@@ -84,7 +84,7 @@ const preferred = ['tcp', 'ws', 'tls', 'wss'] as const
 function brokerFlags(addresses: readonly ListenAddress[], certificate: string | undefined): string {
   const transport = preferred.find((wanted) => addresses.some((address) => address.transport === wanted))
   const address = addresses.find((one) => one.transport === transport)
-  if (!address) return ''
+  if (!address) return addresses[0] ? `--unix ${shellWord(addresses[0].path)}` : ''
   const { port, path } = address
   // A listener on all addresses also accepts connections on loopback.
   const host = address.host === '0.0.0.0' ? '127.0.0.1' : address.host === '::' ? '::1' : address.host

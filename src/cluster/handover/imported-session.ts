@@ -189,6 +189,7 @@ function restoredSession(
   const session = new Session(clientId, snapshot.expirySeconds, context)
   session.number = number
   session.username = snapshot.username
+  session.authName = snapshot.authName
   session.epoch = movedEpoch(snapshot.epoch)
   session.will = snapshot.will
   session.endDueMs = context.now() + snapshot.endLeftMs

@@ -39,6 +39,7 @@ export interface SessionSnapshot extends ReceivedSummary {
   readonly epoch: number
   readonly expirySeconds: number
   readonly username: string | undefined
+  readonly authName?: string | undefined
   readonly subscriptions: readonly (readonly [filter: string, grant: number])[]
   /** By the filter of their subscription. */
   readonly conditions: ReadonlyMap<string, Conditions>
@@ -84,6 +85,7 @@ export function writeSessionSnapshot(
   writeLastReceived(writer, [...directSince])
   writeSerials(writer, received.singles)
   writeRanges(writer, received.ranges)
+  if (session.authName !== undefined) writer.text(session.authName)
 }
 
 function writeSubscriptions(writer: RecordWriter, session: Session): void {
@@ -162,5 +164,6 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     singles: readSerials(reader),
     // Earlier releases do not send ranges.
     ranges: reader.left > 0 ? readRanges(reader) : [],
+    authName: reader.left > 0 ? reader.text() : undefined,
   }
 }

@@ -18,12 +18,14 @@ export interface ListenSettings {
 }
 
 export interface ListenOptions {
-  readonly transport: 'tcp' | 'tls' | 'ws' | 'wss'
+  readonly transport: 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'
   readonly host: string
   /** 0: any free port. */
   readonly port: number
-  /** Path of the WebSocket URL that messages show. */
+  /** Path of the WebSocket URL that messages show, or of the Unix socket. */
   readonly path: string
+  /** Permissions of a Unix socket. */
+  readonly socketMode?: number
   /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
   readonly messageBytes: () => number
   readonly settings: ListenSettings

@@ -14,6 +14,7 @@ import { SocketStream } from './socket-stream.ts'
 import { underlyingSocket, type TlsContexts } from '../tls/contexts.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import { loadOpenSsl } from '../tls/openssl.ts'
+import { listenOnPath, unixPeer } from './unix-socket.ts'
 import { checkUpgrade } from './upgrade-check.ts'
 import type { upgradeServer } from './websocket-upgrade.ts'
 import { WebSocketStream } from './websocket-stream.ts'
@@ -22,6 +23,7 @@ const backlog = 4096
 
 /** @throws the system's error, with `code`, when it cannot listen */
 export async function openListener(options: ListenOptions): Promise<OpenListener> {
+  if (options.transport === 'unix') return openNodeListener(options)
   // The engine does not parse the zone of an IPv6 address, and koffi can abort the process when a program terminates its worker.
   const calls = prefersNode() || options.host.includes('%') || !isMainThread ? undefined : await loadSystemCalls()
   const openSsl = calls && isSecure(options) ? await loadOpenSsl() : undefined
@@ -45,12 +47,13 @@ async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
     turns.accepted()
     acceptor.accept(socket)
   })
-  await listening(server, { host, port, backlog })
+  if (transport === 'unix') await listenOnPath(server, options.path, options.socketMode, backlog)
+  else await listening(server, { host, port, backlog })
   // For example EMFILE: one connection is refused, and the listener continues.
   server.on('error', (error) => pending.notAccepted(error, transport))
   return {
     engine: 'node',
-    port: (server.address() as AddressInfo).port,
+    port: transport === 'unix' ? 0 : (server.address() as AddressInfo).port,
     change: (settings) => acceptor.change(settings),
     close: () => new Promise((resolve) => void server.close(() => resolve())),
   }
@@ -81,8 +84,9 @@ class ConnectionAcceptor {
   }
 
   accept(socket: Socket): void {
-    const { pending } = this.#options
-    const connection = pending.add(socket, this.#isSecure ? tlsBytes : plainBytes)
+    const { pending, transport } = this.#options
+    const source = transport === 'unix' ? unixPeer : undefined
+    const connection = pending.add(socket, this.#isSecure ? tlsBytes : plainBytes, source)
     if (!connection) return
     const { proxies } = this.#settings
     if (!proxies.has(connection.source.address)) return pending.admit(connection) ? this.#serve(connection) : undefined

@@ -101,10 +101,14 @@ export class PendingConnections {
     return this.#waiting.size
   }
 
-  /** Adds an accepted socket of Node.js, with its deadline. @returns undefined when it is refused */
-  add(socket: Socket, bytes: number): PendingConnection<Socket> | undefined {
+  /**
+   * Adds an accepted socket of Node.js, with its deadline.
+   * @param source for a socket without an address
+   * @returns undefined when it is refused
+   */
+  add(socket: Socket, bytes: number, source?: PeerAddress): PendingConnection<Socket> | undefined {
     socket.on('error', () => {})
-    const { remoteAddress, remotePort } = socket
+    const { remoteAddress = source?.address, remotePort = source?.port } = socket
     // Already closed by the peer.
     if (remoteAddress === undefined) return void socket.destroy()
     const connection = this.track(socket, { address: remoteAddress, port: remotePort ?? 0 }, bytes)
@@ -198,6 +202,14 @@ export class PendingConnections {
     this.#warn(connection, 'a connection was refused', why, setting)
     this.#remove(connection)
     connection.socket.destroy()
+  }
+
+  /** Counts and logs a connection above `setting`, a configured number of connections. The caller closes it. */
+  aboveMaximum(remote: string, setting: string, why: string): void {
+    this.refused['too-many-connections']++
+    this.#throttle.log(why, (more) =>
+      this.#options.log.warn({ remote, why, setting, ...more }, 'a connection was refused'),
+    )
   }
 
   /** Counts and logs a failed handshake. The connection is closed by its server. */

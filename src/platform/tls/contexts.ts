@@ -28,6 +28,10 @@ export interface TlsSettings extends KeyPair {
   /** Authorities that client certificates are checked against. */
   readonly ca?: PemFile
   readonly requestCert: boolean
+  /** Default: TLS 1.2. */
+  readonly minVersion?: 'TLSv1.3'
+  /** For TLS 1.2. Default: `defaultCiphers`. */
+  readonly ciphers?: string
   /** Revocation lists. If there is one, each authority of a chain needs one that has not expired. */
   readonly crl?: readonly PemFile[]
   /** Certificates for host names that clients ask for: a name, or `*.` and the rest of one. */
@@ -73,6 +77,7 @@ export class TlsContexts {
 
   /** @throws TlsFileError when a file cannot be used */
   static async open(settings: TlsSettings, nowMs: number): Promise<TlsContexts> {
+    checkCiphers(settings)
     const pairs = [settings, ...(settings.sni ?? [])]
     const warnings = [...pairs.flatMap((pair) => checkPair(pair, nowMs)), ...(await checkLists(settings, nowMs))]
     return new TlsContexts(settings, warnings)
@@ -91,7 +96,7 @@ export function forHost<T>(hosts: ReadonlyMap<string, T>, host: string): T | und
 }
 
 /** For TLS 1.2: forward secrecy and authenticated encryption, which TLS 1.3 always has. */
-export const ciphers = 'ECDHE+AESGCM:ECDHE+CHACHA20'
+export const defaultCiphers = 'ECDHE+AESGCM:ECDHE+CHACHA20'
 
 export function secureOptions({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
   // Without tickets: a resumed session would skip the check of a certificate that was revoked meanwhile.
@@ -103,14 +108,27 @@ function identityOptions({ cert, key, passphrase }: KeyPair): SecureContextOptio
   return { cert: cert.pem, key: key.pem, ...(passphrase !== undefined && { passphrase }) }
 }
 
-function verificationOptions({ ca, crl, requestCert }: TlsSettings): SecureContextOptions {
+function verificationOptions({
+  ca,
+  crl,
+  requestCert,
+  minVersion,
+  ciphers = defaultCiphers,
+}: TlsSettings): SecureContextOptions {
   return {
     ...(ca && { ca: ca.pem }),
     ...(crl && { crl: crl.flatMap(({ pem }) => listsIn(pem)) }),
-    minVersion: 'TLSv1.2',
+    minVersion: minVersion ?? 'TLSv1.2',
     ciphers,
     secureOptions: secureOptions({ requestCert }),
   }
+}
+
+function checkCiphers({ ciphers }: TlsSettings): void {
+  if (ciphers === undefined) return
+  // Node.js would take such names as suites of TLS 1.3, and the epoll engine would not.
+  if (/(^|:)!?TLS_/.test(ciphers)) throw new TlsFileError('tls.ciphers cannot name suites of TLS 1.3 (TLS_…)')
+  checked({ file: 'tls.ciphers', pem: '' }, () => createSecureContext({ ciphers }))
 }
 
 function checkPair(pair: KeyPair, nowMs: number): string[] {

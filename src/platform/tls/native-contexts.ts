@@ -1,4 +1,4 @@
-import { ciphers, type KeyPair, type PemFile, secureOptions, type TlsSettings } from './contexts.ts'
+import { defaultCiphers, type KeyPair, type PemFile, secureOptions, type TlsSettings } from './contexts.ts'
 import { type OpenSsl, type Pointer, takeError } from './openssl.ts'
 
 /** The contexts of a listener for the epoll engine. Threads share them, and so the keys of session tickets. */
@@ -11,6 +11,7 @@ export interface NativeContexts {
 /** Commands of `SSL_CTX_ctrl`. */
 const Control = { mode: 33, sessionCache: 44, addChainCertificate: 89, minVersion: 123 } as const
 const tls12 = 0x0303
+const tls13 = 0x0304
 const releaseBuffers = 0x10
 /** `SSL_VERIFY_PEER` and `SSL_VERIFY_FAIL_IF_NO_PEER_CERT` */
 const requireCertificate = 1 | 2
@@ -40,12 +41,12 @@ function createContext(ssl: OpenSsl, pair: KeyPair, settings: TlsSettings): Poin
   const { declare } = ssl
   const context = declare<Pointer>('void* SSL_CTX_new(void*)')(declare('void* TLS_server_method()')())
   const control = declare('long SSL_CTX_ctrl(void*, int, long, void*)')
-  check(ssl, control(context, Control.minVersion, tls12, null))
+  check(ssl, control(context, Control.minVersion, settings.minVersion ? tls13 : tls12, null))
   control(context, Control.mode, releaseBuffers, null)
   // Sessions are resumed only with tickets, which take no memory here.
   control(context, Control.sessionCache, 0, null)
   check(ssl, declare('int SSL_CTX_set_num_tickets(void*, size_t)')(context, settings.requestCert ? 0 : 1))
-  check(ssl, declare('int SSL_CTX_set_cipher_list(void*, const char*)')(context, ciphers))
+  check(ssl, declare('int SSL_CTX_set_cipher_list(void*, const char*)')(context, settings.ciphers ?? defaultCiphers))
   declare('uint64_t SSL_CTX_set_options(void*, uint64_t)')(context, secureOptions(settings))
   useKeyPair(ssl, context, pair)
   useAuthorities(ssl, context, settings)

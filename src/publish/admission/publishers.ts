@@ -53,24 +53,30 @@ export class Publishers {
     const { remote, version, username } = client
     const session = client.session!
     const holder = this.#parts.identities.holderOf(client)
-    return { client: session.clientId, username, remote, version, ...this.#identityOf(session, holder, topic) }
+    const { clientId, authName } = session
+    return { client: clientId, username, remote, version, authName, ...this.#identityOf(session, holder, topic) }
   }
 
   /** As `remember`, for the will of a session. */
   rememberOffline(session: Session, topic: Topic): StoredPublisher {
-    const { clientId: client, username, rights } = session
+    const { clientId: client, username, rights, authName } = session
     const isVerified = username !== undefined && this.#parts.sessions.quotas.verifiesUsers()
     const groups = rights instanceof ClientPermissions ? rights.basis.subject.groups : []
     const holder = isVerified ? { user: username, groups } : undefined
-    return { client, username, remote: '', version: 5, ...this.#identityOf(session, holder, topic) }
+    return { client, username, remote: '', version: 5, authName, ...this.#identityOf(session, holder, topic) }
   }
 
-  #identityOf({ rights, tenant }: Session, holder: Holder | undefined, topic: Topic): Partial<StoredPublisher> {
+  #identityOf(
+    { rights, tenant, authName }: Session,
+    holder: Holder | undefined,
+    topic: Topic,
+  ): Partial<StoredPublisher> {
     if (holder === undefined) return {}
     const { user, groups = [], source } = holder
     const own = rights instanceof ClientPermissions ? rights : undefined
     const isExternal = source === 'jwt' || source === 'http' || own?.hasExternalRules === true
-    if (!isExternal && this.#parts.permissions.lists(user, tenant?.name)) return { username: user, verifiedBy: 'file' }
+    if (!isExternal && this.#parts.permissions.lists(user, tenant?.name, authName))
+      return { username: user, verifiedBy: 'file' }
     return {
       username: user,
       verifiedBy: 'other',
@@ -85,7 +91,7 @@ export class Publishers {
     const session = sessions.get(publisher.client)
     const user = publisher.verifiedBy && publisher.username
     const isConnected = session?.connection !== undefined && identities.holderOf(session.connection)?.user === user
-    return isConnected ? session.rights : permissions.ofStored(publisher)
+    return isConnected && session.authName === publisher.authName ? session.rights : permissions.ofStored(publisher)
   }
 
   #detached(

@@ -1,6 +1,6 @@
 import { ClientPermissions, type Holder, Permissions } from '../../access/permissions.ts'
 import type { Policy } from '../../access/rules.ts'
-import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { assert, MqttError, Reason } from '../../mqtt/reason.ts'
 import type { StoredPublisher } from '../stored/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
@@ -16,6 +16,15 @@ export interface PolicySet {
   named(user: string): Holder | undefined
   /** Whether a users or password file has this user, with this tenant. Default: there are no such files. */
   lists?(user: string, tenant: string | undefined): boolean
+  /** What replaces this set for some listeners, by their `authName`. */
+  readonly byListener?: ReadonlyMap<string, PolicySet>
+  /** Each listener has its own set, so this one says nothing about a client that is not connected. */
+  readonly isUnused?: boolean
+}
+
+interface Rules {
+  readonly policySet: PolicySet
+  readonly permissions: Permissions
 }
 
 export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
@@ -38,23 +47,27 @@ const sessionsPerTick = 1000
  *   restart, other node   ─▶ #ofOffline         by user name: as the files say, else nothing until the next log-in
  *   stored message        ─▶ ofStored           as the files say, else with the groups and rules of its log-in
  *   reload                ─▶ renewed            on first use, and in the following ticks for all other sessions
+ *
+ * The rules are those of the listener that the client has used last. If this node has no such listener, the client may do nothing
+ * until its next log-in.
  */
 export class SessionPermissions {
-  readonly #permissions: Permissions
+  /** By the `authName` of listeners. */
+  readonly #rules = new Map<string | undefined, Rules>()
   readonly #identities: Pick<ClientIdentities, 'holderOf'>
-  #policySet: PolicySet
   /** Sessions that have not been renewed since the last reload. */
   #outdated: Iterator<Session> | undefined = undefined
 
   constructor(policySet: PolicySet, identities: Pick<ClientIdentities, 'holderOf'>) {
-    this.#policySet = policySet
-    this.#permissions = new Permissions(policySet.policies)
+    this.#use(undefined, policySet)
     this.#identities = identities
   }
 
   /** Undefined: everything. */
   of(client: Client): Rights | undefined {
-    return this.#permissions.limiting(this.#identities.holderOf(client), client.clientId)
+    const rules = this.#rules.get(client.listener.authName)
+    assert(rules !== undefined, 'a reload keeps the rules of open listeners')
+    return rules.permissions.limiting(this.#identities.holderOf(client), client.clientId)
   }
 
   /** @param before the permissions of the session before the reload */
@@ -63,30 +76,48 @@ export class SessionPermissions {
     return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
   }
 
-  #ofOffline({ username, clientId: key }: Session): Rights | undefined {
+  #ofOffline({ username, clientId: key, authName }: Session): Rights | undefined {
+    const rules = this.#rules.get(authName)
+    if (!rules || rules.policySet.isUnused) return untilLogIn
     const clientId = clientIdOf(key)
-    if (username === undefined) return this.#permissions.limiting(undefined, clientId)
-    const holder = this.#policySet.named(username)
-    return holder === undefined ? untilLogIn : this.#permissions.limiting(holder, clientId)
+    if (username === undefined) return rules.permissions.limiting(undefined, clientId)
+    const holder = rules.policySet.named(username)
+    return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId)
   }
 
-  lists(user: string, tenant: string | undefined): boolean {
-    return this.#policySet.lists?.(user, tenant) === true
+  lists(user: string, tenant: string | undefined, authName: string | undefined): boolean {
+    return this.#rules.get(authName)?.policySet.lists?.(user, tenant) === true
   }
 
-  ofStored({ client, username: user, verifiedBy, groups = [], granted }: StoredPublisher): Rights | undefined {
+  ofStored({
+    client,
+    username: user,
+    verifiedBy,
+    groups = [],
+    granted,
+    authName,
+  }: StoredPublisher): Rights | undefined {
+    const rules = this.#rules.get(authName)
+    if (!rules || rules.policySet.isUnused) return untilLogIn
+    const { policySet, permissions } = rules
     const clientId = clientIdOf(client)
-    if (user === undefined || verifiedBy === undefined) return this.#permissions.limiting(undefined, clientId)
+    if (user === undefined || verifiedBy === undefined) return permissions.limiting(undefined, clientId)
     if (verifiedBy === 'other')
-      return this.#permissions.limiting({ user, groups, ...(granted !== undefined && { granted }) }, clientId)
-    if (!this.lists(user, tenantOf(client))) return untilLogIn
-    return this.#permissions.limiting(this.#policySet.named(user), clientId)
+      return permissions.limiting({ user, groups, ...(granted !== undefined && { granted }) }, clientId)
+    if (!this.lists(user, tenantOf(client), authName)) return untilLogIn
+    return permissions.limiting(policySet.named(user), clientId)
   }
 
   reload(policySet: PolicySet, sessions: Iterable<Session>): void {
-    this.#policySet = policySet
-    this.#permissions.reload(policySet.policies)
+    this.#use(undefined, policySet)
     this.#outdated = sessions[Symbol.iterator]()
+  }
+
+  #use(authName: string | undefined, policySet: PolicySet): void {
+    const known = this.#rules.get(authName)?.permissions
+    known?.reload(policySet.policies)
+    this.#rules.set(authName, { policySet, permissions: known ?? new Permissions(policySet.policies) })
+    for (const [name, own] of policySet.byListener ?? []) this.#use(name, own)
   }
 
   /** Renews some sessions that have not been used since the reload: they would keep the old rules in memory. */

@@ -50,7 +50,9 @@ export class ClientIdentities {
     if (identity) return identity
     // A client without a method never takes part in an exchange with the host program.
     const isVerifiedByHost = this.#options.hostAuthenticates || authenticationMethod !== undefined
-    return username !== undefined && isVerifiedByHost ? { user: username } : undefined
+    return username !== undefined && (isVerifiedByHost || client.listener.trustUserNames)
+      ? { user: username }
+      : undefined
   }
 }
 

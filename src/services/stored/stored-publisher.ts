@@ -10,6 +10,8 @@ export interface StoredPublisher {
   readonly version: 3 | 4 | 5
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
   readonly verifiedBy?: 'file' | 'other' | undefined
+  /** Of its listener, if that has its own rules. */
+  readonly authName?: string | undefined
   /** Those of a user who is in no file. */
   readonly groups?: readonly string[] | undefined
   /** The actions that the rules of its token allowed on the topic; undefined: it had no rules of its own. */

@@ -48,7 +48,7 @@ export const IndexRecord = {
  *   3   times are those of `StoreTime`, and the log records changes of the wall clock
  *   4   segments of the log may have any size, and the index has its own files
  *   5   tables; recipients may have an arrival time and a note
- *   6   buffers of outputs; messages may have a sender note
+ *   6   buffers of outputs; messages may have a sender note; sessions may name a listener
  */
 export const format = 6
 

@@ -47,6 +47,8 @@ export interface HeadRecord {
   epoch: number
   expirySeconds: number
   username: string | undefined
+  /** From format 6 on. */
+  authName?: string | undefined
   will: WillPacket | undefined
   /** Infinity: never, or the session is online. */
   endDueStoreMs: number
@@ -55,16 +57,17 @@ export interface HeadRecord {
   sentTo: number | undefined
 }
 
-const Has = { username: 1, will: 2, online: 4, sentTo: 8 } as const
+const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16 } as const
 const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16 } as const
 
 export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: number): void {
-  const { username, will } = head
+  const { username, will, authName } = head
   // While a session is online, sent messages are not recorded.
   const sentTo = head.online ? undefined : head.sentTo
   const state = (head.online ? Has.online : 0) | (sentTo === undefined ? 0 : Has.sentTo)
   writer.varint(head.number)
-  writer.u8((username === undefined ? 0 : Has.username) | (will ? Has.will : 0) | state)
+  const names = (username === undefined ? 0 : Has.username) | (authName === undefined ? 0 : Has.authName)
+  writer.u8(names | (will ? Has.will : 0) | state)
   writer.text(head.clientId)
   writer.varint(head.epoch)
   writer.f64(head.expirySeconds)
@@ -73,6 +76,7 @@ export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: num
   if (username !== undefined) writer.text(username)
   if (will) writeWill(writer, will)
   if (sentTo !== undefined) writer.varint(sentTo)
+  if (authName !== undefined) writer.text(authName)
 }
 
 /** @throws CorruptRecordError */
@@ -90,6 +94,7 @@ export function readHead(reader: RecordReader): HeadRecord {
     will: has & Has.will ? readWill(reader) : undefined,
     online: (has & Has.online) !== 0,
     sentTo: has & Has.sentTo ? reader.varint() : undefined,
+    authName: has & Has.authName ? reader.text() : undefined,
   }
 }
 

@@ -108,6 +108,7 @@ function sessionOf(restored: SessionBuilder, stoppedMs: number, offsetMs: number
     epoch,
     expirySeconds,
     username,
+    authName: head.authName,
     will,
     endDueMs: online ? stoppedMs + expirySeconds * 1000 : head.endDueStoreMs - offsetMs,
     willDueMs: online
