@@ -147,7 +147,7 @@ function hasUnsent({ destination: { logs, outputs } }: HostedDestination, name: 
   return logs[0]!.seek(outputs.of(name).offset) < logs[0]!.end
 }
 
-function streamDefinition({
+export function streamDefinition({
   filters,
   maxBytes,
   overflow,

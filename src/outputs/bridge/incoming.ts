@@ -7,14 +7,13 @@ import { ByteReader, malformed } from '../../mqtt/reader.ts'
 import { allowedReason, MqttError, publishReasons, Reason } from '../../mqtt/reason.ts'
 import { senderNote } from '../../mqtt/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
-import { checksum } from '../../platform/files/checksum.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, First } from './link.ts'
 import type { LoopMark } from './loop-mark.ts'
 import { type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
-import { bridgeTables } from './tables.ts'
+import { bridgeTables, incomingChecksum } from './tables.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 
@@ -209,9 +208,8 @@ export class BridgeIncoming {
   }
 
   #submitOnce(message: Message, first: number, packetId: number): boolean {
-    const { topic, source, payloadStart, payloadEnd } = message
     const key = this.#keyOf(packetId)
-    const sum = checksum(source, payloadStart, payloadEnd, checksum(topic.bytes, 0, topic.bytes.length, 0))
+    const sum = incomingChecksum(message)
     // The id alone could be left over from a time before the bridge ran on another node.
     if ((first & 8) !== 0 && this.#packetIds.get(key) === sum) return true
     return this.#broker.parts.store.atomically(() => {

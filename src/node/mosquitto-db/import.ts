@@ -1,0 +1,110 @@
+import type { Config } from '../../config/config.ts'
+import type { Host } from '../../host.ts'
+import { TopicTable } from '../../mqtt/topic.ts'
+import { checksum } from '../../platform/files/checksum.ts'
+import { DataFolderError } from '../../platform/files/data-folder.ts'
+import { isSystemError } from '../../platform/files/file-system.ts'
+import { type FileBytes, fileVersion, ImportFolder, openFileBytes } from '../../platform/files/import-files.ts'
+import { type DiskStore, openDiskStore } from '../../store/disk-store.ts'
+import { isClockSet } from '../../store/store-time.ts'
+import { MosquittoFile, UnknownFormatError } from './format.ts'
+import { MosquittoTransfer, remarks } from './transfer.ts'
+
+export interface ImportOptions {
+  readonly config: Config
+  readonly host: Host
+  readonly storeId: number
+  /** Of a damaged file, import what can be read. */
+  readonly importsDamaged: boolean
+}
+
+class ImportRefusal extends Error {}
+
+/**
+ * Imports a mosquitto.db if the data directory, which the caller has locked, has no store yet.
+ * @returns makes the directory empty again, after its store is closed; undefined if it had a store
+ * @throws DataFolderError; nothing is imported then
+ */
+export async function importMosquittoDb(file: string, options: ImportOptions): Promise<(() => void) | undefined> {
+  const { config, host } = options
+  const folder = new ImportFolder(config.data)
+  if (folder.hasStore) return void warnIfNewer(file, folder, options)
+  let bytes: FileBytes | undefined
+  try {
+    folder.clear()
+    bytes = openFileBytes(file)
+    if (bytes) await transfer(file, bytes, folder, options)
+    else host.log.info({ file }, 'there is no mosquitto.db to import')
+  } catch (error) {
+    if (!(error instanceof ImportRefusal || error instanceof UnknownFormatError || isSystemError(error as Error)))
+      throw error
+    folder.clear()
+    const message = `${file} cannot be imported: ${(error as Error).message}. To start without its content, rename the file`
+    throw new DataFolderError('unusable', message, error)
+  } finally {
+    bytes?.close()
+  }
+  // A replica may have restored the store, and other nodes may know it.
+  return config.replica || config.cluster ? undefined : () => folder.clear()
+}
+
+function warnIfNewer(file: string, folder: ImportFolder, { config, host }: ImportOptions): void {
+  const version = fileVersion(file)
+  const imported = folder.importedVersion()
+  if (version === undefined || version === imported) return
+  host.log.warn(
+    { file, data: config.data, advice: 'to replace all data of godwit by the file, remove the data directory' },
+    imported === undefined
+      ? 'mosquitto.db is not imported, because the data directory was already in use'
+      : 'mosquitto.db has changed since it was imported, and is not imported again',
+  )
+}
+
+async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, options: ImportOptions): Promise<void> {
+  const { config, host, storeId } = options
+  const { clock, log } = host
+  // An empty data directory means that the node is to be restored from its replica.
+  if (config.replica) throw new ImportRefusal('start once without replica, which imports it')
+  const source = new MosquittoFile(bytes)
+  log.info({ file, bytes: bytes.size }, 'importing mosquitto.db')
+  const disk = folder.begin()
+  const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable(), checksum })
+  const transfer = new MosquittoTransfer(source, store, host, {
+    limits: config.limits,
+    bridges: config.outputs?.filter(({ kind }) => kind === 'bridge') ?? [],
+    separatesUsers: config.auth?.sameClientId === 'separate',
+    wallMs: isClockSet(clock.wall()) ? clock.wall() : bytes.modifiedMs,
+  })
+  await writeAll(store, transfer.run())
+  const { count, first } = source.damage
+  const { retained, sessions, subscriptions, queued, forBridges } = transfer.counts
+  if (count > 0 && !options.importsDamaged)
+    throw new ImportRefusal(
+      `it is damaged in ${count === 1 ? 'one place' : `${count} places`} (${first.join('; ')}). ` +
+        `These could be read: ${retained} retained messages, ${sessions} sessions, ${subscriptions} subscriptions, ` +
+        `${queued + forBridges} queued messages. To import them, start once with --import-damaged`,
+    )
+  folder.commit(bytes.version)
+  log.info({ file, ...transfer.counts }, 'mosquitto.db is imported')
+  if (count > 0) log.warn({ count, first }, 'damaged parts of mosquitto.db are left out')
+  for (const [kind, count] of Object.entries(transfer.remarks))
+    if (count > 0) log.warn({ count }, remarks[kind as keyof typeof remarks])
+}
+
+/** Runs the steps as fast as the disk takes their records, and closes the store. */
+async function writeAll(store: DiskStore, steps: Generator<void, void>): Promise<void> {
+  const failed = new Promise<never>((_, reject) => {
+    store.onFailure((error) => reject(new ImportRefusal(`the disk has failed (${error.message})`)))
+    store.onProgress(() => store.stalled && reject(new ImportRefusal('the disk of the data directory is full')))
+  })
+  const synced = (): Promise<void> =>
+    Promise.race([failed, new Promise<void>((resolve) => store.whenDurable(store.sync(), resolve))])
+  try {
+    while (!steps.next().done) await synced()
+    await synced()
+  } catch (error) {
+    await store.close().catch(() => {})
+    throw error
+  }
+  await store.close()
+}
