@@ -59,6 +59,8 @@ export interface NodeOptions {
   readonly configuration?: ConfigurationSource
   /** Logs of the components. Default: all use `log`. */
   readonly logLevels?: LogLevels
+  /** Of a damaged `mosquittoDb`, imports what can be read. */
+  readonly importsDamaged?: boolean | undefined
 }
 
 export interface RunningNode {
@@ -100,7 +102,12 @@ export async function startNode(config: Config, log: Log, options: NodeOptions =
   const { hasher = new PasswordPool(), restored = freeAfterRestore, logLevels } = options
   const hostOf: HostOf = (component) => nodeHost(logLevels?.of(component) ?? log)
   // Other nodes may connect from now on, so the broker is created and restored before the next event.
-  const node = new BrokerNode(config, hostOf, await openParts(config, hostOf, hasher), options)
+  const node = new BrokerNode(
+    config,
+    hostOf,
+    await openParts(config, hostOf, hasher, undefined, options.importsDamaged),
+    options,
+  )
   await restored(node.broker.sessions.size)
   await node.start()
   return node
@@ -134,11 +141,17 @@ interface NodeParts extends OpenStore {
 }
 
 /** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
-async function openParts(config: Config, hostOf: HostOf, hasher: OpenHasher, standIn?: StandIn): Promise<NodeParts> {
+async function openParts(
+  config: Config,
+  hostOf: HostOf,
+  hasher: OpenHasher,
+  standIn?: StandIn,
+  importsDamaged?: boolean,
+): Promise<NodeParts> {
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
   const entryPages = new QueueEntryPages()
   const outputs = await loadOutputs(config.outputs)
-  const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn)
+  const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn, importsDamaged)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
   let cluster: OpenCluster | undefined
@@ -285,6 +298,8 @@ class BrokerNode implements RunningNode {
       // The other nodes of a cluster also ask nodes that have no admin listener.
       this.#api = this.#admin?.api ?? (this.#parts.cluster && this.#createApi())
     } catch (error) {
+      // Mosquitto may still have the port, and writes its file again when it stops.
+      if (this.broker.sessions.mostOnline === 0) this.#parts.discardImport?.()
       await this.close()
       throw error
     }

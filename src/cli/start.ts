@@ -16,11 +16,14 @@ import { type StartInfo, startScreen } from './start/screen.ts'
 import { continueAs } from './start/user.ts'
 import { escapeControls } from './terminal.ts'
 
+type StartFlags = Flags & { readonly importDamaged?: boolean }
+
 /** `godwit start`: runs a node until a signal ends it. */
 export function startCommand(io: Io): Command {
   return configFlags(new Command('start').description('run a broker'))
+    .option('--import-damaged', 'if mosquitto.db is damaged, import what can be read')
     .addHelpText('after', startHelp)
-    .action((flags: Flags) => start(flags, io))
+    .action((flags: StartFlags) => start(flags, io))
 }
 
 const startHelp = `
@@ -31,7 +34,7 @@ GODWIT_OVERFLOW, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIM
 SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal stops it at once. SIGHUP reads the
 configuration again.`
 
-async function start(flags: Flags, io: Io): Promise<void> {
+async function start(flags: StartFlags, io: Io): Promise<void> {
   const { node, config, log } = await openNode(flags, io)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
@@ -47,7 +50,10 @@ async function start(flags: Flags, io: Io): Promise<void> {
   if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${closeFault.message}`)
 }
 
-async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; config: Config; log: Log }> {
+async function openNode(
+  { importDamaged, ...flags }: StartFlags,
+  io: Io,
+): Promise<{ node: RunningNode; config: Config; log: Log }> {
   // The broker takes 0.1 s to load, so other commands do not load it.
   const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { openLog }, { startNode }] =
     await Promise.all([
@@ -81,7 +87,7 @@ async function openNode(flags: Flags, io: Io): Promise<{ node: RunningNode; conf
     if (!config.cluster) useCompilers(false)
     return shrinkYoungGeneration()
   }
-  const node = await startNode(config, log, { restored, configuration, logLevels })
+  const node = await startNode(config, log, { importsDamaged: importDamaged, restored, configuration, logLevels })
     .catch((error: unknown) => {
       throw startFault(error, config, io.invocation)
     })

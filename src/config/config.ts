@@ -38,6 +38,8 @@ export interface Config {
   readonly listeners: readonly Listener[]
   /** Data directory; not used when `store` is undefined. */
   readonly data: string
+  /** A database of Mosquitto, which a start imports into an empty data directory. */
+  readonly mosquittoDb?: string | undefined
   /** Undefined when the durability is `memory` for all listeners and topics: nothing is stored on disk. */
   readonly store: StoreConfig | undefined
   /** Durability of messages that no listener received. Listeners have their own, with this default. */
@@ -173,6 +175,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   return {
     listeners,
     data: fromFlags.data ?? fromEnv.data ?? dataOf(file),
+    mosquittoDb: file && values?.mosquittoDb && besideFile(file.source, values.mosquittoDb),
     store: onDisk
       ? { ...(cluster && usesReplica ? failoverStore : defaultStore), ...values?.store, ...fromEnv.store }
       : undefined,

@@ -307,6 +307,9 @@ export const fileSchema = object(
       .optional()
       .describe('Addresses at which clients connect. A flag or variable replaces the whole list.'),
     data: fields.data.optional(),
+    mosquittoDb: fileName
+      .optional()
+      .describe('A `mosquitto.db`, which the first start with an empty data directory imports. It is never changed.'),
     logLevel: fields.logLevel.optional(),
     logTo: logToSchema
       .optional()

@@ -79,7 +79,9 @@ const reloadedListenerKey =
 /** Whether a change of this setting takes effect only at the next start. */
 export function needsRestart(key: string): boolean {
   if (/^listeners\./.test(key)) return !reloadedListenerKey.test(key)
-  return /^(listeners|data|store|replica|cluster|admin|audit|tracing|durability|logTo|user|threads)(\.|$)/.test(key)
+  return /^(listeners|data|mosquittoDb|store|replica|cluster|admin|audit|tracing|durability|logTo|user|threads)(\.|$)/.test(
+    key,
+  )
 }
 
 /** Values of a configuration by the keys of the file, for defaults. */

@@ -19,6 +19,8 @@ export interface OpenStore {
   readonly storeStats: (() => StoreStats) | undefined
   readonly replication?: Replication | undefined
   readonly closeStore: () => Promise<void>
+  /** Makes `closeStore` empty a data directory that was empty, so that the next start imports `mosquittoDb` again. */
+  readonly discardImport?: () => void
 }
 
 /** Opens the data directory, or a store in memory. @throws DataFolderError, ReplicaError */
@@ -28,6 +30,7 @@ export async function openStore(
   topics: TopicTable,
   entryPages: QueueEntryPages,
   standIn?: StandIn,
+  importsDamaged = false,
 ): Promise<OpenStore> {
   const { data, store: settings, durability } = config
   if (settings === undefined) {
@@ -43,11 +46,23 @@ export async function openStore(
       'the store is converted to a new format, which older releases cannot open',
     )
   let replication: Replication | undefined
+  let undoImport: (() => void) | undefined
+  let isDiscarded = false
   const close = async (): Promise<void> => {
     await replication?.close()
+    if (isDiscarded) undoImport?.()
     await folder.close()
   }
   try {
+    if (config.mosquittoDb !== undefined && !standIn) {
+      const { importMosquittoDb } = await import('./mosquitto-db/import.ts')
+      undoImport = await importMosquittoDb(config.mosquittoDb, {
+        config,
+        host,
+        storeId: folder.storeId,
+        importsDamaged,
+      })
+    }
     // The database driver is loaded only when it is needed.
     if (config.replica)
       replication = await (await import('./replication.ts')).Replication.open(config, folder, host, standIn)
@@ -74,6 +89,7 @@ export async function openStore(
       failed: new Promise((resolve) => store.onFailure(resolve)),
       storeStats: () => store.stats,
       closeStore: () => store.close().finally(close),
+      discardImport: () => void (isDiscarded = true),
     }
   } catch (error) {
     await close()

@@ -71,7 +71,8 @@ export class MosquittoTransfer {
     const sessions = [...contents.sessions.values()]
     const tables = openDestinationTables(this.#store)
     for (const session of sessions) {
-      if (session.bridge) tables.states.set(bufferAddress(session.bridge.name), this.#addBuffer(session, session.bridge))
+      if (session.bridge)
+        tables.states.set(bufferAddress(session.bridge.name), this.#addBuffer(session, session.bridge))
       else this.#addSession(session)
       if (this.#store.behind) yield
     }
@@ -159,7 +160,11 @@ export class MosquittoTransfer {
       }
   }
 
-  *#addMessages(sessions: readonly MosquittoSession[], index: MessageIndex, retained: Uint8Array): Generator<void, void> {
+  *#addMessages(
+    sessions: readonly MosquittoSession[],
+    index: MessageIndex,
+    retained: Uint8Array,
+  ): Generator<void, void> {
     const store = this.#store
     const { copies } = this.#contents
     const [high, low] = [copies.column('high'), copies.column('low')]
