@@ -4,6 +4,7 @@ import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
 import type { Host, ByteStream, StreamEvents } from '../host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
+import { timeText } from '../platform/host.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
 import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../platform/net/listen-options.ts'
 import { openListener } from '../platform/net/listener.ts'
@@ -11,6 +12,7 @@ import type { PendingConnections } from '../platform/net/pending-connections.ts'
 import { IoThreads } from '../platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
+import { watchRenewal } from '../platform/tls/renewal.ts'
 import { ListenError } from './listen-error.ts'
 
 export interface ClientListenersOptions {
@@ -33,6 +35,7 @@ interface ClientListener {
   readonly url: string
   readonly server: OpenListener
   settings: ListenSettings
+  stopWatching?: () => void
 }
 
 /** The listeners for clients, and the streams that they have accepted. */
@@ -78,6 +81,7 @@ export class ClientListeners {
         throw new ListenError(listener.url, error)
       })
       this.#servers.push({ listener, url: addressUrl({ ...listener, port: opened.server.port }), ...opened })
+      this.#watchCertificates(this.#servers.at(-1)!)
     }
   }
 
@@ -163,14 +167,36 @@ export class ClientListeners {
         if (!next || !settings) continue
         Object.assign(open.clients.rules, rulesOf(next))
         open.clients.maxConnections = next.maxConnections
-        open.settings = settings
-        open.server.change(settings)
+        this.#change(open, settings)
       }
     }
   }
 
+  #change(open: ClientListener, settings: ListenSettings): void {
+    open.server.change(settings)
+    open.settings = settings
+    this.#watchCertificates(open)
+  }
+
+  #watchCertificates(open: ClientListener): void {
+    const { clock, log } = this.#options.host
+    const { url, settings } = open
+    open.stopWatching?.()
+    // A reload may end after `close`.
+    if (!settings.tls || !this.#servers.includes(open)) return
+    open.stopWatching = watchRenewal(settings.tls.settings, clock, {
+      renewed: (tls) => {
+        this.#change(open, { ...settings, tls })
+        log.info({ url, expires: timeText(tls.expiresMs) }, 'the changed TLS files are in use')
+        for (const warning of tls.warnings) log.error({ url }, warning)
+      },
+      failed: (why) => log.warn({ url, why }, 'the TLS files cannot be loaded again; the previous ones remain in use'),
+    })
+  }
+
   /** Accepts no more connections. Open ones stay. */
   async close(): Promise<void> {
+    for (const { stopWatching } of this.#servers) stopWatching?.()
     const closed = this.#servers.splice(0).map(({ server }) => server.close())
     this.#options.pending.close()
     await Promise.all(closed)
