@@ -14,9 +14,9 @@ if [ "${1:-}" = replica ]; then
   programs=(etcd patroni)
   module=etcd
 elif [ "${1:-}" = ui ]; then
-  packages=(chromium fonts-liberation)
-  services=()
-  programs=(chromium)
+  packages=(chromium fonts-liberation nginx)
+  services=(nginx)
+  programs=(chromium nginx)
   module=
 fi
 

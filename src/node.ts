@@ -266,7 +266,10 @@ class BrokerNode implements RunningNode {
   }
 
   dashboardLink(): string | undefined {
-    return this.#admin && logInLink(this.#admin.url, this.#dashboard!.logIns.codes.create('admin').secret)
+    return (
+      this.#admin &&
+      logInLink(this.#config.admin?.publicUrl ?? this.#admin.url, this.#dashboard!.logIns.codes.create('admin').secret)
+    )
   }
 
   get api(): AdminApi {
@@ -350,7 +353,14 @@ class BrokerNode implements RunningNode {
     const watched = { measured: this.#measured(), alarms: this.#alarms, replica: this.#parts.replication }
     const shared = { broker, control, refusals, version, outputs: this.#outputs, ...watched }
     const listeners = (): readonly string[] => this.#clientListeners.urls
-    const dashboard = (this.#dashboard ??= createDashboard({ ...shared, nodes, listeners, api: () => this.api }))
+    const publicUrl = this.#config.admin?.publicUrl
+    const dashboard = (this.#dashboard ??= createDashboard({
+      ...shared,
+      nodes,
+      listeners,
+      publicUrl,
+      api: () => this.api,
+    }))
     return {
       data,
       dashboard,

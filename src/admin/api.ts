@@ -10,6 +10,7 @@ import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
 import { checkOrigin, cookieOf } from './dashboard/log-ins.ts'
 import type { Dashboard } from './dashboard/dashboard.ts'
+import { isPublicHost } from './dashboard/public-url.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
 import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
 import type { Caller, Exchange, Route } from './route.ts'
@@ -31,7 +32,7 @@ export interface ApiOptions {
   /** Called for each change, and for each request that is refused for its token or origin. */
   readonly audited: (event: AdminEvent) => void
   readonly nodes: OtherNodes
-  readonly dashboard?: Pick<Dashboard, 'files' | 'logIns'> | undefined
+  readonly dashboard?: Pick<Dashboard, 'files' | 'logIns' | 'publicUrl'> | undefined
 }
 
 interface FoundRoute {
@@ -59,9 +60,9 @@ export class AdminApi {
 
   /** A file of the dashboard, which needs no token. Undefined: the request is for `open`. */
   file(head: HttpRequest): HttpAnswer | undefined {
-    const { dashboard, host, log } = this.#options
+    const { dashboard, log } = this.#options
     try {
-      return isOwnHost(head.header('host'), host) ? dashboard?.files.answer(head) : undefined
+      return this.#isAllowedHost(head.header('host')) ? dashboard?.files.answer(head) : undefined
     } catch (err) {
       log.error({ err }, 'the files of the dashboard cannot be read')
       return errorAnswer(500, 'failed', 'the files of the dashboard cannot be read; see the log')
@@ -104,11 +105,20 @@ export class AdminApi {
 
   #checkHost({ method, target, header }: HttpRequest): void {
     // Prevents DNS rebinding, where a web page sends requests under its own host name.
-    if (isOwnHost(header('host'), this.#options.host)) return
+    if (this.#isAllowedHost(header('host'))) return
     // Prometheus finds nodes by names that are not configured here. A web page does not have the token.
     const found = this.#router.find(method as findMyWay.HTTPMethod, target)?.store as Route | undefined
     if (found?.scope !== 'metrics')
-      throw new AdminProblem(403, 'host', 'the Host header is neither an address of this listener nor localhost')
+      throw new AdminProblem(
+        403,
+        'host',
+        'the Host header is neither an address of this listener nor localhost; behind a proxy, set admin.publicUrl',
+      )
+  }
+
+  #isAllowedHost(header: string | undefined): boolean {
+    const { host, dashboard } = this.#options
+    return isOwnHost(header, host) || isPublicHost(header, dashboard?.publicUrl)
   }
 
   #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Caller {
@@ -137,7 +147,7 @@ export class AdminApi {
     const given = cookieOf(head)
     const cookie = given === undefined ? undefined : this.#options.dashboard?.logIns.cookies.find(given)
     if (cookie === undefined) return undefined
-    checkOrigin(head, head.method !== 'GET')
+    checkOrigin(head, head.method !== 'GET', this.#options.dashboard?.publicUrl)
     return { scope: cookie.scope, cookie }
   }
 

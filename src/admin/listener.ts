@@ -3,6 +3,7 @@ import type { Log } from '../host.ts'
 import { openToken, removeAdminUrl, tokenFileOf, writeAdminUrl } from '../platform/files/admin-files.ts'
 import { type OpenHttp, openHttp, sameSecret } from '../platform/http/server.ts'
 import { AdminApi, type ApiOptions } from './api.ts'
+import { localTarget } from './dashboard/public-url.ts'
 import { errorAnswer } from './responses.ts'
 
 export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> {
@@ -41,8 +42,14 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       requestSeconds: 10,
       connections: 64,
       log,
-      open(request) {
-        const file = api.file(request)
+      open(given) {
+        const publicUrl = dashboard?.publicUrl
+        const request = { ...given, target: localTarget(given.target, publicUrl) }
+        // The addresses in the page are relative, so its own must end with a slash.
+        const lacksSlash = publicUrl && `${given.target}/` === publicUrl.pathname
+        const file = lacksSlash
+          ? { status: 307, headers: { location: publicUrl.pathname }, body: '' }
+          : api.file(request)
         return file ? { bodyBytes: 0, answer: () => Promise.resolve(file) } : api.open(request)
       },
       malformed: (status, reason) => errorAnswer(status, 'malformed', reason),

@@ -40,7 +40,11 @@ export const logInContract = contractOf(paths.logIn, () => ({
   code: {
     ...own,
     summary: 'Creates a code for one log-in within 10 minutes, with the scope of the token',
-    answer: z.object({ code: z.string(), expiresAt: z.iso.datetime() }),
+    answer: z.object({
+      code: z.string(),
+      expiresAt: z.iso.datetime(),
+      publicUrl: z.string().optional().describe('The setting `admin.publicUrl`.'),
+    }),
   },
 }))
 

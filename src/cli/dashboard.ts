@@ -11,8 +11,8 @@ export function dashboardCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const { code, ...rest } = await client.call(api.logIn.code, {})
-      const url = logInLink(client.origin, code)
+      const { code, publicUrl, ...rest } = await client.call(api.logIn.code, {})
+      const url = logInLink(publicUrl ?? client.origin, code)
       io.stdout.write(`${flags.json ? JSON.stringify({ ...rest, url }) : escapeControls(url)}\n`)
     })
 }

@@ -11,6 +11,8 @@ export interface AdminConfig extends HostPort {
   readonly chosen: boolean
   /** Undefined: `admin-token` in the data directory. */
   readonly tokenFile: string | undefined
+  /** The address of the dashboard behind a proxy. It ends with a slash. */
+  readonly publicUrl?: string
   /** Further tokens. */
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
 }
@@ -38,7 +40,8 @@ export function adminListener(given: AdminInput, problems: Problem[]): AdminConf
     file: besideFile(file!.source, name),
     scope,
   }))
-  const more = tokens.length > 0 && { tokens }
+  const publicUrl = env.publicUrl ?? inFile?.publicUrl
+  const more = { ...(tokens.length > 0 && { tokens }), ...(publicUrl !== undefined && { publicUrl }) }
   const address = flags.listen ?? env.listen ?? inFile?.listen
   if (address === 'off') return undefined
   const keepsToken = onDisk || tokenFile !== undefined

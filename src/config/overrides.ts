@@ -160,6 +160,7 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
     }, problems),
     admin: definedOnly({
       listen: check('GODWIT_ADMIN_LISTEN', fields.admin.listen, text('GODWIT_ADMIN_LISTEN'), problems),
+      publicUrl: check('GODWIT_ADMIN_PUBLIC_URL', fields.admin.publicUrl, text('GODWIT_ADMIN_PUBLIC_URL'), problems),
       tokenFile: check('GODWIT_ADMIN_TOKEN_FILE', fields.admin.tokenFile, text('GODWIT_ADMIN_TOKEN_FILE'), problems),
     }),
   }

@@ -15,6 +15,7 @@ import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
 import { bridgesSchema } from './bridges.ts'
 import { outputsSchema } from './outputs.ts'
+import { publicUrl } from './public-url.ts'
 import { ratesSchema } from './rates.ts'
 import { replicaSchema } from './replica.ts'
 import { destinationsSchema } from './destinations.ts'
@@ -260,6 +261,9 @@ export const fields = {
     tokenFile: fileName.describe(
       'File with the token that requests need; it is created if it does not exist. Default: `admin-token` in the data directory. Without a data directory there is an admin listener only if this file is set.',
     ),
+    publicUrl: publicUrl.describe(
+      'Address at which browsers reach the admin listener through a reverse proxy, such as `https://example.com/godwit/`.',
+    ),
   },
 }
 export type ClusterKey = keyof typeof fields.cluster
@@ -295,7 +299,7 @@ const admin = object(
       .array(adminToken, 'must be a list')
       .describe('Further tokens, which allow less than the one in `tokenFile`.'),
   },
-  'a map with listen, tokenFile or tokens',
+  'a map with listen, publicUrl, tokenFile or tokens',
 ).partial()
 
 /** Schema of the file. Unknown keys are refused, so that misspelt ones are not ignored. */

@@ -3,6 +3,11 @@ import { type ApiRoute, httpRequestOf } from '../api/index.ts'
 /** Dispatched on `window` when the broker does not accept the cookie. */
 export const loggedOut = 'logged-out'
 
+/** A proxy may serve the dashboard and the API below a path. */
+export function belowPage(target: string): string {
+  return `.${target}`
+}
+
 /** A request to the admin API. @throws Error with a message for the user */
 export async function call<Input extends object, Answer>(
   route: ApiRoute<Input, Answer>,
@@ -10,7 +15,7 @@ export async function call<Input extends object, Answer>(
 ): Promise<Answer> {
   const { target, body } = httpRequestOf(route, input)
   const content = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-  const response = await fetch(target, { method: route.method, ...content }).catch(() => {
+  const response = await fetch(belowPage(target), { method: route.method, ...content }).catch(() => {
     throw new Error('The broker does not answer.')
   })
   if (response.ok) return (await response.json()) as Answer

@@ -2,7 +2,7 @@ import { createContext, type VNode } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'
 import { api } from '../api/index.ts'
 import type { LiveEvent } from '../api/dashboard.ts'
-import { call } from './api.ts'
+import { belowPage, call } from './api.ts'
 import type { Parent } from './components/display.tsx'
 
 interface Live {
@@ -34,7 +34,7 @@ export function LiveStats({ children }: Parent): VNode {
     const open = (): void => {
       close()
       if (document.hidden) return
-      source = new EventSource(api.live.feed.path)
+      source = new EventSource(belowPage(api.live.feed.path))
       source.onmessage = ({ data }: MessageEvent<string>) =>
         setLive(({ samples }) => ({ samples: appended(samples, JSON.parse(data) as LiveEvent), isLost: false }))
       source.onerror = () => {

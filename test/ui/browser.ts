@@ -40,7 +40,7 @@ export class Dashboard {
   /** Logs in with the link of `godwit dashboard`. */
   static async open(data: string): Promise<Dashboard> {
     const link = (await godwit(['dashboard', '--data', data]).ended()).out.trim()
-    const page = await browser.newPage({ viewport: wide, locale: 'en-US' })
+    const page = await browser.newPage({ viewport: wide, locale: 'en-US', ignoreHTTPSErrors: true })
     page.setDefaultTimeout(timeout)
     const errors: string[] = []
     const dashboard = new Dashboard(page, link)

@@ -4,6 +4,7 @@ import type { OtherNodes } from '../across-nodes.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 import { type Api, localCalls } from '../requests.ts'
 import { DashboardFiles } from './files.ts'
+import { withProxied } from './public-url.ts'
 import { LiveFeed } from './live-feed.ts'
 import { LiveSampler } from './live-sample.ts'
 import { DashboardLogIns } from './log-ins.ts'
@@ -14,10 +15,13 @@ interface DashboardNode extends ScrapedNode {
   readonly api: Api
   /** URLs of the listeners for MQTT clients. */
   readonly listeners: () => readonly string[]
+  /** The address of the dashboard behind a proxy. */
+  readonly publicUrl: string | undefined
 }
 
 /** What a node keeps for its dashboard. */
 export interface Dashboard extends Pick<DashboardNode, 'listeners'> {
+  readonly publicUrl?: URL | undefined
   readonly files: DashboardFiles
   readonly logIns: DashboardLogIns
   readonly sampler: LiveSampler
@@ -26,7 +30,9 @@ export interface Dashboard extends Pick<DashboardNode, 'listeners'> {
 }
 
 export function createDashboard(node: DashboardNode): Dashboard {
-  const { broker, nodes, listeners } = node
+  const { broker, nodes } = node
+  const publicUrl = node.publicUrl === undefined ? undefined : new URL(node.publicUrl)
+  const listeners = (): readonly string[] => withProxied(node.listeners(), publicUrl)
   const { host } = broker.parts
   const sampler = new LiveSampler(node)
   const call = localCalls(node.api)
@@ -36,7 +42,7 @@ export function createDashboard(node: DashboardNode): Dashboard {
     sampleOf: async (name) => (await call(api.live.sample, { node: name })).nodes[0],
   })
   return {
-    ...{ listeners, sampler, feed },
+    ...{ listeners, publicUrl, sampler, feed },
     files: new DashboardFiles(readPageFiles, listeners),
     logIns: new DashboardLogIns(host),
     close() {

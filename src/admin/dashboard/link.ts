@@ -5,5 +5,5 @@ export function logInLink(adminUrl: string, code: string): string {
 
 export function dashboardUrl(adminUrl: string): string {
   // A listener on all addresses also accepts connections on loopback.
-  return `${adminUrl.replace('//0.0.0.0:', '//127.0.0.1:').replace('//[::]:', '//[::1]:')}/`
+  return adminUrl.replace('//0.0.0.0:', '//127.0.0.1:').replace('//[::]:', '//[::1]:').replace(/\/?$/, '/')
 }

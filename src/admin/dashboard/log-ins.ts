@@ -2,6 +2,7 @@ import type { Scope } from '../../api/scopes.ts'
 import type { Clock, Random } from '../../host.ts'
 import { sameSecret, type HttpRequest } from '../../platform/http/server.ts'
 import { AdminProblem } from '../problem.ts'
+import { isPublicHost } from './public-url.ts'
 
 /** A log-in code, or the value of a cookie. */
 export interface Credential {
@@ -83,9 +84,11 @@ export function cookieOf(request: HttpRequest): string | undefined {
 }
 
 /** A value for `Set-Cookie`. With 0 seconds it deletes the cookie. */
-export function cookieText(request: HttpRequest, value: string, seconds: number): string {
-  const secure = request.header('origin')?.startsWith('https:') ? '; Secure' : ''
-  return `${cookieName(request)}=${value}; Max-Age=${seconds}; Path=/v1; HttpOnly; SameSite=Strict${secure}`
+export function cookieText(request: HttpRequest, value: string, seconds: number, publicUrl: URL | undefined): string {
+  const origin = request.header('origin')
+  const secure = origin?.startsWith('https:') ? '; Secure' : ''
+  const path = publicUrl && origin === publicUrl.origin ? publicUrl.pathname : '/'
+  return `${cookieName(request)}=${value}; Max-Age=${seconds}; Path=${path}v1; HttpOnly; SameSite=Strict${secure}`
 }
 
 /**
@@ -93,10 +96,15 @@ export function cookieText(request: HttpRequest, value: string, seconds: number)
  * @param isRequired browsers send an Origin with all methods but GET
  * @throws AdminProblem
  */
-export function checkOrigin({ header }: HttpRequest, isRequired: boolean): void {
+export function checkOrigin({ header }: HttpRequest, isRequired: boolean, publicUrl: URL | undefined): void {
   const origin = header('origin')
   const host = header('host')?.toLowerCase() ?? ''
-  const isOwn = origin === undefined ? !isRequired : [`http://${host}`, `https://${host}`].includes(origin)
+  const direct = isPublicHost(host, publicUrl) ? [] : [`http://${host}`, `https://${host}`]
+  const isOwn = origin === undefined ? !isRequired : origin === publicUrl?.origin || direct.includes(origin)
   if (isOwn && ['same-origin', 'none'].includes(header('sec-fetch-site') ?? 'none')) return
-  throw new AdminProblem(403, 'origin', 'the request must come from the dashboard: its Origin must match its Host')
+  throw new AdminProblem(
+    403,
+    'origin',
+    'the request must come from the dashboard: its Origin must match its Host, or admin.publicUrl behind a proxy',
+  )
 }

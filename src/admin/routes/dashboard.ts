@@ -15,6 +15,7 @@ interface LogInParts {
   readonly feed: LiveFeed
   readonly clock: Clock
   readonly listeners: () => readonly string[]
+  readonly publicUrl?: URL | undefined
   readonly name: string
   readonly version: string
 }
@@ -30,30 +31,38 @@ export function logInRoutes(parts: LogInParts): readonly Route[] {
       // Otherwise a log-in could be renewed for ever.
       if (cookie) throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie')
       const { secret, expiresMs } = parts.logIns.codes.create(scope)
-      return { code: secret, expiresAt: timeText(expiresMs) }
+      return {
+        code: secret,
+        expiresAt: timeText(expiresMs),
+        ...(parts.publicUrl && { publicUrl: parts.publicUrl.href }),
+      }
     },
   })
 }
 
-function begin({ logIns, clock }: LogInParts, exchange: Exchange, body: z.output<typeof credentials>): Caller {
-  checkOrigin(exchange.head, false)
+function begin(
+  { logIns, clock, publicUrl }: LogInParts,
+  exchange: Exchange,
+  body: z.output<typeof credentials>,
+): Caller {
+  checkOrigin(exchange.head, false, publicUrl)
   const scope = 'code' in body ? logIns.redeem(body.code) : exchange.scopeOfToken(body.token.trim())
   if (scope === undefined) throw exchange.unauthorized('code' in body ? invalidCode : undefined)
   if (!includes(scope, 'read'))
     throw new AdminProblem(403, 'scope', `this token has the scope ${scope}, and the dashboard needs read`)
   const cookie = logIns.cookies.create(scope)
   const seconds = Math.round((cookie.expiresMs - clock.wall()) / 1000)
-  exchange.headers['set-cookie'] = cookieText(exchange.head, cookie.secret, seconds)
+  exchange.headers['set-cookie'] = cookieText(exchange.head, cookie.secret, seconds, publicUrl)
   exchange.audited(`dashboard log-in with the scope ${scope}`)
   return { scope, cookie }
 }
 
 const invalidCode = 'this link was already used or has expired; godwit dashboard prints a new one'
 
-function end({ logIns, feed }: LogInParts, { caller, head, headers }: Exchange): Record<string, never> {
+function end({ logIns, feed, publicUrl }: LogInParts, { caller, head, headers }: Exchange): Record<string, never> {
   if (caller.cookie) logIns.cookies.revoke(caller.cookie)
   feed.endLoggedOut()
-  headers['set-cookie'] = cookieText(head, '', 0)
+  headers['set-cookie'] = cookieText(head, '', 0, publicUrl)
   return {}
 }
 

@@ -14,6 +14,8 @@ export interface StartInfo {
   readonly replica?: { readonly url: string; readonly schema: string; readonly durability: string } | undefined
   /** URL of the admin listener. */
   readonly admin: string | undefined
+  /** Its address behind a proxy. */
+  readonly publicUrl?: string | undefined
   /** Log-in link. */
   readonly dashboard?: string | undefined
   readonly cluster: RunningNode['cluster']
@@ -39,7 +41,7 @@ export function startScreen(info: StartInfo): string {
     data === undefined ? '  data: in memory, nothing survives a restart' : `  data: ${data}`,
     ...(replica ? [`  replica: ${replica.url}, schema ${replica.schema}, durability ${replica.durability}`] : []),
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
-    ...(admin === undefined ? [] : [`  dashboard: ${dashboard ?? withoutLink(admin, info)}`]),
+    ...(admin === undefined ? [] : [`  dashboard: ${dashboard ?? withoutLink(info.publicUrl ?? admin, info)}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
     '',
     'Try it, in two other terminals:',
