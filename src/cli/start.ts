@@ -35,9 +35,13 @@ SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal 
 configuration again.`
 
 async function start(flags: StartFlags, io: Io): Promise<void> {
-  const { node, config, log } = await openNode(flags, io)
+  // The start may have read the files before they changed, so a SIGHUP during it causes a reload after it.
+  let isReloadDue = false
+  const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
+  const { node, config, log } = await openNode(flags, io).finally(offEarlyReload)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
+  if (isReloadDue) void node.configuration!.reloadBySignal()
   io.stdout.write(startScreen(startedOf(node, config, io)))
 
   await Promise.race([stopped.first, node.failed, node.left])
@@ -103,6 +107,7 @@ function startedOf(node: RunningNode, config: Config, { stdout, env, invocation 
     data: node.data,
     replica: config.replica && { ...config.replica, durability: config.durability },
     admin: node.admin,
+    publicUrl: config.admin?.publicUrl,
     dashboard: isInteractive ? node.dashboardLink() : undefined,
     cluster: node.cluster,
     certificate: config.listeners.find(({ tls }) => tls)?.tls?.cert.file,
