@@ -1,5 +1,5 @@
 import { basename, relative } from 'node:path'
-import type { Io } from './io.ts'
+import type { Io, Signal } from './io.ts'
 import { shellWord } from './terminal.ts'
 
 /** The real process, for `main.ts`. */
@@ -16,11 +16,18 @@ export function processIo(): Io {
     env: process.env,
     invocation: invocation(process.argv[1] ?? '', process.cwd(), process.env),
     onSignal(signal, run) {
-      process.on(signal, run)
-      return () => process.off(signal, run)
+      const names = systemSignals(signal, process.platform)
+      for (const name of names) process.on(name, run)
+      return () => names.forEach((name) => process.off(name, run))
     },
     exit: (code) => process.exit(code),
   }
+}
+
+/** Windows has no SIGTERM. Its SIGBREAK is Ctrl-Break, and its SIGHUP means that the console closes and the process must end. */
+export function systemSignals(signal: Signal, platform: NodeJS.Platform): readonly NodeJS.Signals[] {
+  if (platform !== 'win32' || signal === 'SIGINT') return [signal]
+  return signal === 'SIGTERM' ? ['SIGBREAK', 'SIGHUP'] : []
 }
 
 /** The command with which the user has started godwit, for examples to paste. */

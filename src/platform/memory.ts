@@ -5,9 +5,6 @@ import type { MemoryGauge } from '../host.ts'
 import { memoryLimit } from './control-groups.ts'
 import { garbageCollector } from './process.ts'
 
-/** Page size of Linux on the supported machines. Some ARM kernels have larger pages; there the values are too low. */
-const pageBytes = 4096
-
 /**
  * Memory of this process, without mapped files, because the system can reclaim their pages.
  */
@@ -34,8 +31,18 @@ function residentReader(): () => number {
   if (process.platform !== 'linux') return () => process.memoryUsage.rss()
   const file = openSync('/proc/self/statm', 'r')
   const text = Buffer.alloc(128)
+  const statm = (): string => text.toString('latin1', 0, readSync(file, text, 0, text.length, 0))
+  return statmReader(statm, process.memoryUsage.rss())
+}
+
+/**
+ * Converts the pages of /proc/self/statm to bytes. A page has 4 KiB on most machines, 16 KiB on a Raspberry Pi 5, and 64 KiB on
+ * some ARM servers. Node does not tell the size, so it is the power of two that fits `rssBytes`.
+ */
+export function statmReader(statm: () => string, rssBytes: number): () => number {
+  const pageBytes = 2 ** Math.round(Math.log2(rssBytes / Number(statm().split(' ')[1])))
   return () => {
-    const [, resident, shared] = text.toString('latin1', 0, readSync(file, text, 0, text.length, 0)).split(' ')
+    const [, resident, shared] = statm().split(' ')
     return (Number(resident) - Number(shared)) * pageBytes
   }
 }

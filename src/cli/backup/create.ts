@@ -1,8 +1,8 @@
-import { mkdirSync, renameSync, rmSync } from 'node:fs'
+import { mkdirSync, rmSync } from 'node:fs'
 import { join, resolve, sep } from 'node:path'
 import { identityOf } from '../../platform/files/data-folder.ts'
 import { DataSnapshot } from '../../platform/files/data-snapshot.ts'
-import { createFolder, sync } from '../../platform/files/file-system.ts'
+import { createFolder, rename, sync } from '../../platform/files/file-system.ts'
 import { version } from '../../version.ts'
 import type { BackupFlags } from '../backup.ts'
 import { withFileFaults } from '../errors.ts'
@@ -33,7 +33,7 @@ export function create(directory: string, flags: BackupFlags, io: Io): Promise<v
       const manifest = { created: now.toISOString(), version, source, sound: damage.length === 0, ...content }
       writeManifest(partial, manifest)
       sync(partial)
-      renameSync(partial, backup)
+      rename(partial, backup)
       sync(directory)
       for (const line of damage) note(io, escapeControls(line))
       report(backup, manifest, flags, io)

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
-import { existsSync, lchownSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs'
+import { existsSync, lchownSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { join, resolve, sep } from 'node:path'
 import { identityOf } from '../../platform/files/data-folder.ts'
 import { stateEntries } from '../../platform/files/data-snapshot.ts'
-import { createFolder, namesIn, sync } from '../../platform/files/file-system.ts'
+import { createFolder, namesIn, rename, sync } from '../../platform/files/file-system.ts'
 import { FolderLock, LockedError } from '../../platform/files/folder-lock.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../confirm.ts'
@@ -101,7 +101,7 @@ async function install(backup: string, manifest: Manifest, data: string, replace
 
 function move(names: readonly string[], from: string, to: string): void {
   for (const name of names.filter((one) => existsSync(join(from, one)))) {
-    renameSync(join(from, name), join(to, name))
+    rename(join(from, name), join(to, name))
     sync(to)
     sync(from)
   }

@@ -6,7 +6,6 @@ import {
   openSync,
   readdirSync,
   rmSync,
-  statfsSync,
   statSync,
   writeSync,
 } from 'node:fs'
@@ -24,6 +23,7 @@ import { isReadableByOthers } from '../../platform/files/file-access.ts'
 import { availableMemory } from '../../platform/memory.ts'
 import { socketPathFault } from '../../platform/net/unix-socket.ts'
 import { listening } from '../../platform/net/sockets.ts'
+import { Volume } from '../../platform/files/volume.ts'
 import { maxSockets } from '../../platform/process.ts'
 import { TlsContexts } from '../../platform/tls/contexts.ts'
 import type { AdminClient } from '../admin/client.ts'
@@ -155,9 +155,9 @@ function disk(data: string): readonly Finding[] {
   const findings: Finding[] = []
   const readable = `other users of this machine can open ${data}, which contains messages`
   if (isReadableByOthers(statSync(data))) findings.push(warning('permissions', readable, `chmod 700 ${data}`))
-  const { bavail, bsize } = statfsSync(data)
-  const free = `${bytesText(bavail * bsize)} are free`
-  if (bavail * bsize >= minFreeBytes) findings.push(ok(subject, free))
+  const freeBytes = new Volume(data).freeBytes()
+  const free = `${bytesText(freeBytes)} are free`
+  if (freeBytes >= minFreeBytes) findings.push(ok(subject, free))
   else findings.push(warning(subject, `only ${free}`, 'free some space, or use a larger volume'))
   try {
     findings.push(syncing(syncMs(data)))

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync, renameSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { DamagedIndexError, type Disk } from '../../host.ts'
-import { createFolder, namesIn, sync, writeAtomically } from './file-system.ts'
+import { createFolder, namesIn, rename, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 import { checkIndexFile, lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
@@ -110,8 +110,8 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
 
 const identityName = 'store.json'
 
-/** Allowed in a new folder: leftovers of an interrupted first start, and of the file system. */
-const ignoredNames = new Set(['lock', 'index.new', `${identityName}.new`, 'lost+found'])
+/** Allowed in a new folder: leftovers of an interrupted first start, of the file system, and of file managers. */
+const ignoredNames = new Set(['lock', 'index.new', `${identityName}.new`, 'lost+found', '.DS_Store', 'desktop.ini'])
 
 /** Undefined for a folder in which a store can be created. Read-only. @throws DataFolderError */
 export function identityOf(root: string): FolderIdentity | undefined {
@@ -162,7 +162,7 @@ async function lmdbOf(root: string, format: number): Promise<LmdbEntries | undef
   const isOld = format < ownIndexFormat
   // An interrupted first start may have left the index under its temporary name.
   if (isOld && !existsSync(path) && existsSync(`${path}.new`)) {
-    renameSync(`${path}.new`, path)
+    rename(`${path}.new`, path)
     sync(root)
   }
   const file = join(path, lmdbFile)

@@ -1,4 +1,5 @@
 import type { Stats } from 'node:fs'
+import { isWindows } from './file-system.ts'
 
 /** User and groups of a process, for file permissions. */
 export interface ProcessOwner {
@@ -21,7 +22,8 @@ export function isReadableByOthers(
   { mode, uid, gid }: Pick<Stats, 'mode' | 'uid' | 'gid'>,
   reader = thisProcess(),
 ): boolean {
-  if (reader === undefined || (mode & 0o077) === 0) return false
+  // Windows has access control lists, and reports the same mode for the owner and for others.
+  if (isWindows() || reader === undefined || (mode & 0o077) === 0) return false
   if ((mode & 0o007) !== 0) return true
   return !((uid === 0 || uid === reader.user) && (gid === 0 || reader.groups.includes(gid)))
 }

@@ -25,8 +25,25 @@ export function createFolder(root: string): void {
   for (let at = root; at.length >= first.length; at = dirname(at)) sync(dirname(at))
 }
 
-/** Syncs a file, or the entries of a folder. */
+export function isWindows(): boolean {
+  return process.platform === 'win32'
+}
+
+/** Windows refuses a rename while a program, such as a virus scanner, has the target open. There it is tried for a second. */
+export function rename(from: string, to: string): void {
+  for (let triesLeft = isWindows() ? 50 : 0; ; triesLeft--)
+    try {
+      return renameSync(from, to)
+    } catch (error) {
+      if (triesLeft === 0 || !['EPERM', 'EACCES', 'EBUSY'].includes((error as NodeJS.ErrnoException).code ?? ''))
+        throw error
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20)
+    }
+}
+
+/** Syncs the entries of a folder. Windows refuses that with EPERM, so there it is left to the journal of the file system. */
 export function sync(path: string): void {
+  if (isWindows()) return
   const descriptor = openSync(path, 'r')
   try {
     fsyncSync(descriptor)
@@ -41,7 +58,7 @@ export function writeAtomically(file: string, text: string, flush: boolean): voi
   rmSync(draft, { force: true })
   try {
     writeFileSync(draft, text, { mode: 0o600, flag: 'wx', flush })
-    renameSync(draft, file)
+    rename(draft, file)
   } catch (error) {
     rmSync(draft, { force: true })
     throw error

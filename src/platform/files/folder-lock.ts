@@ -1,8 +1,19 @@
-import { closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import {
+  closeSync,
+  constants,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
+import { attempt } from '../attempt.ts'
 import { listening } from '../net/sockets.ts'
-import { isMissing, namesIn } from './file-system.ts'
+import { isMissing, isWindows, namesIn } from './file-system.ts'
 
 /**
  * Locks a folder for one process with a listening Unix socket in it. The kernel closes the socket when the process ends in any
@@ -13,13 +24,15 @@ import { isMissing, namesIn } from './file-system.ts'
  *
  * A process first creates its own socket and then looks for others. So of two processes that start together, at least one sees
  * the other. If both do, neither gets the lock.
+ *
+ * On Windows, Node has no sockets in folders. There the `.lock` is a file that its process keeps open without sharing it.
  */
 export class FolderLock {
-  readonly #server: Server
+  #holder: LockHolder | undefined
   readonly #path: string
 
-  private constructor(server: Server, path: string) {
-    this.#server = server
+  private constructor(holder: LockHolder, path: string) {
+    this.#holder = holder
     this.#path = path
   }
 
@@ -32,14 +45,13 @@ export class FolderLock {
     mkdirSync(folder, { recursive: true, mode: 0o700 })
     const name = `${process.pid}-${unique}`
     const path = join(folder, `${name}.lock`)
-    const server = await listen(folder, `${name}.new`)
-    const lock = new FolderLock(server, path)
+    const lock = new FolderLock(isWindows() ? openExclusive(path) : await listen(folder, `${name}.new`), path)
     try {
-      renameSync(join(folder, `${name}.new`), path)
+      if (!isWindows()) renameSync(join(folder, `${name}.new`), path)
       const others = readdirSync(folder).filter((other) => other !== `${name}.lock`)
       for (const other of others)
-        if (other.endsWith('.lock') && (await isListening(folder, other))) throw new LockedError(parseInt(other))
-      for (const other of others) rmSync(join(folder, other), { force: true })
+        if (other.endsWith('.lock') && (await isHeld(folder, other))) throw new LockedError(parseInt(other))
+      for (const other of others) attempt(() => rmSync(join(folder, other), { force: true }))
       return lock
     } catch (error) {
       lock.release()
@@ -51,14 +63,20 @@ export class FolderLock {
   /** Checks the lock without writing to the folder. @throws LockedError when another process holds it, or the system's error */
   static async assertFree(folder: string): Promise<void> {
     for (const name of namesIn(folder))
-      if (name.endsWith('.lock') && (await isListening(folder, name))) throw new LockedError(parseInt(name))
+      if (name.endsWith('.lock') && (await isHeld(folder, name))) throw new LockedError(parseInt(name))
   }
 
   /** Safe to call twice. */
   release(): void {
-    rmSync(this.#path, { force: true })
-    this.#server.close()
+    this.#holder?.close()
+    this.#holder = undefined
+    // A name that remains locks nothing.
+    attempt(() => rmSync(this.#path, { force: true }))
   }
+}
+
+interface LockHolder {
+  close(): void
 }
 
 /** Another process holds the lock. */
@@ -66,6 +84,24 @@ export class LockedError extends Error {
   override readonly name = 'LockedError'
   constructor(readonly pid: number | undefined) {
     super(pid === undefined ? 'locked' : `locked by process ${pid}`)
+  }
+}
+
+/** `UV_FS_O_EXLOCK` of libuv on Windows: until the file is closed, each other open fails with EBUSY. */
+const withoutSharing = 0x1000_0000
+
+function openExclusive(path: string): LockHolder {
+  const descriptor = openSync(path, constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | withoutSharing)
+  return { close: () => closeSync(descriptor) }
+}
+
+async function isHeld(folder: string, name: string): Promise<boolean> {
+  if (!isWindows()) return isListening(folder, name)
+  try {
+    closeSync(openSync(join(folder, name), 'r'))
+    return false
+  } catch (error) {
+    return !isMissing(error)
   }
 }
 
@@ -100,12 +136,22 @@ function isListening(folder: string, name: string): Promise<boolean> {
 async function withAddress<T>(folder: string, name: string, use: (address: string) => Promise<T>): Promise<T> {
   const path = join(folder, name)
   if (Buffer.byteLength(path) <= 103) return use(path)
-  if (process.platform !== 'linux')
-    throw Object.assign(new Error(`the name ${path} is too long for a socket`), { code: 'ENAMETOOLONG' })
+  if (process.platform !== 'linux') return throughLink(folder, name, use)
   const descriptor = openSync(folder, 'r')
   try {
     return await use(`/proc/self/fd/${descriptor}/${name}`)
   } finally {
     closeSync(descriptor)
+  }
+}
+
+/** In /tmp, because the temporary folder of a user on macOS takes half of the permitted length. */
+async function throughLink<T>(folder: string, name: string, use: (address: string) => Promise<T>): Promise<T> {
+  const short = mkdtempSync('/tmp/godwit-')
+  try {
+    symlinkSync(resolve(folder), join(short, 'lock'))
+    return await use(join(short, 'lock', name))
+  } finally {
+    rmSync(short, { recursive: true, force: true })
   }
 }

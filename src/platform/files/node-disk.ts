@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import {
   close,
   closeSync,
@@ -12,19 +13,20 @@ import {
   read,
   readdirSync,
   readSync,
-  renameSync,
-  statfsSync,
   unlinkSync,
   writev,
 } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk, DiskError, DiskFile } from '../../host.ts'
-import { ifPresent } from './file-system.ts'
+import { attempt } from '../attempt.ts'
+import { ifPresent, isWindows, rename } from './file-system.ts'
+import { Volume } from './volume.ts'
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
 export class NodeDisk implements Disk {
   readonly #root: string
   readonly #mode: 'r' | 'r+'
+  readonly #volume: Volume
 
   /**
    * @param root an existing folder
@@ -33,6 +35,7 @@ export class NodeDisk implements Disk {
   constructor(root: string, mode: 'r' | 'r+' = 'r+') {
     this.#root = root
     this.#mode = mode
+    this.#volume = new Volume(root)
   }
 
   list(folder: string): string[] {
@@ -55,14 +58,22 @@ export class NodeDisk implements Disk {
   }
 
   remove(name: string): void {
-    unlinkSync(join(this.#root, name))
+    if (!isWindows()) return unlinkSync(join(this.#root, name))
+    // Windows keeps the name of a deleted file, which cannot be opened or used again, until its last descriptor is closed. So the
+    // file is first moved to the folder of the lock, which each start empties.
+    const removed = join(this.#root, 'lock', `${randomUUID()}.removed`)
+    this.makeFolder('lock')
+    rename(join(this.#root, name), removed)
+    attempt(() => unlinkSync(removed))
   }
 
   rename(from: string, to: string): void {
-    renameSync(join(this.#root, from), join(this.#root, to))
+    rename(join(this.#root, from), join(this.#root, to))
   }
 
   syncFolder(folder: string, done: (error: DiskError | undefined) => void): void {
+    // See `sync` in file-system.ts.
+    if (isWindows()) return void setImmediate(done, undefined)
     open(join(this.#root, folder), 'r', (error, descriptor) => {
       if (error) return done(faultOf(error))
       fsync(descriptor, (error) => close(descriptor, (closing) => done(faultOf(error ?? closing ?? null))))
@@ -70,13 +81,11 @@ export class NodeDisk implements Disk {
   }
 
   freeBytes(): number {
-    const { bavail, bsize } = statfsSync(this.#root)
-    return bavail * bsize
+    return this.#volume.freeBytes()
   }
 
   volumeBytes(): number {
-    const { blocks, bsize } = statfsSync(this.#root)
-    return blocks * bsize
+    return this.#volume.totalBytes()
   }
 }
 

@@ -1,7 +1,7 @@
 import { closeSync, constants, fstatSync, openSync } from 'node:fs'
-import { access, type FileHandle, open, readFile, realpath, rename, rm, stat } from 'node:fs/promises'
+import { access, type FileHandle, open, readFile, realpath, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { isMissing, isSystemError } from './file-system.ts'
+import { isMissing, isSystemError, rename, sync } from './file-system.ts'
 import { chunksOf, decodeText, textPieces } from './read-file.ts'
 import { chmodHint, isReadableByOthers } from './file-access.ts'
 
@@ -69,7 +69,7 @@ export async function changeOwned(
     } while ((await versionOf(real)) !== version)
     if (!handle) return await writeInPlace(real, after)
     await handle.close()
-    if (!(await replaceFile(draft, real))) {
+    if (!replaceFile(draft, real)) {
       await writeInPlace(real, after)
       return await removeDraft(handle, draft)
     }
@@ -77,13 +77,13 @@ export async function changeOwned(
     await removeDraft(handle, draft)
     throw isSystemError(error) ? new OwnedFileError(`cannot change ${file}: ${error.message}`, { cause: error }) : error
   }
-  await syncFolder(dirname(real))
+  sync(dirname(real))
 }
 
 /** @returns false when the file is a mount point, such as a single file that is mounted into a container */
-async function replaceFile(draft: string, file: string): Promise<boolean> {
+function replaceFile(draft: string, file: string): boolean {
   try {
-    await rename(draft, file)
+    rename(draft, file)
     return true
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EBUSY') return false
@@ -164,9 +164,4 @@ async function removeDraft(handle: FileHandle | undefined, draft: string): Promi
   if (!handle) return
   await handle.close().catch(() => {})
   await rm(draft, { force: true })
-}
-
-async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, 'r')
-  await folder.sync().finally(() => folder.close())
 }

@@ -1,9 +1,9 @@
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk } from '../../host.ts'
 import { parseJson } from '../attempt.ts'
 import { type DataFolder, writeIdentity } from './data-folder.ts'
-import { createFolder, ifPresent, sync } from './file-system.ts'
+import { createFolder, ifPresent, rename, sync } from './file-system.ts'
 import { PositionFile } from './position-file.ts'
 
 const markName = 'replica-id'
@@ -73,7 +73,7 @@ export class MarkedFolder<Entry> {
   #replace(name: string, line: string): void {
     const file = join(this.#root, name)
     writeFileSync(`${file}.new`, `${line}\n`, { mode: 0o600, flush: true })
-    renameSync(`${file}.new`, file)
+    rename(`${file}.new`, file)
     sync(this.#root)
   }
 
@@ -82,7 +82,7 @@ export class MarkedFolder<Entry> {
     removeFolder(aside)
     createFolder(aside)
     for (const name of storeEntries)
-      if (existsSync(join(this.#root, name))) renameSync(join(this.#root, name), join(aside, name))
+      if (existsSync(join(this.#root, name))) rename(join(this.#root, name), join(aside, name))
     writeIdentity(aside, this.storeId)
   }
 }
@@ -95,7 +95,7 @@ export function standInFolder(data: string, node = ''): string {
 /** Moves the folder of a stand-in to where no start removes it. @returns its new path */
 export function keepStandInFolder(data: string, node: string): string {
   const kept = join(data, `diverged-${encodeURIComponent(node)}-${Date.now()}`)
-  renameSync(standInFolder(data, node), kept)
+  rename(standInFolder(data, node), kept)
   sync(data)
   return kept
 }
