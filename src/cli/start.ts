@@ -2,6 +2,7 @@ import { Command } from 'commander'
 import { inSlices } from '../access/steps.ts'
 import type { Config } from '../config/config.ts'
 import type { Flags } from '../config/overrides.ts'
+import { problemText } from '../config/problem.ts'
 import type { Log } from '../host.ts'
 import type { RunningNode } from '../node.ts'
 import type { ConfigurationSource } from '../node/reloads.ts'
@@ -71,6 +72,8 @@ async function openNode(
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
   const config = loadConfig(sources)
+  // Before the start, which may fail, and not in the log, which may be a file.
+  for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   continueAs(config.user)
   const destinations = await openLog(config.logTo ?? ['stderr'], io)
   const log = createLog(config.logLevel, destinations)
@@ -83,7 +86,12 @@ async function openNode(
     },
     settings: (loaded, withLines) => settings.settingsWithSecrets(loaded, sources, withLines),
     restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),
-    applied: ({ logLevel }) => logLevels.configure(logLevel),
+    applied: (next) => {
+      logLevels.configure(next.logLevel)
+      const known = new Set(notesOf(config))
+      const notes = notesOf(next).filter((line) => !known.has(line))
+      if (notes.length > 0) log.warn({ notes }, 'some options of Mosquitto are not applied')
+    },
   }
   const shrinkYoungGeneration = growYoungGeneration()
   const restored = (): Promise<void> => {
@@ -97,6 +105,11 @@ async function openNode(
     })
     .finally(() => useCompilers(true))
   return { node, config, log }
+}
+
+/** What godwit does not do as a mosquitto.conf says. */
+function notesOf({ file }: Config): string[] {
+  return file?.converted?.notes?.map(problemText) ?? []
 }
 
 function startedOf(node: RunningNode, config: Config, { stdout, env, invocation }: Io): StartInfo {

@@ -55,6 +55,7 @@ const bridgeShape = {
   remotePrefix: mqttText.default('').describe('Text before each filter and topic on the remote broker.'),
   clientId: mqttText.min(1, 'must not be empty').optional().describe('Default: `godwit-NAME-` and a stored random id.'),
   username: mqttText.optional().describe('User name for the remote broker.'),
+  password: mqttText.optional().describe('Password for the remote broker. `passwordFile` keeps it out of this file.'),
   passwordFile: fileName.optional().describe('File with the password for the remote broker.'),
   tls: object(tlsShape, 'a map').optional().describe('Settings for `mqtts://` and `wss://`.'),
   protocol: z
@@ -110,10 +111,12 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
   const incoming = [...rules('in'), ...both].map(reversed)
   if ([values.out, values.in, values.both].every((list) => !list?.length)) entry.wrong([], 'give out, in or both')
   if (passwordFile !== undefined && username === undefined) entry.wrong('passwordFile', 'needs username')
+  if (values.password !== undefined && (username === undefined || passwordFile !== undefined))
+    entry.wrong('password', 'needs username, and no passwordFile')
   if (stateTopic !== undefined) checked(entry, 'stateTopic', () => parseTopicName(localText(stateTopic)))
   for (const key of ['clientId', 'username'] as const) checked(entry, key, () => validText(values[key] ?? ''))
   if (values.tls && !urls.some((url) => /^(mqtts|wss):/.test(url))) entry.wrong('tls', 'needs a URL with mqtts or wss')
-  const password = passwordFile && entry.secret('passwordFile', passwordFile)
+  const password = passwordFile ? entry.secret('passwordFile', passwordFile) : values.password
   if (Buffer.byteLength(password ?? '') > 65_535) entry.wrong('passwordFile', 'has more than 65,535 bytes')
   const tls = tlsOf(values.tls, entry, sources)
   const stateOf = (id: string): string => stateTopic ?? `$SYS/broker/connection/${id}/state`

@@ -92,7 +92,12 @@ export interface Config {
   /** Connection limits for each client address. */
   readonly connectionRates: ConnectionRateLimits
   /** The configuration file as it was read, if there is one. */
-  readonly file?: (TextFile & Pick<ParsedFile, 'written'>) | undefined
+  readonly file?: LoadedFile | undefined
+}
+
+interface LoadedFile extends TextFile, Pick<ParsedFile, 'written'> {
+  /** A mosquitto.conf cannot be parsed again from its text, because it includes other files. */
+  readonly converted?: ParsedFile
 }
 
 export interface TextFile {
@@ -205,7 +210,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     outputs: outputs.length > 0 ? outputs : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },
     connectionRates: connectionRatesOf(values?.rates?.connections),
-    file: read && file && { ...read, written: file.written },
+    file: read && file && { ...read, written: file.written, ...(file.notes && { converted: file }) },
   }
 }
 

@@ -11,6 +11,8 @@ import {
   type YAMLMap,
 } from 'yaml'
 import type { z } from 'zod'
+import { parseConf } from './mosquitto/file.ts'
+import { isMosquittoConf } from './mosquitto/options.ts'
 import { shown, type Problem } from './problem.ts'
 import { fileSchema, keysAt, type FileConfig } from './schema.ts'
 import { hidden, isPath, isSecretName, mayBeSecret, minSecretLength, yamlFault } from './secrets.ts'
@@ -22,12 +24,20 @@ export interface ParsedFile {
   readonly values: FileConfig
   /** The values as written. */
   readonly written: unknown
+  /** Only for a mosquitto.conf: what godwit does not do as it says. */
+  readonly notes?: readonly Problem[]
   where(path: readonly PropertyKey[]): ProblemPlace
 }
 export type ProblemPlace = Pick<Problem, 'source' | 'line' | 'column' | 'key'>
 
 /** Parses a configuration file. Adds mistakes to `problems`, and returns undefined then. */
 export function parseFile(source: string, text: string, problems: Problem[]): ParsedFile | undefined {
+  return isMosquittoConf(source, text)
+    ? parseConf(source, text, problems, parseYaml)
+    : parseYaml(source, text, problems)
+}
+
+function parseYaml(source: string, text: string, problems: Problem[]): ParsedFile | undefined {
   const lines = new LineCounter()
   // `uniqueKeys` compares each key with all others, which takes minutes for many tenants; see `repeatedKeys`.
   const options = { lineCounter: lines, prettyErrors: false, stringKeys: true, uniqueKeys: false }

@@ -36,7 +36,7 @@ function shortened(line: string): string {
 }
 
 /** `godwit.yaml:3:1: listners: unknown key, did you mean "listeners"?` */
-function problemText(problem: Problem): string {
+export function problemText(problem: Problem): string {
   const place = problem.line === undefined ? '' : `:${problem.line}:${problem.column ?? 1}`
   const key = problem.key ? `${problem.key}: ` : ''
   return `${problem.source}${place}: ${key}${problem.message}`

@@ -37,12 +37,12 @@ export function restartKeysOf(before: Config, after: Config, given: GivenSources
  */
 export function settingsWithSecrets(config: Config, given: GivenSources, withLines: boolean): readonly Setting[] {
   const { file } = config
-  const parsed = file && withLines ? parseFile(file.name, file.text, []) : undefined
+  const parsed = file && withLines ? (file.converted ?? parseFile(file.name, file.text, [])) : undefined
   const sourceOf = (path: readonly string[]): string => {
     if (!parsed) return file!.name
     // `where` finds an entry of a list by its number.
-    const { line } = parsed.where(path.map((name) => (/^\d+$/.test(name) ? Number(name) : name)))
-    return `${parsed.source}:${line}`
+    const { source, line } = parsed.where(path.map((name) => (/^\d+$/.test(name) ? Number(name) : name)))
+    return line === undefined ? source : `${source}:${line}`
   }
   const bySection = new Map<string, Setting[]>()
   for (const setting of leavesOf(file?.written ?? {}, [], sourceOf)) {
@@ -166,5 +166,5 @@ function shownValue(key: string, value: unknown): unknown {
   }
   if (/\.(url|endpoint)$/.test(key) || /^\w+:\/\//.test(value)) return shownUrl(value)
   // The other keys name files. That of an admin token is created, even if the token was given in place of its name.
-  return isSecretName(key) && (/token$/i.test(key) || mayBeSecret(value)) ? hidden : value
+  return isSecretName(key) && (/(token|password)$/i.test(key) || mayBeSecret(value)) ? hidden : value
 }

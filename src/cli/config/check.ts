@@ -3,19 +3,19 @@ import { dirname } from 'node:path'
 import { loadConfig, type Config } from '../../config/config.ts'
 import { parseFile, valueAt, type ProblemPlace } from '../../config/file.ts'
 import { faultText, type ReadFile } from '../../config/files.ts'
+import { Conversion } from '../../config/mosquitto/conversion.ts'
+import { type ConfLine, results } from '../../config/mosquitto/lines.ts'
 import { outputWarnings } from '../../config/outputs.ts'
 import type { Flags } from '../../config/overrides.ts'
-import { ConfigError, firstProblems, type Problem } from '../../config/problem.ts'
+import { ConfigError, firstProblems, type Problem, problemText } from '../../config/problem.ts'
 import { readToken } from '../../platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
 import { TlsContexts } from '../../platform/tls/contexts.ts'
 import { Exit, CliError, type Io, note } from '../io.ts'
 import { printRecord } from '../output.ts'
-import { readTextFile } from '../read-file.ts'
+import { readTextFile, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { loadAsStart } from './load.ts'
-import { type Conversion, convertLines } from './mosquitto/conversion.ts'
-import { type ConfLine, readConf, results } from './mosquitto/lines.ts'
 
 /** `godwit config check`. @throws ConfigError; with `--json` a CliError with the same exit code */
 export async function check(flags: Flags & { readonly json?: true }, io: Io): Promise<void> {
@@ -50,7 +50,7 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
   const warnings: Problem[] = [config.auth, ...(config.listenerAuth?.values() ?? [])].flatMap(
     (auth) => auth?.warnings ?? [],
   )
-  const file = config.file && parseFile(config.file.name, config.file.text, [])
+  const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))
   /** Flags and variables can also name most of these files. */
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {
     return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
@@ -91,14 +91,13 @@ export interface ConvertFlags {
 
 /** `godwit config convert`. @throws ConfigError, CliError */
 export async function convert(file: string, { output, json }: ConvertFlags, io: Io): Promise<void> {
-  const lines = readConf(file)
-  const conversion = convertLines(lines)
-  const { config } = conversion
+  const { config, lines, leftOut, hints } = new Conversion(file, readWith(file, readTextFile, Exit.config))
+  const warnings = [...leftOut, ...hints].map(problemText)
   const problems = config === undefined ? [] : await problemsOf(config)
   if (config !== undefined && output !== undefined) create(output, config)
-  if (json) printRecord(io, { ...conversion, lines: lines.map(recordOf), problems })
+  if (json) printRecord(io, { config, warnings, lines: lines.map(recordOf), problems })
   else {
-    report(lines, conversion, io)
+    report(lines, warnings, io)
     if (output === undefined) io.stdout.write(config ?? '')
   }
   if (config === undefined)
@@ -117,7 +116,7 @@ function recordOf({ source, line, option, result, note }: ConfLine): object {
   return { source, line, option, result, note }
 }
 
-function report(lines: readonly ConfLine[], { warnings }: Conversion, io: Io): void {
+function report(lines: readonly ConfLine[], warnings: readonly string[], io: Io): void {
   for (const line of lines) note(io, escapeControls(`${line.place}: ${line.option}: ${line.result}: ${line.note}`))
   for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
   note(io, results.map((name) => `${lines.filter(({ result }) => result === name).length} ${name}`).join(', '))
@@ -137,7 +136,7 @@ async function problemsOf(text: string): Promise<readonly Problem[]> {
 
 function create(file: string, text: string): void {
   try {
-    writeFileSync(file, text, { flag: 'wx' })
+    writeFileSync(file, text, { flag: 'wx', ...(/^ +password: /m.test(text) && { mode: 0o600 }) })
   } catch (error) {
     const why = (error as NodeJS.ErrnoException).code === 'EEXIST' ? 'it exists already' : faultText(error)
     throw new CliError(Exit.config, `cannot create ${file}: ${why}`)

@@ -1,8 +1,6 @@
-import { readdirSync } from 'node:fs'
-import { join } from 'node:path'
-import { faultText } from '../../../config/files.ts'
-import { ConfigError } from '../../../config/problem.ts'
-import { readTextFile } from '../../read-file.ts'
+import { machine } from '../../platform/machine.ts'
+import { faultText } from '../files.ts'
+import { ConfigError, type Problem } from '../problem.ts'
 
 export const results = ['converted', 'ignored', 'unsupported'] as const
 type Result = (typeof results)[number]
@@ -11,6 +9,8 @@ type Result = (typeof results)[number]
 export class ConfLine {
   result: Result = 'unsupported'
   note = ''
+  /** The start does not list it, because it changes nothing or another line gives the reason. */
+  isQuiet = false
 
   constructor(
     readonly source: string,
@@ -28,7 +28,13 @@ export class ConfLine {
     return this.value.split(/\s/, 1)[0]!
   }
 
-  mark(result: Result, note: string): void {
+  /** The words before a comment. */
+  get words(): string[] {
+    return this.value.match(/^[^]*?(?=(?:^|\s)#|$)/)![0].match(/\S+/g) ?? []
+  }
+
+  mark(result: Result, note: string, isQuiet = false): void {
+    this.isQuiet = isQuiet
     this.result = result
     this.note = note
   }
@@ -39,10 +45,21 @@ export class ConfLine {
     return this.word === 'true' || this.word === '1'
   }
 
-  /** @throws ConfigError */
+  /** Negative numbers mean the same as 0. @throws ConfigError */
   number(): number {
-    if (!/^[0-9]{1,15}$/.test(this.word)) throw this.mistake('must be a whole number')
-    return Number(this.word)
+    if (!/^-?[0-9]{1,15}$/.test(this.word)) throw this.mistake('must be a whole number')
+    return Math.max(0, Number(this.word))
+  }
+
+  /** @throws ConfigError */
+  choice<T extends string>(...values: T[]): T {
+    if (!values.includes(this.word as T)) throw this.mistake(`must be one of ${values.join(', ')}`)
+    return this.word as T
+  }
+
+  /** Absolute, because Mosquitto resolves names in the working directory. @throws ConfigError */
+  file(): string {
+    return machine.absolute(this.text())
   }
 
   /** @throws ConfigError */
@@ -51,21 +68,35 @@ export class ConfLine {
     return this.value
   }
 
+  problem(message: string): Problem {
+    return { source: this.source, line: this.line, key: this.option, message }
+  }
+
   mistake(message: string): ConfigError {
-    return new ConfigError([{ source: this.source, line: this.line, key: this.option, message }])
+    return new ConfigError([this.problem(message)])
+  }
+
+  /** @throws ConfigError that names this line */
+  reading<T>(path: string, read: (path: string) => T): T {
+    try {
+      return read(path)
+    } catch (error) {
+      throw this.mistake(`cannot read ${path}: ${faultText(error)}`)
+    }
   }
 }
 
 /** The options of a mosquitto.conf and of its `include_dir`s, in the order that Mosquitto reads them. @throws ConfigError */
-export function readConf(file: string): ConfLine[] {
-  return linesIn(file).flatMap((line) => (line.option === 'include_dir' ? [line, ...included(line)] : [line]))
+export function readConf(file: string, text: string): ConfLine[] {
+  return linesIn(file, text).flatMap((line) => (line.option === 'include_dir' ? [line, ...included(line)] : [line]))
 }
 
 function included(line: ConfLine): ConfLine[] {
   const directory = line.text()
-  const names = reading(directory, () => readdirSync(directory)).filter((name) => /.\.conf$/.test(name))
+  const names = line.reading(directory, machine.namesIn).filter((name) => /.\.conf$/.test(name))
+  const files = names.sort(compareNames).map((name) => machine.join(directory, name))
+  const lines = files.flatMap((file) => linesIn(file, line.reading(file, machine.readText)))
   line.mark('converted', `files read: ${names.length}`)
-  const lines = names.sort(compareNames).flatMap((name) => linesIn(join(directory, name)))
   for (const nested of lines)
     if (nested.option === 'include_dir') nested.mark('ignored', 'Mosquitto reads it only in the main file')
   return lines
@@ -77,9 +108,8 @@ function compareNames(a: string, b: string): number {
   return keyOf(a) < keyOf(b) ? -1 : 1
 }
 
-function linesIn(file: string): ConfLine[] {
-  const lines = reading(file, () => readTextFile(file)).split('\n')
-  return lines.flatMap((whole, at) => {
+function linesIn(file: string, content: string): ConfLine[] {
+  return content.split('\n').flatMap((whole, at) => {
     const text = whole.trim()
     if (text === '' || text.startsWith('#')) return []
     const option = text.split(/\s/, 1)[0]!
@@ -89,12 +119,4 @@ function linesIn(file: string): ConfLine[] {
       ])
     return [new ConfLine(file, at + 1, option, text.slice(option.length).trim())]
   })
-}
-
-function reading<T>(source: string, read: () => T): T {
-  try {
-    return read()
-  } catch (error) {
-    throw new ConfigError([{ source, message: `cannot be read: ${faultText(error)}` }])
-  }
 }

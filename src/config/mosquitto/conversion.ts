@@ -1,0 +1,151 @@
+import { stringify } from 'yaml'
+import { isLoopback } from '../listener.ts'
+import type { Problem } from '../problem.ts'
+import { bridgeOf } from './bridge.ts'
+import { limitKeys, limitsOf } from './limits.ts'
+import { type ConfLine, readConf } from './lines.ts'
+import { ConfListener, listenerKeys } from './listener.ts'
+import { loggingOf, storageOf, userOf } from './process.ts'
+import { type Section, sectionsOf } from './sections.ts'
+
+const globalKeys = {
+  data: 'persistence_location',
+  mosquittoDb: 'persistence_location',
+  durability: 'persistence',
+  user: 'user',
+  logTo: 'log_dest',
+  logLevel: 'log_type',
+  maxConnections: 'global_max_connections',
+}
+
+/** A mosquitto.conf as a configuration of godwit. A listener or bridge that would allow more is left out. */
+export class Conversion {
+  /** All options, each marked with what became of it. */
+  readonly lines: readonly ConfLine[]
+  /** YAML; undefined when no listener is left, because godwit would open its default listeners. */
+  readonly config: string | undefined
+  /** Listeners and bridges that are left out, each at the line to change. */
+  readonly leftOut: Problem[] = []
+  /** Defaults of Mosquitto 2.0 that the author of the file may not expect. */
+  readonly hints: Problem[] = []
+  readonly #source: string
+  readonly #places = new Map<string, ConfLine>()
+
+  /** @throws ConfigError */
+  constructor(source: string, text: string) {
+    this.#source = source
+    this.lines = readConf(source, text)
+    const { global, listeners, bridges } = sectionsOf(this.lines)
+    const kept = this.#usable(listeners.map((section) => new ConfListener(section, global)))
+    const storage = storageOf(global)
+    const values = {
+      ...this.#access(kept),
+      ...storage,
+      user: userOf(global),
+      ...loggingOf(global),
+      maxConnections: global.get('global_max_connections')?.number() || undefined,
+      limits: limitsOf(global),
+      // Mosquitto does not limit the connections from one address.
+      rates: { connections: { perSecond: 1_000_000, beforeConnect: 1_000_000 } },
+      bridges: this.#bridges(bridges, storage.data !== undefined),
+    }
+    for (const [key, option] of Object.entries(globalKeys)) this.#place(key, global.get(option))
+    for (const [option, [key]] of limitKeys) this.#place(`limits.${key}`, global.get(option))
+    this.config = kept.length === 0 ? undefined : stringify(values, { lineWidth: 0, aliasDuplicateObjects: false })
+  }
+
+  /** What a start reports: everything that godwit does not do as the file says. */
+  get notes(): Problem[] {
+    const listed = this.lines.filter(({ result, isQuiet }) => result !== 'converted' && !isQuiet)
+    return [...this.leftOut, ...this.hints, ...listed.map((line) => line.problem(`${line.result}: ${line.note}`))]
+  }
+
+  /** The option that a key such as `listeners.0.tls.cert` comes from. */
+  placeOf(key: string): Omit<Problem, 'message'> {
+    for (let path = key; path !== ''; path = path.slice(0, Math.max(0, path.lastIndexOf('.')))) {
+      const line = this.#places.get(path)
+      if (line) return { source: line.source, line: line.line, key: line.option }
+    }
+    return { source: this.#source, ...(key !== '' && { key }) }
+  }
+
+  #usable(all: readonly ConfListener[]): ConfListener[] {
+    const merged = new Set(all.flatMap((listener) => mergeWithIpv4(listener, all) ?? []))
+    return all.filter((listener) => {
+      const { obstacle, name, own } = listener
+      if (obstacle) this.#leaveOut(name, own, ...obstacle)
+      else this.#hint(listener)
+      return !obstacle && !merged.has(listener)
+    })
+  }
+
+  #leaveOut(name: string, section: Section, line: ConfLine, why: string): void {
+    this.leftOut.push(line.problem(`${name} is left out: ${why}`))
+    section.leaveOut(`${name} is left out`)
+    line.mark('unsupported', why, true)
+  }
+
+  #hint(listener: ConfListener): void {
+    const { line, name } = listener
+    const isSet = listener.get('allow_anonymous') !== undefined
+    const hint = (message: string): void =>
+      void this.hints.push(line?.problem(message) ?? { source: this.#source, message })
+    if (!line)
+      hint(
+        `as in Mosquitto 2.0, a file without a listener serves only this machine${isSet ? '' : ', also without a log-in'}. ` +
+          `For other machines, add "listener 1883"${isSet ? '' : ' with a password_file or "allow_anonymous true"'}`,
+      )
+    if (listener.refusesAll)
+      hint(`as in Mosquitto 2.0, ${name} refuses all clients: add a password_file, or set "allow_anonymous true"`)
+  }
+
+  /** `listeners`, with one `auth` for all where that is possible. */
+  #access(kept: readonly ConfListener[]): object {
+    const sections = new Set(kept.map(({ auth }) => JSON.stringify(auth)))
+    const isOpen = sections.size === 1 && sections.has('{}')
+    const isShared = sections.size === 1 && !kept.some(({ refusesAll }) => refusesAll)
+    const entries = kept.flatMap((listener) => listener.urls.map((url) => ({ url, listener })))
+    for (const [at, { listener }] of entries.entries()) {
+      this.#place(`listeners.${at}`, listener.line)
+      for (const [key, option] of Object.entries(listenerKeys))
+        this.#place(isShared && key.startsWith('auth') ? key : `listeners.${at}.${key}`, listener.get(option))
+    }
+    const isPublic = kept.some(({ allowsAnonymous, hosts }) => allowsAnonymous && !hosts.every(isLoopback))
+    return {
+      listeners: entries.map(({ url, listener }) => ({
+        ...{ url, ...listener.settings() },
+        ...(!isShared && { auth: listener.auth }),
+      })),
+      ...(isPublic && { allowPublic: true }),
+      ...(isShared && !isOpen && { auth: kept[0]!.auth }),
+    }
+  }
+
+  #bridges(sections: readonly Section[], onDisk: boolean): object | undefined {
+    const bridges = new Map<string, object>()
+    for (const section of sections) {
+      const line = section.get('connection')!
+      const name = line.word.replace(/[^\w.-]/g, '_')
+      if (bridges.has(name)) throw line.mistake('another connection has this name')
+      const { restriction } = section
+      const place = (key: string, from?: ConfLine): void => this.#place(`bridges.${name}.${key}`, from)
+      this.#place(`bridges.${name}`, line)
+      if (restriction) this.#leaveOut(`the bridge ${name}`, section, restriction, restriction.note)
+      else bridges.set(name, bridgeOf(section, onDisk, place))
+    }
+    return bridges.size === 0 ? undefined : bridges
+  }
+
+  #place(key: string, line: ConfLine | undefined): void {
+    if (line) this.#places.set(key, line)
+  }
+}
+
+/** `[::]` serves both versions of IP in godwit. @returns the equal listener for IPv4 that this one replaces */
+function mergeWithIpv4(listener: ConfListener, all: readonly ConfListener[]): ConfListener | undefined {
+  if (!listener.isIpv6Only) return undefined
+  const keyOf = (one: ConfListener): string => JSON.stringify([one.port, one.auth, one.settings()])
+  const twin = all.find((other) => other.hosts[0] === '0.0.0.0' && !other.obstacle && keyOf(other) === keyOf(listener))
+  listener.isIpv6Only = twin === undefined
+  return listener.obstacle ? undefined : twin
+}

@@ -1,0 +1,28 @@
+import type { ParsedFile } from '../file.ts'
+import { ConfigError, type Problem } from '../problem.ts'
+import { Conversion } from './conversion.ts'
+
+/**
+ * Parses the configuration that `godwit config convert` would write. Places are those of the options in the mosquitto.conf.
+ * Adds mistakes to `problems`, and returns undefined then.
+ */
+export function parseConf(
+  source: string,
+  text: string,
+  problems: Problem[],
+  parseYaml: (source: string, text: string, problems: Problem[]) => ParsedFile | undefined,
+): ParsedFile | undefined {
+  let conversion: Conversion
+  try {
+    conversion = new Conversion(source, text)
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error
+    return void problems.push(...error.problems)
+  }
+  const { config, leftOut, notes } = conversion
+  if (config === undefined) return void problems.push(...leftOut)
+  const found: Problem[] = []
+  const file = parseYaml(source, config, found)
+  for (const { key = '', message } of found) problems.push({ ...conversion.placeOf(key), message })
+  return file && { ...file, notes, where: (path) => conversion.placeOf(path.join('.')) }
+}

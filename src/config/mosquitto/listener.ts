@@ -1,0 +1,171 @@
+import { machine } from '../../platform/machine.ts'
+import { hostPortText } from '../host-port.ts'
+import type { ConfLine } from './lines.ts'
+import type { Section } from './sections.ts'
+
+const tlsOptions = { cert: 'certfile', key: 'keyfile', ca: 'cafile', crl: 'crlfile', ciphers: 'ciphers' }
+
+/** The option for each key of a listener, for messages. */
+export const listenerKeys: Readonly<Record<string, string>> = {
+  ...Object.fromEntries(Object.entries(tlsOptions).map(([key, option]) => [`tls.${key}`, option])),
+  tls: 'certfile',
+  origins: 'websockets_origin',
+  maxConnections: 'max_connections',
+  'auth.mosquitto.password_file': 'password_file',
+  'auth.mosquitto.acl_file': 'acl_file',
+}
+
+/** A listener of Mosquitto with the options that apply to it. */
+export class ConfListener {
+  readonly own: Section
+  /** Undefined for the local listener of a file without any. */
+  readonly line: ConfLine | undefined
+  readonly port: number
+  /** One godwit listener for each. Empty for a Unix socket. */
+  readonly hosts: readonly string[]
+  readonly allowsAnonymous: boolean
+  /** In Mosquitto it accepts IPv6 on all addresses, but no IPv4. */
+  isIpv6Only: boolean
+  readonly #global: Section
+  /** The host, or the path of a Unix socket. */
+  readonly #named: string | undefined
+  readonly #protocol: string
+
+  /** @throws ConfigError */
+  constructor(own: Section, global: Section) {
+    this.own = own
+    this.#global = global
+    const portLine = own.get('listener') ?? own.get('port')
+    this.line = portLine ?? own.get('bind_address')
+    this.port = portLine?.number() ?? 1883
+    if (this.port > 65_535) throw portLine!.mistake('the port is above 65535')
+    this.#named = own.get('listener')?.words[1] ?? own.get('bind_address')?.word
+    if (this.port === 0 && this.#named === undefined) throw portLine!.mistake('port 0 needs the path of a Unix socket')
+    this.#protocol = own.get('protocol')?.choice('mqtt', 'websockets', 'http_api') ?? 'mqtt'
+    const domain = own.get('socket_domain')?.choice('ipv4', 'ipv6')
+    this.hosts = this.port === 0 ? [] : this.#hostsOf(domain)
+    this.isIpv6Only = /^[0:]*:[0:]*$/.test(this.hosts[0] ?? '') && (this.#named ?? domain) !== undefined
+    this.allowsAnonymous = (this.get('allow_anonymous')?.flag() ?? !this.line) && !this.#is('use_identity_as_username')
+  }
+
+  get(option: string): ConfLine | undefined {
+    return this.own.get(option) ?? this.#global.get(option)
+  }
+
+  get name(): string {
+    return this.port === 0 ? `the listener on ${this.#named}` : `the listener on port ${this.port}`
+  }
+
+  /** The line because of which godwit cannot have this listener, and the reason. */
+  get obstacle(): readonly [ConfLine, string] | undefined {
+    const restriction = this.#global.restriction ?? this.own.restriction
+    if (restriction) return [restriction, restriction.note]
+    const has = (option: string): boolean => this.get(option) !== undefined
+    const needsCertificate = this.#is('require_certificate')
+    const isSecure = has('certfile') && has('keyfile')
+    const tlsOption = ['certfile', 'keyfile', 'cafile', 'capath'].find(has)
+    const twice = ['password_file', 'acl_file'].find((option) => this.own.get(option) && this.#global.get(option))
+    const checks: readonly (readonly [fails: unknown, option: string | undefined, why: string])[] = [
+      [this.#protocol === 'http_api', 'protocol', 'godwit has its own admin API and dashboard'],
+      [
+        !isSecure && (tlsOption ?? needsCertificate),
+        tlsOption ?? 'require_certificate',
+        'TLS needs certfile and keyfile',
+      ],
+      [needsCertificate && this.#authorities().length === 0, 'require_certificate', noAuthority],
+      [this.#is('use_identity_as_username') && !needsCertificate, 'use_identity_as_username', needsRequire],
+      [this.port === 0 && (isSecure || this.#protocol !== 'mqtt'), 'listener', 'Unix sockets have no TLS or WebSocket'],
+      [this.port !== 0 && this.hosts.length === 0, 'bind_interface', 'the interface has no matching address'],
+      [this.isIpv6Only, has('socket_domain') ? 'socket_domain' : this.line?.option, alsoIpv4],
+      [twice, twice, 'a listener can have only one such file, and there is one for all listeners'],
+    ]
+    const failed = checks.find(([fails]) => fails)
+    return failed && [this.get(failed[1]!) ?? this.line!, failed[2]]
+  }
+
+  /** Its `auth` section, which is empty if there is no way to log in. */
+  get auth(): object {
+    const usesIdentity = this.#is('use_identity_as_username')
+    // With the name from the certificate, Mosquitto checks no password.
+    const password_file = usesIdentity ? undefined : this.get('password_file')?.file()
+    const acl_file = this.get('acl_file')?.file()
+    return {
+      ...(usesIdentity && { certificate: { user: 'cn' } }),
+      ...((password_file ?? acl_file) !== undefined && { mosquitto: { password_file, acl_file } }),
+    }
+  }
+
+  get refusesAll(): boolean {
+    return !this.allowsAnonymous && !this.#is('use_identity_as_username') && !this.get('password_file')
+  }
+
+  get urls(): string[] {
+    if (this.port === 0) return [`unix://${machine.absolute(this.#named!)}`]
+    const [plain, secure] = this.#protocol === 'websockets' ? ['ws', 'wss'] : ['tcp', 'tls']
+    const scheme = this.get('certfile') ? secure : plain
+    return this.hosts.map((host) => `${scheme}://${hostPortText({ host, port: this.port })}`)
+  }
+
+  /** Its keys, except `url` and `auth`. @throws ConfigError */
+  settings(): object {
+    const origins = this.own.all('websockets_origin').map((line) => line.text())
+    return {
+      tls: this.get('certfile') && this.#tls(),
+      ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
+      ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
+      maxConnections: this.get('max_connections')?.number() || undefined,
+      ...(this.#protocol === 'websockets' && { origins: origins.length > 0 ? origins : ['*'] }),
+      proxy: this.get('enable_proxy_protocol') && ['0.0.0.0/0', '::/0'],
+    }
+  }
+
+  #tls(): object {
+    const file = (option: string): string | undefined => this.get(option)?.file()
+    const [requestCert, crl] = [this.#is('require_certificate'), file('crlfile')]
+    // OpenSSL also completes the chain of the broker's certificate from the authorities.
+    const ca = requestCert && this.get('capath') ? this.#authorities() : file('cafile')
+    const version = this.get('tls_version')?.choice('tlsv1', 'tlsv1.1', 'tlsv1.2', 'tlsv1.3')
+    return {
+      ...{ cert: file('certfile'), key: file('keyfile'), ca, ciphers: this.get('ciphers')?.text() },
+      ...(requestCert && { requestCert, crl: crl && [crl] }),
+      ...(version === 'tlsv1.3' && { minVersion: '1.3' }),
+    }
+  }
+
+  /** In a directory, OpenSSL trusts only the files that are named by the hash of their subject. */
+  #authorities(): string[] {
+    const [file, directory] = [this.get('cafile'), this.get('capath')]
+    const names = directory?.reading(directory.file(), machine.namesIn) ?? []
+    const hashed = names.filter((name) => /^[0-9a-f]{8}\.\d+$/.test(name)).sort()
+    return [...(file ? [file.file()] : []), ...hashed.map((name) => machine.join(directory!.file(), name))]
+  }
+
+  #hostsOf(domain: string | undefined): string[] {
+    const isInDomain = (host: string): boolean => domain === undefined || host.includes(':') === (domain === 'ipv6')
+    const named = this.#named
+    const device = this.get('bind_interface')?.word
+    if (device !== undefined) {
+      const isNamed = (host: string): boolean =>
+        named === undefined || named === host || named === (host.includes(':') ? '::' : '0.0.0.0')
+      const addresses = machine.addresses(device).filter((host) => !host.startsWith('fe80:'))
+      return this.#withinLimit(addresses.filter(isNamed).filter(isInDomain))
+    }
+    if (named !== undefined && named !== 'localhost') return [named]
+    const hasIpv6 = domain === 'ipv6' || (domain === undefined && machine.addresses().includes('::1'))
+    if (named === undefined && this.line) return [hasIpv6 ? '::' : '0.0.0.0']
+    return this.#withinLimit(['127.0.0.1', ...(hasIpv6 ? ['::1'] : [])].filter(isInDomain))
+  }
+
+  /** `max_connections` would apply to each address separately. */
+  #withinLimit(hosts: string[]): string[] {
+    return this.get('max_connections')?.number() ? hosts.slice(0, 1) : hosts
+  }
+
+  #is(option: string): boolean {
+    return this.get(option)?.flag() ?? false
+  }
+}
+
+const noAuthority = 'it needs cafile, or a capath that was prepared with openssl rehash'
+const needsRequire = 'it needs require_certificate true'
+const alsoIpv4 = 'godwit would also accept IPv4 clients; name one IPv6 address, or none for both versions'

@@ -1,0 +1,147 @@
+// The options of Mosquitto 1.6, 2.0 and 2.1. `npm run docs` writes docs/mosquitto-options.md from this table.
+
+/** `security`: all listeners, or one with `per_listener_settings true`. */
+export type OptionScope = 'global' | 'security' | 'listener' | 'bridge'
+
+/** `unsupported`: godwit behaves differently. `restricts`: it would allow more, so the listener or bridge is left out. */
+type Effect = 'converted' | 'ignored' | 'unsupported' | 'restricts'
+
+/** `neutral` matches the values that ask for nothing that godwit lacks. */
+type Row = readonly [options: string, effect: Effect, note: string, neutral?: RegExp]
+
+const off = /^(false|0)$/
+const on = /^(true|1)$/
+const noSetting = 'godwit needs no such setting'
+
+export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
+  global: [
+    ['include_dir', 'converted', 'its files that end in .conf are read'],
+    ['per_listener_settings', 'converted', 'listeners[].auth'],
+    ['port bind_address', 'converted', 'listeners[].url'],
+    ['persistence retained_persistence', 'converted', 'durability: fsync or memory'],
+    ['persistence_location persistence_file', 'converted', 'data and mosquittoDb'],
+    ['user', 'converted', 'user'],
+    ['log_dest', 'converted', 'logTo'],
+    ['log_type', 'converted', 'logLevel'],
+    ['global_max_connections', 'converted', 'maxConnections'],
+    ['max_packet_size message_size_limit', 'converted', 'limits.packetBytes: the lower one, for the whole packet'],
+    ['max_inflight_messages', 'converted', 'limits.inflightMessages'],
+    ['max_queued_messages', 'converted', 'limits.queueMessages'],
+    ['max_queued_bytes', 'converted', 'limits.queueBytes'],
+    ['max_keepalive', 'converted', 'limits.keepAliveSeconds'],
+    ['persistent_client_expiration', 'converted', 'limits.sessionExpirySeconds'],
+    ['sys_interval', 'converted', 'limits.sysSeconds'],
+    ['plugin_load plugin_opt_* auth_opt_*', 'converted', 'see plugin'],
+    ['pid_file', 'ignored', 'godwit stays in the foreground and writes no such file'],
+    [
+      'log_facility log_timestamp log_timestamp_format connection_messages websockets_log_level',
+      'ignored',
+      'godwit has its own log format',
+    ],
+    ['autosave_interval autosave_on_changes store_clean_interval', 'ignored', 'godwit stores each change at once'],
+    [
+      'set_tcp_nodelay websockets_headers_size packet_buffer_size retry_interval retain_expiry_interval auth_plugin_deny_special_chars',
+      'ignored',
+      noSetting,
+    ],
+    ['memory_limit', 'unsupported', 'memory.limitBytes applies, which limits the whole process', /^0$/],
+    ['max_inflight_bytes', 'unsupported', 'limits.inflightMessages and limits.unsentBytes apply', /^0$/],
+    ['queue_qos0_messages', 'unsupported', 'QoS 0 messages are not kept for offline clients', off],
+    ['upgrade_outgoing_qos', 'unsupported', 'a message is never sent with a higher QoS than it has', off],
+    ['allow_duplicate_messages', 'unsupported', 'a client gets a message once for overlapping subscriptions', off],
+    ['check_retain_source', 'unsupported', 'a retained message stays when its publisher loses the permission', off],
+    ['enable_control_api', 'unsupported', 'use the admin API instead of $CONTROL', off],
+    ['global_plugin', 'converted', 'as plugin, for all listeners'],
+    ['global_max_clients', 'restricts', 'sessions are not limited by number; use global_max_connections', /^(-1|0)$/],
+    ['clientid_prefixes', 'restricts', 'client ids cannot be restricted by a prefix'],
+    ['retain_available', 'restricts', 'only a rule in permissions can forbid retained messages', on],
+  ],
+  security: [
+    ['allow_anonymous', 'converted', 'listeners[].allowAnonymous and trustUserNames'],
+    ['password_file', 'converted', 'auth.mosquitto.password_file'],
+    ['acl_file', 'converted', 'auth.mosquitto.acl_file'],
+    [
+      'plugin auth_plugin',
+      'converted',
+      'auth.mosquitto for the plugins password_file and acl_file. Any other, except persist_sqlite and sparkplug_aware, leaves out its listeners',
+    ],
+    ['auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
+    ['psk_file', 'unsupported', 'there is no TLS-PSK'],
+    ['allow_zero_length_clientid', 'restricts', 'godwit assigns an id to a client that has none', on],
+  ],
+  listener: [
+    ['listener protocol socket_domain bind_interface', 'converted', 'listeners[].url'],
+    ['listener_allow_anonymous', 'converted', 'listeners[].allowAnonymous and trustUserNames'],
+    ['plugin_use', 'converted', 'see plugin'],
+    ['max_connections', 'converted', 'listeners[].maxConnections'],
+    ['certfile keyfile cafile capath crlfile require_certificate tls_version ciphers', 'converted', 'listeners[].tls'],
+    ['use_identity_as_username', 'converted', 'auth.certificate'],
+    ['use_username_as_clientid', 'converted', 'listeners[].userNameAsClientId'],
+    ['websockets_origin', 'converted', 'listeners[].origins'],
+    ['enable_proxy_protocol', 'converted', 'listeners[].proxy'],
+    ['dhparamfile', 'ignored', noSetting],
+    ['listener_auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
+    ['http_dir', 'unsupported', 'listeners serve no files'],
+    ['max_topic_alias max_topic_alias_broker', 'unsupported', 'limits.topicAliases applies to all listeners'],
+    ['disable_client_cert_date_checks', 'unsupported', 'expired certificates are refused', off],
+    ['mount_point', 'restricts', 'only tenants can separate topics'],
+    ['max_qos maximum_qos', 'restricts', 'godwit always accepts QoS 2', /^2$/],
+    ['accept_protocol_versions', 'restricts', 'godwit accepts all versions of MQTT', /^(?=.*3)(?=.*4).*5/],
+    ['psk_hint', 'restricts', 'there is no TLS-PSK'],
+    ['ciphers_tls1.3', 'restricts', 'the ciphers of TLS 1.3 are fixed', /^(?=.*128_GCM)(?=.*256_GCM).*CHACHA20/],
+    ['tls_engine tls_engine_kpass_sha1 tls_keyform', 'restricts', 'keys must be PEM files', /^pem$/],
+    ['use_subject_as_username', 'restricts', 'only use_identity_as_username is supported', off],
+    ['proxy_protocol_v2_require_tls', 'restricts', 'godwit does not check that the proxy used TLS', off],
+  ],
+  bridge: [
+    ['connection', 'converted', 'bridges.NAME'],
+    ['address addresses', 'converted', 'url'],
+    ['topic', 'converted', 'out, in or both'],
+    ['remote_clientid clientid', 'converted', 'clientId'],
+    ['remote_username username', 'converted', 'username'],
+    ['remote_password password', 'converted', 'password'],
+    ['cleansession', 'converted', 'cleanStart'],
+    ['keepalive_interval', 'converted', 'keepAliveSeconds'],
+    ['notifications notifications_local_only notification_topic', 'converted', 'state and stateTopic'],
+    ['round_robin', 'converted', 'roundRobin'],
+    ['try_private', 'converted', 'bridgeFlag'],
+    ['bridge_protocol_version', 'converted', 'protocol'],
+    ['bridge_outgoing_retain', 'converted', 'retain'],
+    ['bridge_max_packet_size', 'converted', 'maxPacketBytes'],
+    ['bridge_session_expiry_interval', 'converted', 'sessionExpirySeconds'],
+    [
+      'bridge_cafile bridge_capath bridge_tls_use_os_certs bridge_certfile bridge_keyfile bridge_alpn bridge_insecure',
+      'converted',
+      'tls',
+    ],
+    ['local_clientid local_username local_password', 'ignored', 'a bridge does not log in to its own broker'],
+    ['local_cleansession', 'ignored', 'outgoing messages always wait for the connection', off],
+    ['start_type idle_timeout threshold', 'ignored', 'a bridge is always connected', /^automatic$/],
+    [
+      'restart_timeout bridge_attempt_unsubscribe bridge_reload_type bridge_receive_maximum bridge_max_topic_alias bridge_tcp_keepalive bridge_tcp_user_timeout',
+      'ignored',
+      noSetting,
+    ],
+    ['bridge_tls_version', 'restricts', 'a bridge accepts TLS 1.2 and 1.3', /^tlsv1(\.[12])?$/],
+    ['bridge_ciphers bridge_ciphers_tls1.3', 'restricts', 'the ciphers of a bridge are fixed'],
+    ['bridge_psk bridge_identity', 'restricts', 'there is no TLS-PSK'],
+    ['bridge_require_ocsp', 'restricts', 'there is no OCSP', off],
+    ['bridge_bind_address', 'restricts', 'the routes of the machine decide which address a bridge uses'],
+  ],
+}
+
+export const confOptions = new Map(
+  Object.entries(optionRows).flatMap(([scope, rows]) =>
+    rows.flatMap(([names, effect, note, neutral]) =>
+      names.split(' ').map((name) => [name, { scope: scope as OptionScope, effect, note, neutral }] as const),
+    ),
+  ),
+)
+
+/** Whether a configuration file is in the format of Mosquitto, by its name and its first option. */
+export function isMosquittoConf(name: string, text: string): boolean {
+  if (/\.(ya?ml|json)$/i.test(name)) return false
+  const first = /^[ \t]*([^#\s].*)/m.exec(text)?.[1] ?? ''
+  if (/^([{%-]|["']?\w+["']?\s*:(\s|$))/.test(first)) return false
+  return /\.conf$/i.test(name) || confOptions.has(first.split(/\s/, 1)[0]!)
+}

@@ -1,0 +1,24 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { hostname, networkInterfaces } from 'node:os'
+import { dirname, join, resolve } from 'node:path'
+import { attempt } from './attempt.ts'
+import { readText } from './files/read-file.ts'
+
+/** What the meaning of a mosquitto.conf depends on, besides its text. */
+export const machine = {
+  hostname,
+  dirname,
+  join,
+  readText,
+  /** Relative to the working directory. */
+  absolute: (path: string): string => resolve(path),
+  namesIn: (directory: string): string[] => readdirSync(directory),
+  /** The addresses of one network interface, or of all. */
+  addresses(name?: string): string[] {
+    const interfaces = Object.entries(attempt(networkInterfaces) ?? {})
+    return interfaces.flatMap(([own, all = []]) => ((name ?? own) === own ? all.map(({ address }) => address) : []))
+  },
+  isRoot: (): boolean => process.getuid?.() === 0,
+  hasUser: (name: string): boolean =>
+    attempt(() => `\n${readFileSync('/etc/passwd', 'latin1')}`.includes(`\n${name}:`)) ?? false,
+}
