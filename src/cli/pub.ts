@@ -8,7 +8,7 @@ import { clientFlags, type ClientFlags } from './client/flags.ts'
 import type { ClientLink } from './client/link.ts'
 import { payloadFlags, singlePayload, stdinLines, type PayloadFlags } from './client/payload.ts'
 import { Publisher } from './client/publisher.ts'
-import { clientSettings, publishTopic, quietly } from './client/settings.ts'
+import { negotiatingSettings, publishTopic, quietly } from './client/settings.ts'
 import { decimal, qos, topicName, integer } from './flags.ts'
 import { CliError, Exit, note, type Io } from './io.ts'
 
@@ -50,7 +50,8 @@ export function pubCommand(io: Io): Command {
 }
 
 const help = `
-The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2).
+The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2), and 5 when the broker refused one.
+A broker reports a denied topic only with MQTT 5 and QoS 1 or 2.
 
 Examples:
   godwit pub -t lamp/1 -m on -r
@@ -58,7 +59,7 @@ Examples:
   godwit pub --proxy socks5h://127.0.0.1:1080 -h broker.example --tls-use-os-certs -t lamp/1 -m on`
 
 async function publish(flags: PubFlags, io: Io): Promise<void> {
-  const settings = clientSettings(flags, io.env, {
+  const settings = negotiatingSettings(flags, io.env, {
     name: 'pub',
     properties: ['connect', 'publish', 'will', 'disconnect'],
   })

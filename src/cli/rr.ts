@@ -8,7 +8,7 @@ import type { ClientLink, Receive } from './client/link.ts'
 import { formatHelp, outputFlags, printerFor, type OutputFlags } from './client/output.ts'
 import { payloadFlags, singlePayload, stdinLines, type PayloadFlags } from './client/payload.ts'
 import { Publisher } from './client/publisher.ts'
-import { clientSettings, publishTopic, quietly } from './client/settings.ts'
+import { negotiatingSettings, publishTopic, quietly } from './client/settings.ts'
 import { decimal, qos, topicName } from './flags.ts'
 import { note, usageError, type Io } from './io.ts'
 
@@ -35,7 +35,7 @@ export function rrCommand(io: Io): Command {
   // Flags of mosquitto_rr about retained messages, which are never answers here, and about several messages in flight.
   for (const flag of ['-R', '--retain-as-published', '--retain-handling <when>', '-M <count>'])
     command.addOption(new Option(flag).hideHelp())
-  return clientFlags(command, 'mqttv5')
+  return clientFlags(command)
     .addHelpText('after', help)
     .action((flags: RrFlags) => quietly(flags, io, (ownIo) => request(flags, ownIo)))
 }
@@ -48,10 +48,9 @@ Example: godwit rr -t lamp/get -e lamp/answer -m state -W 5
 ${formatHelp}`
 
 async function request(flags: RrFlags, io: Io): Promise<void> {
-  const settings = clientSettings(flags, io.env, {
+  const settings = negotiatingSettings(flags, io.env, {
     name: 'rr',
     properties: ['connect', 'publish', 'subscribe', 'will', 'disconnect'],
-    version: 5,
   })
   const topic = publishTopic(flags.topic, settings)
   const { responseTopic } = flags
@@ -74,7 +73,7 @@ async function request(flags: RrFlags, io: Io): Promise<void> {
   const sendRequest = async ({ client }: ClientLink, text: Buffer): Promise<void> => {
     const { publish } = settings.properties
     const correlationData = (publish?.['correlationData'] as Buffer | undefined) ?? randomBytes(16)
-    const properties = settings.version === 5 ? { ...publish, responseTopic, correlationData } : undefined
+    const properties = client.options.protocolVersion === 5 ? { ...publish, responseTopic, correlationData } : undefined
     const answer = new Promise<void>((answered) => (pending = { correlationData, answered }))
     const publisher = new Publisher(client, { topic, qos: flags.qos, retain: false, properties }, 1)
     const start = performance.now()

@@ -5,7 +5,7 @@ import { clientFlags, type ClientFlags } from './client/flags.ts'
 import { Inbox, type InboxFlags } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
 import { formatHelp, outputFlags, printerFor, watchPrinter, type OutputFlags, type Printer } from './client/output.ts'
-import { clientSettings, quietly, type ClientSettings } from './client/settings.ts'
+import { negotiatingSettings, quietly, type ClientSettings } from './client/settings.ts'
 import { subscriptionsOf } from './client/subscriptions.ts'
 import { decimal, integer, qos, repeatedly, topicFilter } from './flags.ts'
 import { usageError, type Io } from './io.ts'
@@ -79,17 +79,16 @@ Examples:
   godwit sub --unix /run/mosquitto.sock -t 'lamp/#' --message-rate`
 
 async function subscribe(flags: SubFlags, io: Io): Promise<void> {
-  const settings = clientSettings(flags, io.env, {
+  const settings = negotiatingSettings(flags, io.env, {
     name: 'sub',
     properties: ['connect', 'subscribe', 'unsubscribe', 'will', 'disconnect'],
     receiveMaximum: flags.maxInflight,
+    needsVersion5:
+      (flags.retainAsPublished && '--retain-as-published') ?? (flags.retainHandling && '--retain-handling'),
   })
   const { endpoint } = settings.route
   const filters = [...new Set([...(flags.topic ?? []), ...(endpoint.topic === undefined ? [] : [endpoint.topic])])]
   if (filters.length === 0 && !flags.unsubscribe) throw usageError('name a topic filter: -t FILTER')
-  const needsVersion5 =
-    (flags.retainAsPublished && '--retain-as-published') ?? (flags.retainHandling && '--retain-handling')
-  if (needsVersion5 && settings.version !== 5) throw usageError(`${needsVersion5} needs -V mqttv5`)
 
   let count = 0
   const counted: Printer = () => {

@@ -205,7 +205,7 @@ for (const qos of ['0', '1', '2'])
     const { port } = await startBroker({ limits: { packetBytes: 100_000 } })
     const file = join(temporary(), 'large')
     writeFileSync(file, Buffer.alloc(200_000))
-    const { code, err } = await godwit(['pub', '-p', String(port), '-t', 'a', '-f', file, '-q', qos])
+    const { code, err } = await godwit(['pub', '-V', '311', '-p', String(port), '-t', 'a', '-f', file, '-q', qos])
     expect([code, err]).toEqual([
       1,
       expect.stringMatching(

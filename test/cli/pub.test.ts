@@ -96,7 +96,7 @@ function afterTurns(turns: number, run: () => void): void {
 
 describe('the connection', () => {
   for (const [name, flags, wanted] of [
-    ['defaults', [], { protocolId: 'MQTT', protocolVersion: 4, clean: true, keepalive: 60 }],
+    ['defaults', [], { protocolId: 'MQTT', protocolVersion: 5, clean: true, keepalive: 60 }],
     ['-V mqttv31', ['-V', 'mqttv31'], { protocolId: 'MQIsdp', protocolVersion: 3 }],
     ['-V 5', ['-V', '5', '-k', '7', '-i', 'me'], { protocolVersion: 5, clientId: 'me', keepalive: 7 }],
     ['-u and -P', ['-u', 'me', '-P', 'secret'], { username: 'me', password: Buffer.from('secret') }],
@@ -234,7 +234,22 @@ describe('MQTT 5', () => {
 
 test('-d prints the packets', async () => {
   const { port } = await startAedes()
-  const { err } = await godwit(['pub', '-p', String(port), '-i', 'me', '-t', 'a', '-m', 'x', '-q', '1', '-d'])
+  const { err } = await godwit([
+    'pub',
+    '-V',
+    '311',
+    '-p',
+    String(port),
+    '-i',
+    'me',
+    '-t',
+    'a',
+    '-m',
+    'x',
+    '-q',
+    '1',
+    '-d',
+  ])
   expect(err.replace(/(?<= m|Mid: )\d+/g, '1').split('\n')).toEqual([
     'Client me sending CONNECT',
     'Client me received CONNACK (0)',

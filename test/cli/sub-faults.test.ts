@@ -131,7 +131,7 @@ describe('exits with 2 for invalid combinations of options', () => {
       ['-t', 'a', '-W', 'x'],
       `option '-W, --wait <seconds>' argument 'x' is invalid. It is a number from 0.001 to 2000000.`,
     ],
-    [['-t', 'a', '--retain-as-published'], '--retain-as-published needs -V mqttv5'],
+    [['-t', 'a', '--retain-as-published', '-V', '311'], '--retain-as-published needs -V mqttv5'],
     [
       ['-t', 'a', '-D', 'publish', 'content-type', 'x'],
       '-D: "publish" is not one of connect, subscribe, unsubscribe, will, disconnect',

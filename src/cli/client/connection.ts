@@ -30,7 +30,7 @@ export async function withConnection(
 ): Promise<Error | undefined> {
   // mqtt.js takes 0.1 s to load, so only commands that need it load it.
   const { ClientLink } = await import('./link.ts')
-  const link = new ClientLink(settings, io, receive, reconnect)
+  let link = new ClientLink(settings, io, receive, reconnect)
   const interrupted = interruption(io)
   const ended = new AbortController()
   let timer: NodeJS.Timeout | undefined
@@ -42,7 +42,14 @@ export async function withConnection(
   let forceClose = true
   let error: Error | undefined
   try {
-    await Promise.race([...ends, link.ready])
+    await Promise.race([...ends, link.ready]).catch(async (fault: unknown) => {
+      const hasFailed = fault instanceof CliError && (fault.exit === Exit.failure || fault.exit === Exit.refused)
+      if (!settings.fallback || !hasFailed || !link.mayLackVersion5) throw fault
+      await link.close(true)
+      if (settings.debug) note(io, 'The broker did not accept MQTT 5; trying MQTT 3.1.1')
+      link = new ClientLink(settings.fallback, io, receive, reconnect)
+      await Promise.race([...ends, link.ready])
+    })
     const working = work(link, ended.signal)
     working.catch(() => {})
     await Promise.race([...ends, link.lost, working])

@@ -69,10 +69,13 @@ export function causeOf(error: Error | undefined): string {
   const known = typeof code === 'string' ? causes.get(code) : undefined
   if (known !== undefined) return known
   if (error.message === 'connack timeout') return 'no answer'
-  // Errors of mqtt-packet for data that is not MQTT.
-  if (/^(Invalid|Cannot parse|Malformed|Not supported|Packet|Unknown property)/.test(error.message))
-    return `this is not MQTT: ${escapeControls(error.message)}`
+  if (isNotMqtt(error)) return `this is not MQTT: ${escapeControls(error.message)}`
   return escapeControls(tlsErrorText(error))
+}
+
+/** Whether this is an error of mqtt-packet for data that it cannot read. */
+export function isNotMqtt({ message }: Error): boolean {
+  return /^(Invalid|Cannot parse|Malformed|Not supported|Packet|Unknown property)/.test(message)
 }
 
 /** The reason code of a refusal: mqtt.js gives it as the error's code. */

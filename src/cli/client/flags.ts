@@ -36,7 +36,7 @@ export interface ClientFlags extends TlsFlags {
 }
 
 /** Adds the connection flags, which are those of mosquitto_pub and mosquitto_sub. */
-export function clientFlags(command: Command, defaultVersion = 'mqttv311'): Command {
+export function clientFlags(command: Command): Command {
   command
     .optionsGroup('Broker:')
     .addOption(
@@ -81,7 +81,7 @@ export function clientFlags(command: Command, defaultVersion = 'mqttv311'): Comm
     .option('--pw-file <file>', 'file whose first line is the password')
     .option(
       '-V, --protocol-version <version>',
-      `mqttv31, mqttv311 or mqttv5 (default: ${defaultVersion})`,
+      'mqttv31, mqttv311 or mqttv5 (default: mqttv5, or mqttv311 if the broker refuses that)',
       flagParser(protocolVersion),
     )
     .option('-k, --keepalive <seconds>', 'keep alive; 0 turns it off', integer(0, 65_535), 60)

@@ -1,10 +1,10 @@
 import type { Duplex } from 'node:stream'
 import { MqttClient, UniqueMessageIdProvider, type IClientOptions, type IPublishPacket } from 'mqtt'
-import { Reason } from '../../mqtt/reason.ts'
+import { connackCodes, Reason } from '../../mqtt/reason.ts'
 import { CliError, Exit, note, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { endpointUrl } from './endpoint.ts'
-import { causeOf, codeOf, connectFault, reasonWords } from './fault.ts'
+import { causeOf, codeOf, connectFault, isNotMqtt, reasonWords } from './fault.ts'
 import { receivedText, sentText } from './packet-text.ts'
 import type { ClientSettings } from './settings.ts'
 import { openStream } from './stream.ts'
@@ -79,6 +79,16 @@ export class ClientLink {
   }
 
   /**
+   * After a failed connection with MQTT 5: whether the broker may know only earlier versions. Such a broker answers with a return
+   * code of MQTT 3 [MQTT-3.1.2-2], or just closes the connection.
+   */
+  get mayLackVersion5(): boolean {
+    const code = (this.#fault as { readonly code?: unknown } | undefined)?.code
+    if (typeof code === 'number') return code < 0x80 || code === Reason.unsupportedProtocolVersion
+    return !this.#fault || code === 'ECONNRESET' || code === 'EPIPE' || isNotMqtt(this.#fault)
+  }
+
+  /**
    * Disconnects and closes the socket. With `force`, unsent data is dropped.
    * @returns the error of the connection, after which the broker may not have received everything
    */
@@ -141,7 +151,7 @@ export class ClientLink {
 
   #untilLost(io: Io, reconnect: boolean): Promise<never> {
     const { client } = this
-    const { route, version } = this.#settings
+    const { route, version, fallback } = this.#settings
     const url = endpointUrl(route.endpoint)
     return new Promise((_resolve, reject) => {
       let isReconnecting = false
@@ -153,7 +163,9 @@ export class ClientLink {
         if (this.#closing) return
         const code = this.#disconnectCode ?? codeOf(this.#fault)
         const why = code === undefined ? causeOf(this.#fault) : reasonWords(code, version, this.#reasonString)
-        if (reconnect && (code === undefined || temporaryReasons.has(code))) {
+        // Without -V both versions behave alike, and MQTT 3 has no codes for the end of a connection or for a limit.
+        const isAsInVersion3 = fallback && (this.#disconnectCode !== undefined || connackCodes.get(code ?? 0) === 3)
+        if (reconnect && (code === undefined || temporaryReasons.has(code) || isAsInVersion3)) {
           if (!isReconnecting) note(io, `lost the connection to ${url}: ${why}; trying again every second`)
           isReconnecting = true
           this.#fault = this.#disconnectCode = this.#reasonString = undefined

@@ -7,7 +7,7 @@ import { CliError, Exit, silenced, usageError, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
 import { clientPorts, webSocketPath, type Endpoint } from './endpoint.ts'
 import { forever, type ClientFlags } from './flags.ts'
-import { parseProperties, type PropertyCommand, type PropertySets } from './properties.ts'
+import { parseProperties, type Properties, type PropertyCommand, type PropertySets } from './properties.ts'
 import type { ConnectionRoute } from './stream.ts'
 import { tlsFlagOf, tlsOptions, wantsTls } from './tls.ts'
 
@@ -18,6 +18,8 @@ export interface ClientSettings {
   readonly options: IClientOptions
   readonly properties: PropertySets
   readonly debug: boolean
+  /** For a broker without MQTT 5. Undefined: the flags name or need one version. */
+  readonly fallback?: ClientSettings
 }
 
 /** What differs between the commands. */
@@ -26,31 +28,39 @@ export interface ClientKind {
   readonly name: 'pub' | 'sub' | 'rr' | 'check'
   /** Packets that can have properties. */
   readonly properties: readonly PropertyCommand[]
-  /** Protocol version without -V. */
-  readonly version?: 5
+  /** A flag of this command that is given and needs MQTT 5. */
+  readonly needsVersion5?: string | undefined
   /** Unacknowledged messages that the broker may send at the same time (mqttv5). */
   readonly receiveMaximum?: number | undefined
 }
 
 /**
- * Converts the flags to settings.
+ * As `clientSettings`, but without -V it tries MQTT 5 first, because only that version tells why a message is refused.
+ * @throws CliError
+ */
+export function negotiatingSettings(flags: ClientFlags, env: Io['env'], kind: ClientKind): ClientSettings {
+  const settings = clientSettings(flags, env, kind)
+  if (flags.protocolVersion !== undefined || settings.version === 5) return settings
+  const options = { ...settings.options, protocolVersion: 5, properties: connectProperties(flags, {}, kind) } as const
+  return { ...settings, version: 5, options, fallback: settings }
+}
+
+/**
+ * Converts the flags to settings. Without -V the version is 3.1.1, unless a flag needs MQTT 5.
  * @throws CliError when they do not fit together, or a file cannot be read
  */
 export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientKind): ClientSettings {
   const properties = checkUsage('-D: ', () => parseProperties(flags.property ?? [], kind.properties))
-  const needsVersion5 = (flags.property && '-D') ?? (flags.sessionExpiryInterval === undefined ? undefined : '-x')
-  const version = flags.protocolVersion ?? (needsVersion5 ? 5 : (kind.version ?? 4))
-  if (version !== 5 && needsVersion5) throw usageError(`${needsVersion5} needs -V mqttv5`)
+  const needsVersion5 =
+    (flags.property && '-D') ?? (flags.sessionExpiryInterval === undefined ? kind.needsVersion5 : '-x')
   if (flags.disableCleanSession && !flags.id) throw usageError('-c needs -i: a session is found by its client id')
   const route = routeOf(flags, env)
   const username = flags.username ?? route.endpoint.username
   const password = flags.pw ?? (flags.pwFile === undefined ? route.endpoint.password : firstLine(flags.pwFile))
-  if (password !== undefined && username === undefined && version !== 5)
-    throw usageError('a password needs a user name: -u')
-  const connect = { ...properties.connect }
-  const expiry = flags.sessionExpiryInterval ?? (flags.disableCleanSession ? forever : undefined)
-  if (expiry !== undefined) connect['sessionExpiryInterval'] ??= expiry
-  if (kind.receiveMaximum !== undefined) connect['receiveMaximum'] ??= kind.receiveMaximum
+  const hasOnlyPassword = password !== undefined && username === undefined
+  const version = flags.protocolVersion ?? (needsVersion5 || (hasOnlyPassword && kind.name === 'rr') ? 5 : 4)
+  if (version !== 5 && needsVersion5) throw usageError(`${needsVersion5} needs -V mqttv5`)
+  if (version !== 5 && hasOnlyPassword) throw usageError('a password needs a user name: -u')
   const random = randomBytes(4).toString('hex')
   return {
     route,
@@ -67,10 +77,16 @@ export function clientSettings(flags: ClientFlags, env: Io['env'], kind: ClientK
       protocolVersion: version,
       protocolId: version === 3 ? 'MQIsdp' : 'MQTT',
       ...definedOnly({ username, password }),
-      ...(version === 5 && { properties: connect }),
+      ...(version === 5 && { properties: connectProperties(flags, properties, kind) }),
       ...will(flags, properties),
     },
   }
+}
+
+/** With -c the session does not expire, as in MQTT 3. */
+function connectProperties(flags: ClientFlags, properties: PropertySets, { receiveMaximum }: ClientKind): Properties {
+  const sessionExpiryInterval = flags.sessionExpiryInterval ?? (flags.disableCleanSession ? forever : undefined)
+  return { ...definedOnly({ sessionExpiryInterval, receiveMaximum }), ...properties.connect }
 }
 
 /** Runs a command. With `--quiet` it prints no notes, and failures only set the exit code. */

@@ -11,7 +11,7 @@ import { startSocksProxy } from '../socks.ts'
 
 // Connections by TCP, WebSocket, proxies and local addresses.
 
-const message = ['-t', 'a', '-m', 'x', '-q', '1']
+const message = ['-V', '311', '-t', 'a', '-m', 'x', '-q', '1']
 const ok = { code: 0, out: '', err: '' }
 
 describe('--unix', () => {
