@@ -1,5 +1,5 @@
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { Command } from 'commander'
 import { withFileFaults } from './errors.ts'
 import { CliError, Exit, note, usageError, type Io } from './io.ts'
@@ -15,6 +15,8 @@ const configuration = `# Relative paths are relative to this file. "godwit confi
 listeners:
   # Only programs on this machine can connect here.
   - url: tcp://127.0.0.1:1883
+  # WebSocket, which the test client of the dashboard needs.
+  - url: ws://127.0.0.1:8083/mqtt
   # For other machines:
   # - url: tls://0.0.0.0:8883
   #   tls: { cert: broker.pem, key: broker.key }
@@ -31,16 +33,19 @@ data: godwit-data
 auth:
   users: users.yaml
 
-# What no rule allows is denied.
+# Keeps the QoS 1 and 2 messages that could not be delivered: "godwit dlq ls".
+deadLetters: {}
+
+# What no rule allows is denied. '#' does not match topics that begin with $.
 permissions:
   - effect: allow
     who: { groups: [admins] }
     actions: [publish, retain, will, subscribe, receive, shared]
-    topics: ['#']
+    topics: ['#', '$queue/#', '$stream/#']
   - effect: allow
     who: { groups: [admins] }
-    actions: [subscribe, receive]
-    topics: ['$SYS/#']
+    actions: [subscribe, receive, shared]
+    topics: ['$SYS/#', '$dlq/#', '$events/#']
   # %u is the user name.
   - effect: allow
     who: everybody
@@ -50,7 +55,8 @@ permissions:
 
 const help = `
 With this configuration only this machine can connect, and every client must log in. Users of the group admins may
-use all topics, others those below devices/NAME. Existing files are never overwritten.`
+use all topics, queues, streams and dead letters; others may use the topics below devices/NAME.
+Existing files are never overwritten.`
 
 /** `godwit init`: a starting configuration. */
 export function initCommand(io: Io): Command {
@@ -81,8 +87,9 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
     throw error
   }
   note(io, `wrote ${config} and ${users}. Next:`)
-  if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins --config ${shellWord(config)}`)
-  note(io, `  ${io.invocation} start --config ${shellWord(config)}`)
+  const flag = resolve(directory) === resolve() ? '' : ` --config ${shellWord(config)}`
+  if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins${flag}`)
+  note(io, `  ${io.invocation} start${flag}`)
 }
 
 /** @returns the entry for the users file */

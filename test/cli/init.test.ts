@@ -11,7 +11,7 @@ test('the configuration admits only users, and limits those who are not admins',
   expect((await godwit(['init', folder, '--user', 'ann'], { input: 'secret\n' })).code).toBe(0)
   await godwit(['users', 'add', 'lamp', '--config', config], { input: 'secret\n' })
   const { auth, permissions, listeners } = loadAsStart({ config }, {})
-  expect(listeners.map(({ host }) => host)).toEqual(['127.0.0.1'])
+  expect(listeners.map(({ url }) => url)).toEqual(['tcp://127.0.0.1:1883', 'ws://127.0.0.1:8083/mqtt'])
   const { port } = await startBroker({ config: { auth, permissions } })
   for (const [flags, code] of [
     ['-u ann -P secret -t plant', 0],
@@ -19,7 +19,7 @@ test('the configuration admits only users, and limits those who are not admins',
     ['-u lamp -P secret -t devices/ann/state', 5],
     ['-t plant', 5],
   ] as const)
-    expect((await godwit(`pub -p ${port} -V 5 -q 1 -m x ${flags}`.split(' '))).code, flags).toBe(code)
+    expect((await godwit(`pub -p ${port} -q 1 -m x ${flags}`.split(' '))).code, flags).toBe(code)
 })
 
 test('without a user the configuration is valid, and the printed command adds one', async () => {
