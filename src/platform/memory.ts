@@ -37,10 +37,11 @@ function residentReader(): () => number {
 
 /**
  * Converts the pages of /proc/self/statm to bytes. A page has 4 KiB on most machines, 16 KiB on a Raspberry Pi 5, and 64 KiB on
- * some ARM servers. Node does not tell the size, so it is the power of two that fits `rssBytes`.
+ * some ARM servers. Node does not tell the size, so it is the one that fits `rssBytes`, which the kernel only estimates.
  */
 export function statmReader(statm: () => string, rssBytes: number): () => number {
-  const pageBytes = 2 ** Math.round(Math.log2(rssBytes / Number(statm().split(' ')[1])))
+  const estimate = rssBytes / Number(statm().split(' ')[1])
+  const pageBytes = [65_536, 16_384].find((bytes) => estimate > bytes / 2) ?? 4096
   return () => {
     const [, resident, shared] = statm().split(' ')
     return (Number(resident) - Number(shared)) * pageBytes

@@ -5,8 +5,8 @@ import { Volume } from '../../src/platform/files/volume.ts'
 import { statmReader } from '../../src/platform/memory.ts'
 
 test.each([4096, 16_384, 65_536])('resident memory with pages of %i bytes', (pageBytes) => {
-  // The process grows between the two measurements.
-  expect(statmReader(() => '9000 1000 300 1 0 500 0\n', 950 * pageBytes)()).toBe(700 * pageBytes)
+  // The two measurements of the kernel differ.
+  expect(statmReader(() => '9000 1000 300 1 0 500 0\n', 600 * pageBytes)()).toBe(700 * pageBytes)
 })
 
 test.each([
