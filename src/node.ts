@@ -391,13 +391,19 @@ class BrokerNode implements RunningNode {
   // Callers may take the following functions from the object, so they are fields.
 
   readonly reload = async (next: Config): Promise<void> => {
-    const { broker } = this
     // Reads all files first: on an error nothing has changed.
     const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
     changeListeners()
     this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
     this.#pending.limits = next.limits
+    this.redefine(next, () => this.#outputs.configure(outputs))
+    await this.#parts.replication?.reload(next)
+  }
+
+  /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
+  redefine(next: Config, afterSettings?: () => void): void {
+    const { broker } = this
     // Before the log-ins: clients of removed tenants are disconnected, too.
     broker.reload({
       limits: next.limits,
@@ -409,13 +415,12 @@ class BrokerNode implements RunningNode {
       destinations: next.destinations,
       memoryLimitBytes: next.memory?.limitBytes,
     })
-    this.#outputs.configure(outputs)
+    afterSettings?.()
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
     const policySet = policySetOf(next, this.#hooks)
     broker.replacePermissions(policySet)
     this.#accessInUse = accessInUse(next, policySet.policies)
     disconnect()
-    await this.#parts.replication?.reload(next)
   }
 
   /** What a reload of this configuration would do to clients. */

@@ -1,4 +1,4 @@
-import type { ReloadReport, Setting } from '../api/configuration.ts'
+import type { AppliedChanges, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
 
 /** The configuration of a running node. */
 export interface ConfigurationControl {
@@ -11,4 +11,6 @@ export interface ConfigurationControl {
   reload(dryRun: boolean): Promise<ReloadReport>
   /** The same without a report. An error is only logged. */
   reloadBySignal(): Promise<void>
+  /** Reads only these parts again. @throws AdminProblem; nothing has changed then */
+  apply(changes: readonly FileChange[]): Promise<AppliedChanges>
 }

@@ -30,6 +30,35 @@ const reloadSchema = z.object({
 /** What a reload of the configuration changes. */
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
 
+export const definitionSections = ['permissions', 'tenants', 'queues', 'streams'] as const
+
+const changedFile = z.string().describe('Absolute path. The node refuses the change unless it uses this file.')
+const fileChangeSchema = z.discriminatedUnion('part', [
+  z.strictObject({
+    part: z.literal('users'),
+    file: changedFile,
+    names: z.array(z.string()).optional().describe('Users to read again. Default: all.'),
+  }),
+  z.strictObject({
+    part: z.literal('definitions'),
+    file: changedFile,
+    sections: z.array(z.enum(definitionSections)).describe('`queues` and `streams` are always read together.'),
+    before: z
+      .string()
+      .describe('SHA-256 (hex) of a JSON array of these sections before the change. The node must have them in use.'),
+  }),
+])
+/** A change that a command has made to a file of a node. */
+export type FileChange = z.output<typeof fileChangeSchema>
+
+/** The text whose digest is `before`. @param written the values of a configuration file */
+export function sectionsText(written: unknown, sections: readonly string[]): string {
+  return JSON.stringify(sections.map((section) => (written as Record<string, unknown>)[section]))
+}
+
+const appliedSchema = reloadSchema.pick({ disconnected: true, subscriptions: true }).extend({ inCluster: z.boolean() })
+export type AppliedChanges = z.output<typeof appliedSchema>
+
 const levels = z.object({
   levels: z.array(
     z.object({
@@ -56,6 +85,13 @@ export const configContract = contractOf(paths.config, () => ({
       dryRun: z.boolean().default(false).describe('Only tell what would change, also for connected clients.'),
     }),
     answer: reloadSchema,
+  },
+  apply: {
+    summary: 'Reads only the named users or sections again, and leaves other edits for a reload',
+    scope: 'admin',
+    slow: true,
+    body: z.strictObject({ changes: z.array(fileChangeSchema).min(1).max(2) }),
+    answer: appliedSchema,
   },
 }))
 

@@ -37,7 +37,7 @@ export const paths = {
     drain: post('/v1/cluster/drain'),
     evict: post('/v1/cluster/evict', []),
   },
-  config: { show: get('/v1/config'), reload: post('/v1/config/reload') },
+  config: { show: get('/v1/config'), reload: post('/v1/config/reload'), apply: post('/v1/config/apply') },
   logLevel: { show: get('/v1/log-level'), set: put('/v1/log-level') },
   deadLetters: {
     list: get('/v1/dead-letters'),

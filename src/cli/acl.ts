@@ -1,10 +1,12 @@
 import { Argument, Command } from 'commander'
+import { anyOf, ConfigOption } from './config-option.ts'
 import { showFlags, type ShowFlags } from './output.ts'
-import { commandGroup, integer, repeated, type CommonFlags } from './flags.ts'
+import { applyHelp, commandGroup, integer, repeated, type CommonFlags } from './flags.ts'
 import { CliError, Exit, type Io } from './io.ts'
 
 export interface AclFlags extends CommonFlags {
   readonly config?: string
+  readonly data?: string
   readonly aclFile?: string
 }
 
@@ -33,7 +35,7 @@ export function aclCommand(io: Io): Command {
     .addCommand(testCommand(io))
 }
 
-const configHelp = 'configuration file with the rules (default: GODWIT_CONFIG)'
+const configOption = (): ConfigOption => new ConfigOption('configuration file with the rules', anyOf('--acl-file'))
 const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
 const dryRunHelp = 'print the new file instead of saving it'
 const ruleNumber = integer(1, 1_000_000_000)
@@ -47,14 +49,15 @@ Examples:
 
 function listCommand(io: Io): Command {
   return showFlags(new Command('ls').description('list the rules'))
-    .option('--config <file>', configHelp)
+    .addOption(configOption())
     .option('--acl-file <file>', aclFileHelp)
     .addHelpText('after', listHelp)
     .action(async (flags: AclFlags & ShowFlags) => (await import('./acl/inspect.ts')).listRules(flags, io))
 }
 
 const setHelp = `
-A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept.
+A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker gets the
+change at once, unless the rules of the file have other changes that it has not read.
 
 Examples:
   godwit acl set allow publish,retain,will 'lamps/%u/#' --group lamps --config godwit.yaml
@@ -73,7 +76,8 @@ function setCommand(io: Io): Command {
     .option('--anonymous', 'for clients without a user name')
     .option('--everybody', 'for all clients')
     .option('--rule <number>', 'replace this rule of godwit acl ls', ruleNumber)
-    .option('--config <file>', configHelp)
+    .addOption(configOption())
+    .option('--data <directory>', applyHelp)
     .option('--dry-run', dryRunHelp)
     .addHelpText('after', setHelp)
     .action(async (effect: string, list: string, topics: string[], flags: AclSetFlags) => {
@@ -92,7 +96,8 @@ function removeCommand(io: Io): Command {
   return new Command('rm')
     .description('remove a rule from the configuration file')
     .argument('<number>', 'number of the rule in godwit acl ls', ruleNumber)
-    .option('--config <file>', configHelp)
+    .addOption(configOption())
+    .option('--data <directory>', applyHelp)
     .option('--dry-run', dryRunHelp)
     .option('-y, --yes', 'do not ask')
     .addHelpText('after', removeHelp)
@@ -113,7 +118,7 @@ function testCommand(io: Io): Command {
     .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', repeated)
     .option('--retain', 'pub: check a retained message')
     .option('--will', 'pub: check a will')
-    .option('--config <file>', configHelp)
+    .addOption(configOption())
     .option('--acl-file <file>', aclFileHelp)
     .option('--json', 'print JSON')
     .addHelpText('after', help)

@@ -1,4 +1,5 @@
 import { Command } from 'commander'
+import { locatingOption } from './config-option.ts'
 import { dataHelp } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
@@ -33,6 +34,7 @@ function createCommand(io: Io): Command {
   return new Command('create')
     .description('back up the data directory of a running or stopped node on this machine')
     .argument('<directory>', 'directory for backups; each one gets a new subdirectory')
+    .addOption(locatingOption())
     .option('--data <directory>', dataHelp)
     .option('--json', 'print JSON')
     .addHelpText('after', createHelp)
@@ -65,6 +67,7 @@ export function restoreCommand(io: Io): Command {
   return new Command('restore')
     .description('restore a backup to a data directory that no broker is using')
     .argument('<backup>', 'path of the backup')
+    .addOption(locatingOption())
     .option('--data <directory>', dataHelp)
     .option('--replace', 'replace an existing store; it is moved to replaced-TIME in the data directory')
     .option('--dry-run', 'check the backup and the data directory, and change nothing')

@@ -1,6 +1,8 @@
-import type { Command } from 'commander'
+import { Command } from 'commander'
 import { logLevels } from '../api/log-level.ts'
+import { anyOf, ConfigOption } from './config-option.ts'
 import { repeated } from './flags.ts'
+import type { Io } from './io.ts'
 
 /** The flags that override the configuration. `start` uses them, and commands that show what it would do. */
 export function configFlags(command: Command): Command {
@@ -15,7 +17,7 @@ export function configFlags(command: Command): Command {
       '--durability <class>',
       'what an acknowledgement waits for, unless configured otherwise: replicated, fsync, os, memory',
     )
-    .option('-c, --config <file>', 'configuration file (YAML)')
+    .addOption(new ConfigOption('configuration file (YAML)', overriding))
     .option('--cluster <directory>', 'directory of the cluster, made by godwit cluster init')
     .option('--node <name>', 'name of this node in the cluster: unique, and the same at each start')
     .option('--cluster-listen <host:port>', 'address for links of other nodes')
@@ -28,4 +30,11 @@ export function configFlags(command: Command): Command {
     .option('--admin <host:port>', 'address of the admin listener, or off')
     .option('--log-level <level>', `least severe messages to log: ${logLevels.join(', ')}`)
     .option('--allow-public', 'let other machines connect although clients need no log-in')
+}
+
+/** A command line with settings of its own does not get those of a file that it does not name. */
+async function overriding(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
+  const { variables } = await import('../config/overrides.ts')
+  const options = configFlags(new Command()).options.map(({ long }) => long!)
+  return anyOf(...options, ...[...variables].filter((name) => name !== 'GODWIT_CONFIG'))(flags, env)
 }

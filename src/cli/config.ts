@@ -26,7 +26,7 @@ keys, certificates and tokens. Nothing is changed, and no port is opened. The ex
 
 function checkCommand(io: Io): Command {
   return configFlags(new Command('check').description('find mistakes in a configuration, without starting a broker'))
-    .argument('[file]', 'configuration file (default: --config or GODWIT_CONFIG)')
+    .argument('[file]', 'configuration file (default: that of --config)')
     .option('--json', 'print JSON')
     .addHelpText('after', checkHelp)
     .action(async (file: string | undefined, flags: Flags & { readonly json?: true }) =>
@@ -36,7 +36,7 @@ function checkCommand(io: Io): Command {
 
 function showCommand(io: Io): Command {
   return showFlags(configFlags(new Command('show').description('show all settings in use, and where each comes from')))
-    .argument('[file]', 'configuration file (default: --config or GODWIT_CONFIG)')
+    .argument('[file]', 'configuration file (default: that of --config)')
     .action(async (file: string | undefined, flags: Flags & ShowFlags) =>
       (await import('./config/inspect.ts')).show({ ...flags, config: file ?? flags.config }, io),
     )

@@ -1,10 +1,12 @@
 import { Command } from 'commander'
-import { commandGroup, type CommonFlags } from './flags.ts'
+import { ConfigOption } from './config-option.ts'
+import { applyHelp, commandGroup, type CommonFlags } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
 
 export interface DefsFlags extends CommonFlags, ShowFlags {
   readonly config?: string
+  readonly data?: string
   readonly prune?: true
 }
 
@@ -17,9 +19,7 @@ export function defsCommand(io: Io): Command {
 }
 
 function command(name: string, description: string): Command {
-  return new Command(name)
-    .description(description)
-    .option('-c, --config <file>', 'configuration file of the broker (default: GODWIT_CONFIG)')
+  return new Command(name).description(description).addOption(new ConfigOption('configuration file of the broker'))
 }
 
 function exportCommand(io: Io): Command {
@@ -33,11 +33,12 @@ function exportCommand(io: Io): Command {
 
 const importHelp = `
 Named entries, such as users, are added or replaced one by one; the list of permissions is replaced as a whole. Nothing
-is changed if a definition is invalid. A running broker applies the changes at godwit config reload.`
+is changed if a definition is invalid. A running broker gets the changes at once.`
 
 function importCommand(io: Io): Command {
   return showFlags(command('import', 'write definitions to the configuration file and the users file'))
     .argument('<file>', 'file of godwit defs export, or - for stdin')
+    .option('--data <directory>', applyHelp)
     .option('--prune', 'also remove definitions that are not in the file')
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--yes', 'do not ask before replacing or removing definitions')

@@ -89,7 +89,9 @@ export function protocolVersion(text: string): 4 | 5 {
   throw new InvalidArgumentError('It is mqttv311 or mqttv5.')
 }
 
-export const dataHelp = 'data directory of the node (default: GODWIT_DATA, or else ./godwit-data)'
+export const dataHelp = 'data directory of the node (default: GODWIT_DATA, that of the configuration, or ./godwit-data)'
+
+export const applyHelp = 'data directory of the broker that gets the change (default: that of the configuration)'
 
 /** @param flag the value of --data */
 export function dataDirectory(flag: string | undefined, env: Io['env']): string {

@@ -1,6 +1,7 @@
 import { Command, CommanderError } from 'commander'
 import { ConfigError } from '../config/problem.ts'
 import { version } from '../version.ts'
+import { chooseConfig } from './config-option.ts'
 import { userFault } from './errors.ts'
 import { examplesOf } from './examples.ts'
 import { Exit, exitMeanings, note, type Io } from './io.ts'
@@ -96,6 +97,7 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
     .helpCommand('help [command]', 'show the help of a command')
     .version(version, '-v, --version', 'show the version')
     .enablePositionalOptions()
+    .hook('preAction', (_root, command) => chooseConfig(command, io))
     .addHelpText('after', exitHelp)
   if (/^(-v|--version)$/.test(first)) return styled(root, args, io)
   for (const [group, makers] of Object.entries(groups))

@@ -1,3 +1,4 @@
+import { realpathSync } from 'node:fs'
 import { faultText, type ReadFile, type ReadPieces } from '../config/files.ts'
 import { readPieces, readText } from '../platform/files/read-file.ts'
 import { readOwned, readOwnedPieces } from '../platform/files/owned-file.ts'
@@ -20,6 +21,15 @@ export function readWith<T>(path: string, read: (path: string) => T, exit?: Exit
     return read(path)
   } catch (error) {
     throw readError(path, error, exit)
+  }
+}
+
+/** Whether two paths lead to the same existing file. */
+export function isSameFile(a: string, b: string): boolean {
+  try {
+    return realpathSync.native(a) === realpathSync.native(b)
+  } catch {
+    return false
   }
 }
 

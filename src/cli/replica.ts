@@ -1,6 +1,7 @@
 import { Command } from 'commander'
 import { api } from '../api/index.ts'
 import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
+import { anyOf, ConfigOption } from './config-option.ts'
 import { commandGroup } from './flags.ts'
 import { type Io, note } from './io.ts'
 import type { CopyFlags } from './replica/copy.ts'
@@ -20,10 +21,7 @@ export function replicaCommand(io: Io): Command {
 function copyCommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
-    .option(
-      '-c, --config <file>',
-      'configuration file with the replica (default: GODWIT_CONFIG, or only GODWIT_REPLICA)',
-    )
+    .addOption(new ConfigOption('configuration file with the replica', anyOf('GODWIT_REPLICA')))
     .option('--node <name>', 'node of the copy (default: that of the configuration, or broker without a cluster)')
 }
 

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { Command } from 'commander'
 import { inSlices } from '../access/steps.ts'
 import type { Config } from '../config/config.ts'
@@ -11,7 +12,7 @@ import { availableMemory } from '../platform/memory.ts'
 import { growYoungGeneration, useCompilers } from '../platform/process.ts'
 import { configFlags } from './config-flags.ts'
 import { CliError, Exit, type Io, type Signal } from './io.ts'
-import { readTextFile, readTextPieces } from './read-file.ts'
+import { isSameFile, readTextFile, readTextPieces } from './read-file.ts'
 import { startFault } from './start/errors.ts'
 import { type StartInfo, startScreen } from './start/screen.ts'
 import { continueAs } from './start/user.ts'
@@ -28,6 +29,8 @@ export function startCommand(io: Io): Command {
 }
 
 const startHelp = `
+Without options and variables, it uses ./godwit.yaml if that exists.
+
 Options override environment variables, and variables override the configuration file. The variables are GODWIT_LISTEN
 (separate addresses with commas), GODWIT_DATA, GODWIT_CONFIG, GODWIT_LOG_LEVEL, GODWIT_ALLOW_PUBLIC, GODWIT_DURABILITY,
 GODWIT_OVERFLOW, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
@@ -83,6 +86,11 @@ async function openNode(
       // Also when the new configuration turns out to be invalid.
       destinations.reopen()
       return inSlices(readConfig({ ...sources, running }), clock)
+    },
+    readChange: async (change, running) => {
+      const { readChange } = await import('../config/part.ts')
+      const digest = (text: string): string => hash('sha256', text)
+      return inSlices(readChange(change, { ...sources, running, isSameFile, digest }), clock)
     },
     settings: (loaded, withLines) => settings.settingsWithSecrets(loaded, sources, withLines),
     restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),

@@ -1,6 +1,7 @@
 import { Command } from 'commander'
+import { anyOf, locatingOption } from './config-option.ts'
 import { integer } from './flags.ts'
-import { CliError, Exit, type Io } from './io.ts'
+import { CliError, Exit, usageError, type Io } from './io.ts'
 
 /** `godwit store`: inspects a data directory that no broker is using. */
 export function storeCommand(io: Io): Command {
@@ -18,17 +19,20 @@ is not a data directory of godwit, was written by a newer version, or is in use 
 function verifyCommand(io: Io): Command {
   return new Command('verify')
     .description('read the whole data directory, and report damage')
-    .argument('<directory>', 'data directory, as given to godwit start --data')
+    .argument('[directory]', 'data directory (default: that of --config)')
+    .addOption(locatingOption(anyOf('--data')))
+    .option('--data <directory>', 'the same as the argument')
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (directory: string, { json }: { json?: true }) => {
+    .action(async (directory: string | undefined, { json, data }: { json?: true; data?: string }) => {
       // The store and LMDB are slow to load, so other commands do not load them.
       const { verify } = await import('./store/verify.ts')
-      setExitCode(await verify(directory, json ?? false, io))
+      setExitCode(await verify(directoryOf(directory ?? data), json ?? false, io))
     })
 }
 
 export interface StoreListFlags {
+  readonly data?: string
   readonly sessions?: true
   readonly retained?: true
   readonly limit?: number
@@ -38,7 +42,9 @@ export interface StoreListFlags {
 function listCommand(io: Io): Command {
   return new Command('ls')
     .description('list sessions and retained messages')
-    .argument('<directory>', 'data directory, as given to godwit start --data')
+    .argument('[directory]', 'data directory (default: that of --config)')
+    .addOption(locatingOption(anyOf('--data')))
+    .option('--data <directory>', 'the same as the argument')
     .option('--sessions', 'list the sessions; this is the default')
     .option('--retained', 'list the retained messages')
     .option(
@@ -48,10 +54,15 @@ function listCommand(io: Io): Command {
     )
     .option('--json', 'print JSON')
     .addHelpText('after', help)
-    .action(async (directory: string, flags: StoreListFlags) => {
+    .action(async (directory: string | undefined, flags: StoreListFlags) => {
       const { list } = await import('./store/list.ts')
-      setExitCode(await list(directory, flags, io))
+      setExitCode(await list(directoryOf(directory ?? flags.data), flags, io))
     })
+}
+
+function directoryOf(given: string | undefined): string {
+  if (given === undefined) throw usageError('name the data directory, or its configuration with -c')
+  return given
 }
 
 /** Damage is already printed, so this only sets the exit code. */

@@ -1,5 +1,6 @@
 import { Command } from 'commander'
-import { commandGroup, repeated, type CommonFlags } from './flags.ts'
+import { ConfigOption } from './config-option.ts'
+import { applyHelp, commandGroup, repeated, type CommonFlags } from './flags.ts'
 import type { Io } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
 
@@ -17,6 +18,7 @@ export function usersCommand(io: Io): Command {
 export interface FileFlags extends CommonFlags {
   readonly file?: string
   readonly config?: string
+  readonly data?: string
 }
 
 export interface PasswordFlags {
@@ -36,18 +38,27 @@ function command(name: string, description: string): Command {
   return new Command(name)
     .description(description)
     .option('--file <file>', 'users file (default: GODWIT_USERS_FILE)')
-    .option('--config <file>', 'configuration file that names the users file (default: GODWIT_CONFIG)')
+    .addOption(new ConfigOption('configuration file that names the users file', otherUsersFile))
+}
+
+function changingCommand(name: string, description: string): Command {
+  return command(name, description).option('--data <directory>', applyHelp)
+}
+
+async function otherUsersFile(flags: FileFlags, env: Io['env']): Promise<string | undefined> {
+  const file = flags.file ?? env['GODWIT_USERS_FILE']
+  if (!file || (await import('./users/file.ts')).isLocalUsersFile(file)) return undefined
+  return flags.file === undefined ? 'GODWIT_USERS_FILE' : '--file'
 }
 
 // argon2 and YAML are slow to load, so only the actions load them.
 
 const passwordHelp = `
 The command asks for the password on a terminal, or reads one line from stdin. A password is never an argument,
-because other users could see it in the list of processes. Send SIGHUP to a running broker to make it read the users
-file again.`
+because other users could see it in the list of processes. A running broker gets the change at once.`
 
 function addCommand(io: Io): Command {
-  return command('add', 'add a user; creates the users file if it does not exist')
+  return changingCommand('add', 'add a user; creates the users file if it does not exist')
     .argument('<name>', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
     .option('--tenant <name>', 'tenant of the user')
@@ -58,7 +69,7 @@ function addCommand(io: Io): Command {
 }
 
 function passwdCommand(io: Io): Command {
-  return command('passwd', 'change the password of a user')
+  return changingCommand('passwd', 'change the password of a user')
     .argument('<name>', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
     .option('--scram', 'also let the user log in by SCRAM-SHA-256')
@@ -67,7 +78,7 @@ function passwdCommand(io: Io): Command {
 }
 
 function removeCommand(io: Io): Command {
-  return command('rm', 'remove a user')
+  return changingCommand('rm', 'remove a user')
     .argument('<name>', 'user name')
     .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, flags: FileFlags) => (await import('./users/actions.ts')).remove(name, flags, io))
@@ -84,7 +95,7 @@ The password hashes are copied; each is replaced by an argon2id hash when its us
 line cannot be read, or when a user exists already and --replace is not given.`
 
 function importCommand(io: Io): Command {
-  return command('import', 'import the users of a password_file of Mosquitto')
+  return changingCommand('import', 'import the users of a password_file of Mosquitto')
     .argument('<password-file>', 'password_file of Mosquitto')
     .option('--replace', 'replace the passwords of users who exist already')
     .option('--dry-run', 'show what would be imported, and change nothing')

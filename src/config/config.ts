@@ -239,7 +239,8 @@ function replicaUrlOf({ flags, nameOf = flagOf, env }: ConfigSources): { url: st
   return { url: env['GODWIT_REPLICA'] || undefined, source: 'GODWIT_REPLICA' }
 }
 
-function dataOf(file: ParsedFile | undefined): string {
+/** The data directory of a file, without flags and variables. */
+export function dataOf(file: ParsedFile | undefined): string {
   return file?.values.data ? besideFile(file.source, file.values.data) : './godwit-data'
 }
 

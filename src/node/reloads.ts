@@ -1,7 +1,7 @@
 import type { Audit, ReloadEvent } from '../access/audit.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/problem.ts'
-import type { ReloadReport, Setting } from '../api/configuration.ts'
+import type { AppliedChanges, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
 import { ConfigError, firstProblems } from '../config/problem.ts'
@@ -13,6 +13,8 @@ import type { Log } from '../host.ts'
 export interface ConfigurationSource {
   /** Reads it again. @throws ConfigError */
   read(running: Running): Promise<Config>
+  /** The running configuration with this change. @throws ConfigError */
+  readChange(change: FileChange, running: Running): Promise<Config>
   /** With secrets. @param withLines slow for long files */
   settings(config: Config, withLines: boolean): readonly Setting[]
   /** The changed settings that need a restart. */
@@ -24,6 +26,7 @@ export interface ConfigurationSource {
 /** The node, as far as a reload needs it. */
 interface ReloadedNode {
   reload(config: Config): Promise<void>
+  redefine(config: Config): void
   effectsOf(config: Config): Promise<ReloadEffects>
 }
 
@@ -65,6 +68,24 @@ export class Reloads implements ConfigurationControl {
       this.#next = undefined
       return this.#apply('signal', () => Promise.resolve())
     }).catch(() => {}))
+  }
+
+  apply(changes: readonly FileChange[]): Promise<AppliedChanges> {
+    return this.#inTurn(async () => {
+      let next = this.#current
+      try {
+        for (const change of changes)
+          next = await this.#source.readChange(change, { config: next, open: this.#first.listeners })
+      } catch (error) {
+        if (!(error instanceof ConfigError)) throw error
+        throw new AdminProblem(409, 'invalid-configuration', firstProblems(error.problems).join('; '))
+      }
+      const { disconnected, subscriptions } = await this.#node.effectsOf(next)
+      this.#node.redefine(next)
+      this.#current = next
+      this.#log.info({ files: changes.map(({ file }) => file) }, 'a change of users or definitions was applied')
+      return { disconnected, subscriptions, inCluster: next.cluster !== undefined }
+    })
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

@@ -18,6 +18,7 @@ const changes: readonly Change[] = [
   ['POST /v1/replica/rebuild', undefined, 'failed', {}],
   ['POST /v1/trace', { kind: 'client', value: 'lamp' }, 'done', { value: 'lamp' }],
   ['POST /v1/config/reload', { dryRun: true }, 'dry-run', {}],
+  ['POST /v1/config/apply', { changes: [{ part: 'users', file: '/other.yaml' }] }, 'failed', {}],
   ['PUT /v1/log-level', { level: 'warn' }, 'done', { level: 'warn' }],
   ['POST /v1/sessions/lamp/queue', { messages: [message] }, 'done', { ...lamp, ...topics }],
   ['POST /v1/session/queue/add', { ...lamp, messages: [message] }, 'done', { ...lamp, ...topics }],

@@ -8,6 +8,7 @@ export function configurationRoutes(configuration: ConfigurationControl): readon
   return bind(configContract, {
     show: () => ({ settings: configuration.settings() }),
     reload: ({ body }) => configuration.reload(body.dryRun),
+    apply: ({ body }) => configuration.apply(body.changes),
   })
 }
 

@@ -6,6 +6,7 @@ import { permissionsSchema } from '../../config/permissions.ts'
 import { definedOnly } from '../../platform/defined-only.ts'
 import { changeOwned } from '../../platform/files/owned-file.ts'
 import type { AclFlags, AclSetFlags } from '../acl.ts'
+import { applyChanges, definitionsChange } from '../admin/apply.ts'
 import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../io.ts'
@@ -38,7 +39,8 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   if (flags.dryRun) return void io.stdout.write(text)
   await save(file, text)
   if (old) note(io, `removed ${old}`)
-  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})\n${reloadHint}`)
+  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})`)
+  await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
 
 /** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
@@ -55,10 +57,9 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
   if (flags.dryRun) return void io.stdout.write(text)
   await confirm(io, `Remove ${old}?`, flags.yes)
   await save(file, text)
-  note(io, `removed ${old}\n${reloadHint}`)
+  note(io, `removed ${old}`)
+  await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
-
-const reloadHint = 'a running broker applies this after godwit config reload, or SIGHUP'
 
 function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
   const who = definedOnly({ anonymous, users: user, groups: group, clientIds: client })

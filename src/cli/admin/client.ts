@@ -5,7 +5,8 @@ import { withoutBrackets } from '../../config/host-port.ts'
 import { parseJson } from '../../platform/attempt.ts'
 import { readAdminUrl, readToken, tokenFileOf } from '../../platform/files/admin-files.ts'
 import { readWhole } from '../../platform/read-whole.ts'
-import { adminAddress, withContext } from '../context/file.ts'
+import { anyOf, locatingOption } from '../config-option.ts'
+import { adminAddress, readContexts, withContext } from '../context/file.ts'
 import { dataFault, userFault } from '../errors.ts'
 import { dataDirectory, dataHelp, type CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io } from '../io.ts'
@@ -23,6 +24,7 @@ export interface AdminFlags extends CommonFlags {
 export function adminCommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
+    .addOption(locatingOption(otherNode).conflicts('context'))
     .option('--data <directory>', dataHelp)
     .option('--admin <host:port>', 'admin listener of the node, if its data directory is not on this machine')
     .option(
@@ -30,6 +32,11 @@ export function adminCommand(name: string, description: string): Command {
       'file with the admin token (default: GODWIT_ADMIN_TOKEN_FILE, or else admin-token in the data directory)',
     )
     .option('--context <name>', 'node as named by godwit context add (default: GODWIT_CONTEXT)')
+}
+
+function otherNode(flags: Readonly<Record<string, unknown>>, env: Io['env']): string | undefined {
+  const given = anyOf('--data', '--admin', '--context', 'GODWIT_DATA', 'GODWIT_CONTEXT')(flags, env)
+  return given ?? (readContexts(env).current === undefined ? undefined : 'a current context')
 }
 
 /** A request that the node refused. */
@@ -155,7 +162,7 @@ async function urlOfDataDirectory(data: string): Promise<URL> {
   if (!url)
     throw new CliError(
       Exit.failure,
-      `no node with an admin listener runs on ${data}: name the directory of one with --data, or its address with --admin; one that was started with --admin off has none`,
+      `no node with an admin listener runs on ${data}: name its configuration with -c, its directory with --data, or its address with --admin; one that was started with --admin off has none`,
     )
   // A listener on all addresses also accepts connections on loopback.
   if (url.hostname === '0.0.0.0') url.hostname = '127.0.0.1'

@@ -5,6 +5,7 @@ import { ClusterDirectory, initCluster } from '../../platform/identity/cluster-d
 import { isNodeName } from '../../platform/identity/cluster-names.ts'
 import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../platform/identity/key-rotation.ts'
 import { expiryOf, joinCluster } from '../../platform/identity/node-identity.ts'
+import { anyOf, locatingOption } from '../config-option.ts'
 import { duration, flagParser, repeatedly, type CommonFlags } from '../flags.ts'
 import { note, usageError, type Io } from '../io.ts'
 import { printRecord } from '../output.ts'
@@ -65,6 +66,7 @@ interface TokenFlags {
 export function tokenCommand(io: Io): Command {
   return new Command('token')
     .description('create a token with which one node on another machine can join')
+    .addOption(locatingOption(anyOf('--cluster', 'GODWIT_CLUSTER_DIRECTORY')))
     .addOption(directoryOption())
     .option('--expires <time>', 'time for which the token is valid, such as 90s, 10m or 7d (default: 1h)', duration(30))
     .option('--json', 'print JSON')
@@ -101,6 +103,7 @@ export function joinCommand(io: Io): Command {
     .argument('<address>', 'cluster address of a node that was started with --cluster', flagParser(checkedAddress))
     .option('--join-token <token>', 'token from godwit cluster token')
     .option('--node <name>', 'name of this node; required with a token', nodeName)
+    .addOption(locatingOption())
     .option('--data <directory>', 'data directory of this node (default: GODWIT_DATA)')
     .option('--json', 'print JSON')
     .addHelpText('after', joinHelp)
@@ -156,6 +159,7 @@ export function rotateKeyCommand(io: Io): Command {
   return new Command('rotate-key')
     .description('replace the key of the certificate authority and the secret for tokens, while the cluster runs')
     .addArgument(new Argument('<step>', 'step to take; status changes nothing').choices([...rotationSteps, 'status']))
+    .addOption(locatingOption(anyOf('--cluster', 'GODWIT_CLUSTER_DIRECTORY')))
     .addOption(directoryOption())
     .option(
       '--without <node>',

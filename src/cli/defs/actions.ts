@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs'
 import { changeOwned } from '../../platform/files/owned-file.ts'
+import { applyChanges, definitionsChange, usersChange } from '../admin/apply.ts'
 import { withFileFaults } from '../errors.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { confirm } from '../confirm.ts'
@@ -46,7 +47,14 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   const lost = changes.filter(({ action }) => action !== 'add').length
   if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
   await withFileFaults('import the definitions', write)
-  note(io, `made ${plural(changes.length, 'change')}; for a running broker: ${io.invocation} config reload`)
+  note(io, `made ${plural(changes.length, 'change')}`)
+  const users = changes.filter(({ section }) => section === 'users').map(({ name }) => name!)
+  const sections = changes.map(({ section }) => section).filter((section) => section !== 'users')
+  const parts = [
+    ...(users.length > 0 ? [usersChange(installation.usersFile!, users)] : []),
+    ...(sections.length > 0 ? [definitionsChange(installation.config, sections)] : []),
+  ]
+  await applyChanges(parts, flags, io)
 }
 
 type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }

@@ -28,8 +28,9 @@ const examples = [
 ]
 
 const help = `
-With --topic it uses a sample message, and otherwise stored ones. The exit code is 1 if a message would become a dead
-letter. The destination is not asked, so a missing column or a wrong password is not found.`
+With --topic it uses a sample message, and otherwise stored ones. With --topic and -c it takes the output from that
+file, and no broker needs to run. The exit code is 1 if a message would become a dead letter.
+The destination is not asked, so a missing column or a wrong password is not found.`
 
 export function testCommand(io: Io): Command {
   const command = outputCommand('test', 'print the rows or requests for messages, without sending them', ...examples)
@@ -38,7 +39,6 @@ export function testCommand(io: Io): Command {
     .option('--client <id>', 'client id of the publisher')
     .option('--qos <level>', 'QoS of the message (default: 1)', qos)
     .option('--retain', 'the message has the retain flag')
-    .option('-c, --config <file>', 'take the output from this configuration file; no broker needs to run')
     .addOption(
       stored('--from <position>', `first stored message (default: the next to send): ${positionRule}`).argParser(
         (text) => parsePosition(text),
@@ -58,7 +58,7 @@ export function testCommand(io: Io): Command {
 async function previewOf(name: string, flags: TestFlags, io: Io): Promise<OutputPreview> {
   const { topic, config, node, from, limit, client = '', retain = false } = flags
   if (topic === undefined) {
-    const needsTopic = ['payload', 'payloadFile', 'property', 'user', 'client', 'qos', 'retain', 'config']
+    const needsTopic = ['payload', 'payloadFile', 'property', 'user', 'client', 'qos', 'retain']
     if (needsTopic.some((flag) => flag in flags)) throw usageError('give --topic for a sample message')
     return callAdmin(flags, io, api.outputs.preview, { name, node, from, limit })
   }

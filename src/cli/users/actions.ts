@@ -8,6 +8,7 @@ import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { random } from '../../platform/host.ts'
 import { digests } from '../../platform/passwords/digests.ts'
 import { blockingHasher } from '../../platform/passwords/password-work.ts'
+import { applyChanges, usersChange } from '../admin/apply.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { type Column, printRecord, rowsText, type ShowFlags } from '../output.ts'
@@ -33,9 +34,6 @@ const columns: readonly Column<UserSummary>[] = [
   { head: 'GROUPS', plain: ({ groups }) => groups.join(' ') || '-' },
 ]
 
-/** Brokers do not watch the file, so that they never read a half-edited one. */
-const reloadHint = ' (a running broker reads the file at SIGHUP)'
-
 /** `godwit users add NAME`. */
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
@@ -51,7 +49,8 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     if (users.users.has(name)) throw userExists(name, file)
     users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
   })
-  note(io, `${escapeControls(name)} was added${reloadHint}`)
+  note(io, `${escapeControls(name)} was added`)
+  await applyChanges([usersChange(file, [name])], flags, io)
 }
 
 /** `godwit users passwd NAME`. */
@@ -66,7 +65,8 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, { scram: null, ...secrets })
   })
-  note(io, `the password of ${escapeControls(name)} was changed${reloadHint}`)
+  note(io, `the password of ${escapeControls(name)} was changed`)
+  await applyChanges([usersChange(file, [name])], flags, io)
 }
 
 /** `godwit users rm NAME`. */
@@ -78,7 +78,8 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
     if (!users.users.has(name)) throw userMissing(name, file)
     users.remove(name)
   })
-  note(io, `${escapeControls(name)} was removed${reloadHint}`)
+  note(io, `${escapeControls(name)} was removed`)
+  await applyChanges([usersChange(file, [name])], flags, io)
 }
 
 export async function secretsOf(password: string, scram: boolean): Promise<{ password: string; scram?: string }> {
@@ -115,7 +116,8 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
     check(users.users)
     for (const [name, { password }] of found) users.set(name, { password: password.text, scram: null })
   })
-  note(io, `${plural(found.size, 'user')} imported into ${file}${reloadHint}`)
+  note(io, `${plural(found.size, 'user')} imported into ${file}`)
+  await applyChanges([usersChange(file, [...found.keys()])], flags, io)
 }
 
 function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPasswords> {

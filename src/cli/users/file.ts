@@ -1,3 +1,4 @@
+import { resolve } from 'node:path'
 import { isName } from '../../access/identity.ts'
 import type { LineError } from '../../access/mosquitto-passwords.ts'
 import { finish } from '../../access/steps.ts'
@@ -5,6 +6,7 @@ import { type FileUser, openUsers, parseUsers, type UsersText } from '../../acce
 import { usersFileOf } from '../../config/auth.ts'
 import { ConfigError } from '../../config/problem.ts'
 import { changeOwned, OwnedFileError, readOwned } from '../../platform/files/owned-file.ts'
+import { localFile } from '../config-option.ts'
 import { readConfigFile } from '../config/load.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
@@ -18,6 +20,15 @@ export function fileOf({ file, config }: FileFlags, { env }: Io): string {
   if (env['GODWIT_USERS_FILE']) return env['GODWIT_USERS_FILE']
   if (env['GODWIT_CONFIG']) return usersFileIn(env['GODWIT_CONFIG'])
   throw usageError('name the users file: --file FILE, or --config FILE of a broker that has one')
+}
+
+/** Whether this is the users file of the configuration in the working directory. */
+export function isLocalUsersFile(file: string): boolean {
+  try {
+    return resolve(usersFileIn(localFile)) === resolve(file)
+  } catch {
+    return false
+  }
 }
 
 function usersFileIn(config: string): string {

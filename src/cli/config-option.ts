@@ -1,0 +1,67 @@
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { type Command, Option } from 'commander'
+import { type Io, note } from './io.ts'
+
+/** The configuration of commands that are given no other. */
+export const localFile = './godwit.yaml'
+
+type Values = Readonly<Record<string, unknown>>
+
+/** @returns the option or variable that is given in place of a configuration file, if there is one */
+type Alternative = (flags: Values, env: Io['env']) => string | undefined | Promise<string | undefined>
+
+/** `-c` of all commands that work with the configuration of a broker. */
+export class ConfigOption extends Option {
+  readonly alternative: Alternative
+  /** The file only supplies defaults for `--data`, `--token-file`, `--admin` and `--cluster`. */
+  readonly locates: boolean
+
+  constructor(description: string, alternative: Alternative = () => undefined, locates = false) {
+    super('-c, --config <file>', `${description} (default: GODWIT_CONFIG, or else ${localFile})`)
+    this.alternative = alternative
+    this.locates = locates
+  }
+}
+
+/** `-c` of a command that needs only a directory or the admin listener of a node. */
+export function locatingOption(alternative: Alternative = anyOf('--data', 'GODWIT_DATA')): ConfigOption {
+  return new ConfigOption('configuration file of the node', alternative, true)
+}
+
+/** @param names of long options and of variables */
+export function anyOf(...names: readonly string[]): (flags: Values, env: Io['env']) => string | undefined {
+  return (flags, env) =>
+    names.find((name) => (name.startsWith('--') ? flags[new Option(name).attributeName()] !== undefined : env[name]))
+}
+
+/** Chooses the configuration file before the action of a command, and sets the options that follow from it. */
+export async function chooseConfig(command: Command, io: Io): Promise<void> {
+  const option = command.options.find((one) => one instanceof ConfigOption)
+  if (!option) return
+  const flags = command.opts<Values & { readonly config?: string; readonly data?: string }>()
+  // `config check FILE`, `store ls DIRECTORY`
+  const argument = command.registeredArguments.findIndex((one) => !one.required && one.description.includes('--config'))
+  if (command.args[argument] !== undefined) return
+  const inVariable = io.env['GODWIT_CONFIG'] || undefined
+  const hasLocal = existsSync(localFile)
+  if (flags.config === undefined && inVariable === undefined && !hasLocal) return
+
+  const alternative = flags.config === undefined ? await option.alternative(flags, io.env) : undefined
+  const named = flags.config ?? inVariable
+  const usesLocal = named === undefined ? alternative === undefined : resolve(named) === resolve(localFile)
+  if (hasLocal && !usesLocal) {
+    const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
+    const advice = named === undefined ? '; to use it, add -c godwit.yaml' : ''
+    note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
+  }
+  if (alternative !== undefined) return
+  if (named === undefined) note(io, `using ${localFile}`)
+
+  if (option.locates) {
+    const { defaultsFrom } = await import('./config/location.ts')
+    for (const [key, value] of Object.entries(defaultsFrom(named ?? localFile, flags, io.env)))
+      if (flags[key] === undefined && command.options.some((one) => one.attributeName() === key))
+        command.setOptionValueWithSource(key, value, 'config')
+  } else if (named === undefined) command.setOptionValueWithSource('config', localFile, 'default')
+}
