@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services.
-# Installs Node-RED into .peers. Does nothing when all of them are installed.
+# Installs Node-RED into .peers, and with micromamba also Helm and Docker Compose. Does nothing when all of them are installed.
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
 set -euo pipefail
 
-packages=(influxdb iproute2 mosquitto mosquitto-clients nats-server prometheus python3-paho-mqtt strace)
-services=(influxdb mosquitto nats-server prometheus)
+packages=(influxdb iproute2 mosquitto mosquitto-clients nats-server postgresql prometheus python3-paho-mqtt strace systemd)
+services=(influxdb mosquitto nats-server postgresql prometheus)
 programs=(influxd ip tc mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
 module=paho.mqtt.client
 if [ "${1:-}" = replica ]; then
@@ -29,6 +29,17 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/node-red-$node_red" ]; then
   mkdir "$peers"
   npm install --prefix "$peers" --ignore-scripts --omit=optional --no-audit --no-fund --loglevel=error "node-red@$node_red"
   touch "$peers/node-red-$node_red"
+fi
+
+# Debian 12 has no Helm, and only an old Docker Compose.
+if [ "${1:-peers}" = peers ] && ! (PATH=$peers/tools/bin:$PATH && hash helm docker-compose 2>/dev/null); then
+  if command -v micromamba >/dev/null; then
+    echo 'peers: installing helm and docker-compose'
+    rm -rf "$peers/tools"
+    micromamba create -y -p "$peers/tools" -c conda-forge --override-channels --quiet kubernetes-helm docker-compose
+  else
+    echo 'peers: without micromamba, helm and docker-compose are not installed, and their tests are skipped'
+  fi
 fi
 
 installed() { dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed; }

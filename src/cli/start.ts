@@ -10,6 +10,7 @@ import type { ConfigurationSource } from '../node/reloads.ts'
 import { clock } from '../platform/host.ts'
 import { availableMemory } from '../platform/memory.ts'
 import { growYoungGeneration, useCompilers } from '../platform/process.ts'
+import { notifyServiceManager } from '../platform/service-manager.ts'
 import { configFlags } from './config-flags.ts'
 import { CliError, Exit, type Io, type Signal } from './io.ts'
 import { isSameFile, readTextFile, readTextPieces } from './read-file.ts'
@@ -47,8 +48,10 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()
   io.stdout.write(startScreen(startedOf(node, config, io)))
+  await notifyServiceManager(io.env.NOTIFY_SOCKET, 'READY=1', log)
 
   await Promise.race([stopped.first, node.failed, node.left])
+  await notifyServiceManager(io.env.NOTIFY_SOCKET, 'STOPPING=1', log)
   const closeFault = await node.drain().catch((error: Error) => error)
   log.info({}, 'stopped')
   // Removed last, because SIGHUP without a handler would end the process during the shutdown.

@@ -6,6 +6,7 @@ export interface SystemCalls {
   readonly socket: (family: number, type: number, protocol: number) => number
   readonly setsockopt: (fd: number, level: number, name: number, value: Int32Array, bytes: number) => number
   readonly bind: (fd: number, address: Buffer, bytes: number) => number
+  readonly connect: (fd: number, address: Buffer, bytes: number) => number
   readonly listen: (fd: number, backlog: number) => number
   readonly getsockname: (fd: number, address: Buffer, bytes: Int32Array) => number
   readonly accept4: (fd: number, address: Buffer, bytes: Int32Array, flags: number) => number
@@ -72,6 +73,7 @@ async function load(): Promise<SystemCalls | undefined> {
     socket: libc.func('int socket(int, int, int)'),
     setsockopt: libc.func('int setsockopt(int, int, int, void*, int)'),
     bind: libc.func('int bind(int, void*, int)'),
+    connect: libc.func('int connect(int, void*, int)'),
     listen: libc.func('int listen(int, int)'),
     getsockname: libc.func('int getsockname(int, void*, void*)'),
     accept4: libc.func('int accept4(int, void*, void*, int)'),
