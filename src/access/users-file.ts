@@ -1,4 +1,4 @@
-import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, Scalar, type YAMLMap } from 'yaml'
+import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, Scalar, visit, type YAMLMap } from 'yaml'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { attempt } from '../platform/attempt.ts'
 import { isName, type Affiliation } from './identity.ts'
@@ -9,6 +9,7 @@ import { parseHash, type PasswordHash } from './password-hash.ts'
 import { parseVerifier, type ScramVerifier } from './scram.ts'
 import { finish, itemsPerStep, type Steps } from './steps.ts'
 import { type EntryFields, type Layout, layoutOf, readEntry, writeEntry } from './users-entries.ts'
+import { numberText, typingFaults, yamlText } from '../platform/typed-yaml.ts'
 
 // The users file, which both people and the broker edit:
 //
@@ -164,10 +165,14 @@ class UsersDocument implements UsersText {
       const { line, col } = lines.linePos(offset)
       faults.push({ line: Math.max(line, 1), column: Math.max(col, 1), message })
     }
+    const mistyped = typingFaults(this.#document, text)
+    for (const { offset, message } of mistyped) error(offset, message)
+    // All values are texts, also a group `007`.
+    visit(this.#document, { Scalar: (_, node) => void (node.value = numberText(node) ?? node.value) })
     const broken = [...this.#document.errors, ...this.#document.warnings]
     // The messages of the library quote the text, which may contain hashes.
     for (const { pos, code } of broken) error(pos[0], `YAML: ${code.toLowerCase().replaceAll('_', ' ')}`)
-    this.isBroken = broken.length > 0
+    this.isBroken = broken.length + mistyped.length > 0
     this.users = this.isBroken ? new Map() : readUsers(this.#document, error)
   }
 
@@ -186,7 +191,7 @@ class UsersDocument implements UsersText {
   }
 
   toString(indent = 2): string {
-    return this.#document.toString({ lineWidth: 0, indent })
+    return yamlText(this.#document, { lineWidth: 0, indent })
   }
 }
 

@@ -21,6 +21,8 @@ export function formatDuration(seconds: number): string {
 /** A size such as 500M or 2GiB, in bytes. NaN for any other text. */
 export function parseSize(text: string): number {
   const [, count, unit = ''] = /^([0-9]{1,15}(?:\.[0-9]{1,3})?) ?([KMGT]?)(?:i?B)?$/i.exec(text) ?? []
+  // `10.000` is not 10 bytes.
+  if (unit === '' && count?.includes('.')) return NaN
   return Math.round(Number(count) * 1024 ** ' KMGT'.indexOf(unit.toUpperCase() || ' '))
 }
 

@@ -52,7 +52,12 @@ function contextsOf(command: Command, path = ''): readonly CompletionContext[] {
     options,
     choices: command.registeredArguments.flatMap(({ argChoices }) => argChoices ?? []),
   }
-  return [context, ...command.commands.flatMap((inner) => contextsOf(inner, `${path} ${inner.name()}`))]
+  return [
+    context,
+    ...command.commands.flatMap((inner) =>
+      [inner.name(), ...inner.aliases()].flatMap((name) => contextsOf(inner, `${path} ${name}`)),
+    ),
+  ]
 }
 
 /** A word in single quotes, for bash and zsh. */

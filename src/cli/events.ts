@@ -3,7 +3,7 @@ import type { EventRecord } from '../api/events.ts'
 import { api } from '../api/index.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
-import { type Column, jsonLines, rowsText, type ShowFlags } from './output.ts'
+import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from './output.ts'
 import { decimal, integer } from './flags.ts'
 import { follow, LiveReader } from './follow.ts'
 import type { Io } from './io.ts'
@@ -49,6 +49,7 @@ export function eventsCommand(io: Io): Command {
     .option('--interval <seconds>', 'time between two requests for new events', decimal(0.1, 3600), 1)
     .option('--no-follow', 'end after the recent events')
     .option('--json', 'print each event as a line of JSON')
+    .addOption(csvOption())
     .option('--no-headers', 'print no column names')
     .addHelpText('after', help)
     .action((flags: EventFlags) => showEvents(flags, io))
@@ -66,14 +67,14 @@ async function showEvents(flags: EventFlags, io: Io): Promise<void> {
     if (node !== undefined && !flags.follow && answer.unreachable?.includes(node)) throw noAnswer(node)
     const events = reader.read(answer, (part) => part.events)
     io.stdout.write(textOf(events, { ...flags, headers }, io))
-    if (events.length > 0 || !io.stdout.isTTY) headers = false
+    if (events.length > 0 || !isForScreen(flags, io)) headers = false
     return !flags.follow
   })
 }
 
 function textOf(events: readonly ShownEvent[], flags: ShowFlags, io: Io): string {
   if (flags.json) return jsonLines(events)
-  return io.stdout.isTTY
+  return isForScreen(flags, io)
     ? events.map((event) => `${escapeControls(sentence(event))}\n`).join('')
     : rowsText(events, columns, flags, io)
 }

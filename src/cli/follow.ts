@@ -4,12 +4,18 @@ import { escapeControls } from './terminal.ts'
 
 /**
  * Repeats `poll` until it returns true or nobody reads stdout any more.
+ * @param ended also ends it
  * @throws CliError at a signal
  */
-export async function follow(io: Io, everyMs: number, poll: () => Promise<boolean>): Promise<void> {
+export async function follow(
+  io: Io,
+  everyMs: number,
+  poll: () => Promise<boolean>,
+  ended?: Promise<true>,
+): Promise<void> {
   const interrupted = interruption(io)
   let timer: NodeJS.Timeout | undefined
-  const closed = whenClosed(io.stdout)
+  const closed = Promise.race([whenClosed(io.stdout), ...(ended ? [ended] : [])])
   const pause = (): Promise<false> => new Promise((resolve) => (timer = setTimeout(() => resolve(false), everyMs)))
   try {
     for (;;) {

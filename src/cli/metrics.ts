@@ -14,7 +14,9 @@ interface MetricsFlags extends AdminFlags, ShowFlags {
 export function metricsCommand(io: Io): Command {
   return showFlags(adminCommand('metrics', 'print the metrics of one node'))
     .argument('[text...]', 'only metrics whose name contains one of these texts')
-    .addOption(new Option('--prometheus', 'print the text format of Prometheus, with descriptions').conflicts('json'))
+    .addOption(
+      new Option('--prometheus', 'print the text format of Prometheus, with descriptions').conflicts(['json', 'csv']),
+    )
     .action(async (texts: readonly string[], flags: MetricsFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const lines = (await client.text(api.metrics.read, {})).split('\n').filter((line) => matches(line, texts))

@@ -1,17 +1,28 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { Io } from './io.ts'
-import { cell, countText, table } from './text.ts'
+import { csvLine, table, widthOf } from './table.ts'
+import { countText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 
 /** Output flags. */
 export interface ShowFlags {
   readonly json?: true
+  readonly csv?: true
   /** Commander's name for `--no-headers`. */
   readonly headers: boolean
 }
 
 export function showFlags(command: Command): Command {
-  return command.option('--json', 'print JSON').option('--no-headers', 'print no column names')
+  return command.option('--json', 'print JSON').addOption(csvOption()).option('--no-headers', 'print no column names')
+}
+
+export function csvOption(): Option {
+  return new Option('--csv', 'print CSV, for spreadsheets').conflicts('json')
+}
+
+/** Whether the output is for a person to read. */
+export function isForScreen({ json, csv }: Omit<ShowFlags, 'headers'>, { stdout }: Io): boolean {
+  return stdout.isTTY === true && !json && !csv
 }
 
 /** The name of a field stands for a column with its value: `tokenFile` has the head `TOKEN FILE`. */
@@ -30,6 +41,8 @@ interface ColumnFormat<Row> {
   readonly shown?: (row: Row) => string
   /** Aligned to the right, for numbers. */
   readonly right?: true
+  /** Cut instead of wrapped when it is too long for the terminal. */
+  readonly cut?: true
 }
 
 /** A column of numbers, with `-` for a row without one. @param text the number on a terminal */
@@ -40,7 +53,7 @@ export function numbers<Row>(head: string, value: (row: Row) => number | undefin
 
 /** A column of texts from clients, which a terminal shows shortened. */
 export function shortened<Row>(head: string, text: (row: Row) => string | undefined): Column<Row> {
-  return { head, plain: (row) => text(row) ?? '-', shown: (row) => cell(text(row) ?? '-') }
+  return { head, plain: (row) => text(row) ?? '-', cut: true }
 }
 
 /** Prints a line of JSON for each row, or `rowsText`. */
@@ -68,14 +81,22 @@ export function jsonLines(items: readonly object[]): string {
   return items.map((item) => `${JSON.stringify({ schemaVersion: 1, ...item })}\n`).join('')
 }
 
-/** A table on a terminal; in a pipe a line for each row, with tabs. */
+/** A table on a terminal; in a pipe a line for each row, with tabs; or CSV. */
 export function rowsText<Row>(rows: readonly Row[], given: readonly Column<Row>[], flags: ShowFlags, io: Io): string {
   const columns = given.map(formatOf)
   const heads = columns.map(({ head }) => head)
+  if (flags.csv) {
+    // A missing number is an empty cell, so that the column can be summed.
+    const records = rows.map((row) =>
+      columns.map(({ plain, right }) => (right && plain(row) === '-' ? '' : plain(row))),
+    )
+    return (flags.headers ? [heads, ...records] : records).map(csvLine).join('')
+  }
   if (io.stdout.isTTY) {
     const cells = rows.map((row) => columns.map(({ plain, shown }) => escapeControls(String((shown ?? plain)(row)))))
-    const right = new Set(columns.flatMap((column, at) => (column.right ? [at] : [])))
-    return table(flags.headers ? [heads, ...cells] : cells, right)
+    const having = (key: 'right' | 'cut'): Set<number> => new Set(columns.flatMap((one, at) => (one[key] ? [at] : [])))
+    const format = { width: widthOf(io.stdout), hasHeads: flags.headers, right: having('right'), cut: having('cut') }
+    return table(flags.headers ? [heads, ...cells] : cells, format)
   }
   const lines = rows.map((row) => columns.map(({ plain }) => escapeControls(String(plain(row)))))
   return (flags.headers ? [heads, ...lines] : lines).map((line) => `${line.join('\t')}\n`).join('')

@@ -1,6 +1,7 @@
 import { basename, relative } from 'node:path'
 import type { Io, Signal } from './io.ts'
 import { shellWord } from './terminal.ts'
+import { expandHome } from '../platform/files/home.ts'
 
 /** The real process, for `main.ts`. */
 export function processIo(): Io {
@@ -13,7 +14,7 @@ export function processIo(): Io {
     },
     stdout: process.stdout,
     stderr: process.stderr,
-    env: process.env,
+    env: withHomePaths(process.env),
     invocation: invocation(process.argv[1] ?? '', process.cwd(), process.env),
     onSignal(signal, run) {
       const names = systemSignals(signal, process.platform)
@@ -28,6 +29,12 @@ export function processIo(): Io {
 export function systemSignals(signal: Signal, platform: NodeJS.Platform): readonly NodeJS.Signals[] {
   if (platform !== 'win32' || signal === 'SIGINT') return [signal]
   return signal === 'SIGTERM' ? ['SIGBREAK', 'SIGHUP'] : []
+}
+
+/** Service and Compose files do not expand `~`. */
+export function withHomePaths(env: Io['env']): Io['env'] {
+  const paths = Object.entries(env).filter(([name]) => /^GODWIT_(DATA|CONFIG|\w+_(FILE|DIRECTORY))$/.test(name))
+  return { ...env, ...Object.fromEntries(paths.map(([name, path]) => [name, path && expandHome(path)])) }
 }
 
 /** The command with which the user has started godwit, for examples to paste. */

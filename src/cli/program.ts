@@ -6,6 +6,7 @@ import { userFault } from './errors.ts'
 import { examplesOf } from './examples.ts'
 import { Exit, exitMeanings, note, type Io } from './io.ts'
 import { withoutSecrets } from './secret-arguments.ts'
+import { convertValues } from './typed-values.ts'
 
 type CommandMaker = (io: Io) => Promise<Command>
 
@@ -34,7 +35,6 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   'Sessions and messages:': {
     sessions: async (io) => (await import('./sessions.ts')).sessionsCommand(io),
     subs: async (io) => (await import('./subs.ts')).subsCommand(io),
-    queue: async (io) => (await import('./queue.ts')).queueCommand(io),
     queues: async (io) => (await import('./queues.ts')).queuesCommand(io),
     streams: async (io) => (await import('./streams.ts')).streamsCommand(io),
     outputs: async (io) => (await import('./outputs.ts')).outputsCommand(io),
@@ -99,10 +99,14 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
     .enablePositionalOptions()
     .hook('preAction', (_root, command) => chooseConfig(command, io))
     .addHelpText('after', exitHelp)
+    .hook('preAction', (_root, command) => convertValues(command))
   if (/^(-v|--version)$/.test(first)) return styled(root, args, io)
   for (const [group, makers] of Object.entries(groups))
     for (const [name, make] of Object.entries(makers))
       if (loadsAll || name === first) root.addCommand((await make(io)).helpGroup(group))
+  // The earlier name of `sessions queue`.
+  if (first === 'completion' || (first === 'help' ? args[1] : first) === 'queue')
+    root.addCommand((await import('./queue.ts')).queueCommand(io), { hidden: true })
   return styled(root, args, io)
 }
 
@@ -111,6 +115,7 @@ function styled(root: Command, args: readonly string[], io: Io): Command {
   const style = (command: Command, path: readonly string[]): void => {
     const isHost = command.options.some(({ short }) => short === '-h')
     if (command !== root) command.helpOption(isHost ? '--help' : '-h, --help', 'show this help')
+    if (command.name() === 'ls') command.alias('list')
     const examples = examplesOf(path.join(' '))
     if (examples !== undefined) command.addHelpText('after', examples)
     // Commander would end the process with exit code 1 at usage errors.

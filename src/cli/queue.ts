@@ -14,7 +14,7 @@ import { type Column, numbers, printRows, shortened, type ShowFlags, showFlags }
 import { escapeControls } from './terminal.ts'
 import { ageText, bytesText, plural } from './text.ts'
 
-/** `godwit queue`: shows and changes the messages that wait for a client. */
+/** `godwit sessions queue`: shows and changes the messages that wait for a client. */
 export function queueCommand(io: Io): Command {
   return commandGroup('queue', 'show, export, import, replay and delete the messages that wait for a client')
     .addHelpText(
@@ -70,15 +70,15 @@ const peekHelp = `
 States: "queued" was not sent yet, "sent" waits for PUBACK or PUBREC, "released" waits for PUBCOMP.
 
 Examples:
-  godwit queue peek sensor-1
-  godwit queue peek sensor-1 --topic 'commands/#' --payload --limit 1000`
+  godwit sessions queue peek sensor-1
+  godwit sessions queue peek sensor-1 --topic 'commands/#' --payload --limit 1000`
 
 interface PeekFlags extends QueueFlags, ShowFlags {
   readonly limit: number
   readonly payload?: true
 }
 
-/** `godwit queue peek`. */
+/** `godwit sessions queue peek`. */
 function peekCommand(io: Io): Command {
   const command = selectionFlags(sessionCommand('peek', 'list queued and in-flight messages, the oldest first'))
     .option('--limit <count>', 'most messages', integer(1, 1e9), 100)
@@ -120,26 +120,26 @@ const exportHelp = `
 The messages stay in the queue. Each one is a line of JSON; a payload that is not text is in base64.
 
 Examples:
-  godwit queue export sensor-1 > sensor-1.ndjson
-  godwit queue export sensor-1 --topic 'commands/#' --output commands.ndjson`
+  godwit sessions queue export sensor-1 > sensor-1.ndjson
+  godwit sessions queue export sensor-1 --topic 'commands/#' --output commands.ndjson`
 
 const importHelp = `
-The file has a message in each line, as "godwit queue export", "godwit sub --json" and "mosquitto_sub -F %j" write it.
+The file has a message in each line, as "godwit sessions queue export", "godwit sub --json" and "mosquitto_sub -F %j" write it.
 It is checked first: if a line is not valid, nothing is imported.
 
 Examples:
-  godwit queue import sensor-1 sensor-1.ndjson
-  godwit queue export sensor-1 --data ./old | godwit queue import sensor-1 - --data ./new`
+  godwit sessions queue import sensor-1 sensor-1.ndjson
+  godwit sessions queue export sensor-1 --data ./old | godwit sessions queue import sensor-1 - --data ./new`
 
 const replayHelp = `
 The messages come from the queue of the client, where they stay, or from a file.
 
 Examples:
-  godwit queue replay sensor-1 --to-topic replay/sensor-1
-  godwit queue replay sensor-1 --to-client sensor-2
-  godwit queue replay sensor-1 --from sensor-1.ndjson`
+  godwit sessions queue replay sensor-1 --to-topic replay/sensor-1
+  godwit sessions queue replay sensor-1 --to-client sensor-2
+  godwit sessions queue replay sensor-1 --from sensor-1.ndjson`
 
-/** `godwit queue export`. */
+/** `godwit sessions queue export`. */
 function exportCommand(io: Io): Command {
   return selectionFlags(sessionCommand('export', 'write queued and in-flight messages as NDJSON'))
     .option('-o, --output <file>', 'write to this file (default: stdout)')
@@ -150,7 +150,7 @@ function exportCommand(io: Io): Command {
     })
 }
 
-/** `godwit queue import`. */
+/** `godwit sessions queue import`. */
 function importCommand(io: Io): Command {
   return importFlags(sessionCommand('import', 'add the messages of a file to a queue'))
     .argument('<file>', 'file with a message in each line; - for stdin')
@@ -167,7 +167,7 @@ interface ReplayFlags extends QueueFlags, ImportFlags {
   readonly toClient?: string
 }
 
-/** `godwit queue replay`. */
+/** `godwit sessions queue replay`. */
 function replayCommand(io: Io): Command {
   const command = selectionFlags(sessionCommand('replay', 'send queued or exported messages again'))
   return importFlags(command)
@@ -240,16 +240,16 @@ Messages in flight stay, as the client may have received them. --inflight also d
 offline. A QoS 2 message that was sent is always completed.
 
 Examples:
-  godwit queue purge sensor-1 --topic 'commands/#' --dry-run
-  godwit queue purge sensor-1 --older-than 7d
-  godwit queue purge sensor-1 --all --yes`
+  godwit sessions queue purge sensor-1 --topic 'commands/#' --dry-run
+  godwit sessions queue purge sensor-1 --older-than 7d
+  godwit sessions queue purge sensor-1 --all --yes`
 
 interface PurgeFlags extends QueueFlags {
   readonly all?: true
   readonly inflight?: true
 }
 
-/** `godwit queue purge`. */
+/** `godwit sessions queue purge`. */
 function purgeCommand(io: Io): Command {
   return selectionFlags(sessionCommand('purge', 'delete queued messages'))
     .option('--all', 'all messages')

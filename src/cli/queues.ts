@@ -10,7 +10,7 @@ import { listCommand, peekCommand, showCommand } from './destinations/show.ts'
 
 const help = `
 These queues have a name, and consumers share their messages by subscribing to $queue/NAME.
-For the messages that wait in the session of one client, see godwit queue.`
+For the messages that wait in the session of one client, see godwit sessions queue.`
 
 /** `godwit queues`. */
 export function queuesCommand(io: Io): Command {

@@ -21,16 +21,19 @@ import { CliError, Exit, interruptible, note, usageError, type Io } from './io.t
 import { numbers, printJson, printRecord, rowsText, shortened, type Column } from './output.ts'
 import { Progress } from './progress.ts'
 import { escapeControls } from './terminal.ts'
-import { bytesText, countText, plural, sum } from './text.ts'
+import { ageText, bytesText, countText, plural, sum } from './text.ts'
+import { queueCommand } from './queue.ts'
 
 /** `godwit sessions`: shows and changes the sessions of clients. */
 export function sessionsCommand(io: Io): Command {
   return commandGroup('sessions', 'list, disconnect and delete the sessions of clients, on all nodes of a cluster')
+    .alias('clients')
     .addCommand(listCommand(io))
     .addCommand(showCommand(io))
     .addCommand(kickCommand(io))
     .addCommand(removeCommand(io))
     .addCommand(drainCommand(io))
+    .addCommand(queueCommand(io))
 }
 
 /** Flags that select sessions. */
@@ -90,7 +93,11 @@ export function listCommand(io: Io): Command {
 const columns: readonly Column<SessionSummary>[] = [
   shortened('CLIENT', ({ client }) => client),
   'state',
-  'since',
+  {
+    head: 'SINCE',
+    plain: ({ since }) => since,
+    shown: ({ since }) => ageText(Math.max(0, (Date.now() - Date.parse(since)) / 1000)),
+  },
   shortened('USER', ({ user }) => user),
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
   { head: 'ADDRESS', plain: ({ address }) => address ?? '-' },

@@ -3,10 +3,11 @@ import { alarmsOf } from '../api/alarm-kinds.ts'
 import { api } from '../api/index.ts'
 import type { BrokerStatus } from '../api/status.ts'
 import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
-import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
+import { type Column, isForScreen, numbers, printJson, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
 import { bytesText, countText, durationText, plural } from './text.ts'
 import { escapeControls } from './terminal.ts'
+import { table, widthOf } from './table.ts'
 
 type Overview = BrokerStatus['nodes'][number]
 
@@ -27,7 +28,7 @@ Examples:
     .action(async (flags: AdminFlags & ShowFlags) => {
       const answer = await callAdmin(flags, io, api.diagnostics.status, {})
       if (flags.json) return printJson(io, answer)
-      if (io.stdout.isTTY) io.stdout.write(screenOf(answer, flags, io))
+      if (isForScreen(flags, io)) io.stdout.write(screenOf(answer, flags, io))
       else
         io.stdout.write(
           rowsText(answer.nodes, [...general, ...messages, alarms, ...replicaColumn(answer.nodes)], flags, io),
@@ -47,7 +48,8 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
     rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join('') + nodes.map(outputsLine).join(''),
     alarmLines(status) || 'no alarms\n',
   ]
-  return parts.join('\n')
+  // The tables fit already; this wraps the sentences.
+  return parts.join('\n').replace(/.+\n/g, (line) => table([[line.trimEnd()]], { width: widthOf(io.stdout) }))
 }
 
 function enginesLine({ node, listeners = [], threads = 0 }: Overview): string {

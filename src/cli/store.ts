@@ -2,6 +2,7 @@ import { Command } from 'commander'
 import { anyOf, locatingOption } from './config-option.ts'
 import { integer } from './flags.ts'
 import { CliError, Exit, usageError, type Io } from './io.ts'
+import { csvOption } from './output.ts'
 
 /** `godwit store`: inspects a data directory that no broker is using. */
 export function storeCommand(io: Io): Command {
@@ -36,6 +37,7 @@ export interface StoreListFlags {
   readonly sessions?: true
   readonly retained?: true
   readonly limit?: number
+  readonly csv?: true
   readonly json?: true
 }
 
@@ -49,10 +51,11 @@ function listCommand(io: Io): Command {
     .option('--retained', 'list the retained messages')
     .option(
       '--limit <number>',
-      'entries to list of each kind (default: 100, with --json all)',
+      'entries to list of each kind (default: 100, with --json or --csv all)',
       integer(0, 4_294_967_295),
     )
     .option('--json', 'print JSON')
+    .addOption(csvOption())
     .addHelpText('after', help)
     .action(async (directory: string | undefined, flags: StoreListFlags) => {
       const { list } = await import('./store/list.ts')

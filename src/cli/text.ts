@@ -1,5 +1,3 @@
-import { escapeControls } from './terminal.ts'
-
 /** A readable size: `12.4 MiB`. */
 export function bytesText(bytes: number): string {
   if (bytes < 1024) return `${bytes} B`
@@ -14,23 +12,6 @@ export function countText(count: number): string {
 /** `1 message`, `2,000 messages`. */
 export function plural(count: number, one: string, more = `${one}s`): string {
   return `${countText(count)} ${count === 1 ? one : more}`
-}
-
-/** Text from a client for a table: escaped and shortened. */
-export function cell(text: string): string {
-  const escaped = escapeControls(text)
-  return escaped.length > maxCellLength ? `${escaped.slice(0, maxCellLength - 1)}…` : escaped
-}
-
-const maxCellLength = 40
-
-/** Formats a table. @param right columns that are aligned to the right */
-export function table(rows: readonly (readonly string[])[], right: ReadonlySet<number> = new Set()): string {
-  const widths: number[] = []
-  for (const row of rows) for (const [at, text] of row.entries()) widths[at] = Math.max(widths[at] ?? 0, text.length)
-  const line = (row: readonly string[]) =>
-    row.map((text, at) => (right.has(at) ? text.padStart(widths[at]!) : text.padEnd(widths[at]!))).join('  ')
-  return rows.map((row) => `${line(row).trimEnd()}\n`).join('')
 }
 
 /** `90 s`, `12 min`, `5 h`, `30 d`. */

@@ -8,10 +8,11 @@ import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { type Column, numbers, rowsText, shortened } from './output.ts'
 import { decimal } from './flags.ts'
 import { follow } from './follow.ts'
-import type { Io } from './io.ts'
+import { CliError, Exit, type Io } from './io.ts'
 import { screenOf } from './status.ts'
 import { bytesText } from './text.ts'
 import { escapeControls } from './terminal.ts'
+import { widthOf } from './table.ts'
 
 interface TopFlags extends AdminFlags {
   readonly interval: number
@@ -28,7 +29,7 @@ const restOfScreen = '\x1b[J'
 const defaultRows = 10
 
 const help = `
-Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.
+q or Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.
 
 Examples:
   godwit top
@@ -46,32 +47,61 @@ export function topCommand(io: Io): Command {
       // The first answer has the rates since an earlier request of unknown age, so a pipe gets the second one.
       let answers = 0
       if (isScreen) io.stdout.write(enter)
+      const keys = isScreen && io.stdin.isTTY ? readKeys(io) : undefined
+      let hasEnded = false
       try {
-        await follow(io, flags.interval * 1000, async () => {
-          const [status, top, slow] = await Promise.all([
-            client.call(api.diagnostics.status, {}),
-            client.call(api.diagnostics.top, { limit: 100 }),
-            client.call(api.diagnostics.slow, { limit: 100 }),
-          ])
-          if (isScreen) io.stdout.write(drawn(textOf(status, top, slow, io), io))
-          if (isScreen || ++answers < 2) return false
-          const { nodes } = top
-          const { nodes: nodeStatus, unreachable } = status
-          const all = { schemaVersion: 1, status: nodeStatus, top: nodes, slow: slow.items, unreachable }
-          io.stdout.write(flags.json ? `${JSON.stringify(all)}\n` : textOf(status, top, slow, io))
-          return true
-        })
+        await follow(
+          io,
+          flags.interval * 1000,
+          async () => {
+            const [status, top, slow] = await Promise.all([
+              client.call(api.diagnostics.status, {}),
+              client.call(api.diagnostics.top, { limit: 100 }),
+              client.call(api.diagnostics.slow, { limit: 100 }),
+            ])
+            if (hasEnded) return true
+            if (isScreen) io.stdout.write(drawn(textOf(status, top, slow, io), io))
+            if (isScreen || ++answers < 2) return false
+            const { nodes } = top
+            const { nodes: nodeStatus, unreachable } = status
+            const all = { schemaVersion: 1, status: nodeStatus, top: nodes, slow: slow.items, unreachable }
+            io.stdout.write(flags.json ? `${JSON.stringify(all)}\n` : textOf(status, top, slow, io))
+            return true
+          },
+          keys?.ended,
+        )
       } finally {
+        hasEnded = true
+        keys?.stop()
         if (isScreen) io.stdout.write(leave)
       }
     })
+}
+
+/** `ended` resolves at q, and rejects at Ctrl-C, for which a terminal in raw mode sends no signal. */
+function readKeys({ stdin }: Io): { readonly ended: Promise<true>; stop(): void } {
+  let onKeys: (keys: Buffer) => void
+  const ended = new Promise<true>((resolve, reject) => {
+    onKeys = (keys) => {
+      if (keys.includes('\x03')) reject(new CliError(Exit.interrupted, ''))
+      else if (keys.includes('q') || keys.includes('Q')) resolve(true)
+    }
+    stdin.setRawMode?.(true)
+    stdin.on('data', onKeys)
+  })
+  const stop = (): void => {
+    stdin.off('data', onKeys).pause()
+    stdin.setRawMode?.(false)
+  }
+  return { ended, stop }
 }
 
 /** Replaces the screen line by line, so that it does not flicker. */
 function drawn(text: string, { stdout }: Io): string {
   const { rows = Infinity } = stdout as { rows?: number }
   const lines = text.trimEnd().split('\n').slice(0, rows)
-  return `${home}${lines.map((line) => `${line}${restOfLine}`).join('\r\n')}${restOfScreen}`
+  // After a full line, the cursor is still on its last character, which would be erased.
+  return `${home}${lines.map((line) => (line.length < widthOf(stdout) ? `${line}${restOfLine}` : line)).join('\r\n')}${restOfScreen}`
 }
 
 function textOf(status: BrokerStatus, { nodes }: OfNodes<Busiest>, { items }: ListPage<SlowClient>, io: Io): string {

@@ -8,6 +8,7 @@ import { follow } from './follow.ts'
 import { type Io, note } from './io.ts'
 import { escapeControls } from './terminal.ts'
 import { clockText, sum } from './text.ts'
+import { csvLine } from './table.ts'
 
 interface WatchFlags extends AdminFlags, ShowFlags {
   readonly interval: number
@@ -73,15 +74,17 @@ export function statsBetween(before: readonly NodeSample[], now: readonly NodeSa
   }
 }
 
-function print(stats: WatchStats, index: number, { json, headers }: ShowFlags, { stdout }: Io): void {
+function print(stats: WatchStats, index: number, { json, csv, headers }: ShowFlags, { stdout }: Io): void {
   const now = new Date()
   if (json) return void stdout.write(jsonLines([{ time: now.toISOString(), ...stats }]))
   const names = ['TIME', ...Object.values(heads)]
+  const values = Object.keys(heads).map((key) => String(stats[key as keyof WatchStats]))
+  if (csv)
+    return void stdout.write((headers && index === 0 ? csvLine(names) : '') + csvLine([now.toISOString(), ...values]))
   // Fixed widths, because later lines are not known yet.
   const padded = (text: string, at: number): string => text.padStart(Math.max(8, names[at]!.length))
   const line = (cells: readonly string[]): string =>
     `${stdout.isTTY ? cells.map(padded).join(' ') : cells.join('\t')}\n`
   if (headers && (stdout.isTTY ? index % linesPerHeader : index) === 0) stdout.write(line(names))
-  const values = Object.keys(heads).map((key) => String(stats[key as keyof WatchStats]))
   stdout.write(line([stdout.isTTY ? clockText(now) : now.toISOString(), ...values]))
 }

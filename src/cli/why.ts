@@ -8,8 +8,9 @@ import { integer, qos, topicName } from './flags.ts'
 import { CliError, Exit, type Io, usageError } from './io.ts'
 import { sampleFlags, type SampleFlags, sampleOf } from './outputs/sample.ts'
 import { explainOutputs } from './outputs/why.ts'
-import { clockText, table } from './text.ts'
+import { clockText } from './text.ts'
 import { escapeControls } from './terminal.ts'
+import { table, widthOf } from './table.ts'
 
 interface WhyFlags extends AdminFlags, SampleFlags {
   readonly outputs?: string
@@ -110,6 +111,7 @@ function textOf({ node, checks, recent }: NodeExplanation, { answer, text }: Ver
     return ['', at === undefined ? '' : clockText(at), state, escapeControls(what)]
   })
   const where = node === undefined ? '' : `on node ${escapeControls(node)}\n`
-  const past = earlier.length === 0 ? '' : `\nrecent messages on this topic:\n${table(earlier)}`
-  return `${where}${table(rows)}${past}\n${escapeControls(text)}\n`
+  const past =
+    earlier.length === 0 ? '' : `\nrecent messages on this topic:\n${table(earlier, { width: widthOf(stdout) })}`
+  return `${where}${table(rows, { width: widthOf(stdout) })}${past}\n${escapeControls(text)}\n`
 }

@@ -32,6 +32,7 @@ import type { DeadLetterPolicy } from '../destinations/dead-letters.ts'
 import type { Definitions } from '../destinations/definition.ts'
 import { type TracingConfig, tracingOf } from './tracing.ts'
 import { defaultStore, failoverStore, type StoreConfig } from './store.ts'
+import { expandHome } from '../platform/files/home.ts'
 
 /** The complete configuration with all defaults. Only `loadConfig` creates one, and it is never changed. */
 export interface Config {
@@ -179,7 +180,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
 
   return {
     listeners,
-    data: fromFlags.data ?? fromEnv.data ?? dataOf(file),
+    data: expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file)),
     mosquittoDb: file && values?.mosquittoDb && besideFile(file.source, values.mosquittoDb),
     store: onDisk
       ? { ...(cluster && usesReplica ? failoverStore : defaultStore), ...values?.store, ...fromEnv.store }

@@ -14,9 +14,11 @@ import type { z } from 'zod'
 import { parseConf } from './mosquitto/file.ts'
 import { isMosquittoConf } from './mosquitto/options.ts'
 import { shown, type Problem } from './problem.ts'
-import { fileSchema, keysAt, type FileConfig } from './schema.ts'
+import { keysAt, type FileConfig } from './schema.ts'
 import { hidden, isPath, isSecretName, mayBeSecret, minSecretLength, yamlFault } from './secrets.ts'
 import { didYouMean } from './suggest.ts'
+import { commentFault, typingFaults } from '../platform/typed-yaml.ts'
+import { ambiguousNumbers, checkValues, keepHeaderTexts, valueAt } from './readings.ts'
 
 /** A valid configuration file with the positions of its values. */
 export interface ParsedFile {
@@ -51,6 +53,7 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
     offset: error.pos[0],
     message: yamlFault(error),
   }))
+  faults.unshift(...typingFaults(document, text).slice(0, 1000))
   for (const offset of repeatedKeys(document)) faults.push({ offset, message: 'YAML: Map keys must be unique' })
   if (faults.length > 0) {
     for (const { offset, message } of faults) problems.push({ source, ...at(offset), message })
@@ -60,7 +63,7 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
   const index: PairIndex = new Map()
   const where = (path: readonly PropertyKey[], keyOnly = false): ProblemPlace => ({
     source,
-    ...at(offsetOf(document, index, path, keyOnly)),
+    ...at(locate(document, index, path, keyOnly).offset),
     ...(path.length > 0 && { key: path.map(shownKey).join('.') }),
   })
   let values: unknown
@@ -71,13 +74,18 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
     problems.push({ source, line: 1, column: 1, message: yamlFault(error as Error) })
     return undefined
   }
-  const result = fileSchema.safeParse(values)
-  if (result.success) return { source, values: result.data, written: values, where }
-  const found = result.error.issues.flatMap((issue): Problem[] => {
+  keepHeaderTexts(document, values)
+  const result = checkValues(values, (path) => locate(document, index, path, false).node)
+  const ambiguous = [...ambiguousNumbers(document, values)].map(([path, message]) => ({ ...where(path), message }))
+  if (result.success && ambiguous.length === 0) return { source, values: result.data, written: values, where }
+  const found = (result.error?.issues ?? []).flatMap((issue): Problem[] => {
     // For maps with free names, the name itself is invalid.
     if (issue.code === 'invalid_key') return [{ ...where(issue.path, true), message: issue.message }]
     if (issue.code !== 'unrecognized_keys') {
-      return [{ ...where(issue.path), message: issueText(issue, valueAt(values, issue.path), takesSecret(issue.path)) }]
+      const value = valueAt(values, issue.path)
+      const { offset } = locate(document, index, issue.path, false)
+      const hint = hintFor(value, text.slice(offset, offset + 80))
+      return [{ ...where(issue.path), message: issueText(issue, value, takesSecret(issue.path)) + hint }]
     }
     const known = keysAt(issue.path)
     return issue.keys.map((key) => {
@@ -92,7 +100,8 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
       }
     })
   })
-  for (const problem of found.sort((a, b) => a.line! - b.line! || a.column! - b.column!)) problems.push(problem)
+  for (const problem of [...ambiguous, ...found].sort((a, b) => a.line! - b.line! || a.column! - b.column!))
+    problems.push(problem)
   return undefined
 }
 
@@ -101,6 +110,14 @@ export function issueText(issue: z.core.$ZodIssue, value: unknown, isSecret = fa
   if (value === undefined) return `is missing: ${issue.message}`
   const text = shown(value, isSecret)
   return issue.code === 'custom' ? `${text}: ${issue.message}` : `${issue.message}, not ${text}`
+}
+
+/** The likely cause of an invalid value. @param written the text from the value on */
+function hintFor(value: unknown, written: string): string {
+  if (value === null && /^ *#(?! +\w)/.test(written)) return `; ${commentFault}`
+  if (value === null && written.startsWith('~')) return '; for the home directory, write ~/'
+  const hasSeparators = typeof value === 'string' && /^\d{1,3}([.,_'’\s]\d{3})+$/.test(value)
+  return hasSeparators ? '; write the number without separators' : ''
 }
 
 /** Also the map around such a key, and the whole file: the value may be there without its key. */
@@ -122,15 +139,6 @@ export function withoutPastedSecret(problem: Problem, file: ParsedFile | undefin
   // The file exists, so its name is no mistake.
   if (!/: (no such file$|E[A-Z]+: |The argument )/.test(message)) return problem
   return { ...problem, message: 'cannot read the file: it does not exist. Give the name of a file, not its content' }
-}
-
-export function valueAt(values: unknown, path: readonly PropertyKey[]): unknown {
-  // A single text may stand for a list, and its index must not select a character.
-  return path.reduce<unknown>(
-    (value, key) =>
-      typeof value === 'string' && key === 0 ? value : (value as Record<PropertyKey, unknown> | null)?.[key],
-    values,
-  )
 }
 
 /** Cached pairs by key for each map. */
@@ -160,8 +168,13 @@ function repeatedKeys(document: Document): readonly number[] {
   return offsets
 }
 
-// Offset of the value or its key; if it is not in the file, of the innermost node around it.
-function offsetOf(document: Document, index: PairIndex, path: readonly PropertyKey[], keyOnly: boolean): number {
+// The value or its key. If it is not in the file, the offset is that of the innermost node around it.
+function locate(
+  document: Document,
+  index: PairIndex,
+  path: readonly PropertyKey[],
+  keyOnly: boolean,
+): { node: unknown; offset: number } {
   let node: unknown = document.contents
   let offset = document.contents?.range?.[0] ?? 0
   for (const [depth, key] of path.entries()) {
@@ -173,5 +186,5 @@ function offsetOf(document: Document, index: PairIndex, path: readonly PropertyK
     if (!range) break
     offset = range[0]!
   }
-  return offset
+  return { node: isAlias(node) ? node.resolve(document) : node, offset }
 }

@@ -1,3 +1,5 @@
+import { expandHome } from '../platform/files/home.ts'
+
 /**
  * Reads a whole text file; throws as `node:fs` does.
  * @param secret throws when other users of this machine can read the file
@@ -12,11 +14,11 @@ export type ReadPieces = (path: string, secret: boolean, guessed: () => void) =>
 
 export const guessedText = 'is not in UTF-8 and was read as Windows-1252; save it as UTF-8 if that is wrong'
 
-/** Resolves a path in a configuration file relative to that file, not to the working directory. */
+/** Resolves a path in a configuration file relative to that file, not to the working directory. `~/` is the home directory. */
 export function besideFile(file: string, path: string): string {
   const absolute = /^([/\\]|[a-z]:[/\\])/i.test(path)
   const directory = file.slice(0, Math.max(file.lastIndexOf('/'), file.lastIndexOf('\\')) + 1)
-  return absolute ? path : directory + path.replace(/^(\.\/)+(?=.)/, '')
+  return absolute ? path : expandHome(path, directory + path.replace(/^(\.\/)+(?=.)/, ''))
 }
 
 /** Reads a file that the configuration names. Undefined: that has failed, and `report` was called with the reason. */

@@ -7,9 +7,12 @@ export interface HostPort {
 
 const shape = /^(\[[0-9a-f:.]+\]|[a-z0-9._-]+):([0-9]{1,5})$/i
 
-/** Parses `127.0.0.1:7001` or `[::1]:7001`. @returns an error message for an invalid address */
+/** The URLs that godwit prints for listeners without encryption. That of the dashboard has a path. */
+const printedUrl = /^(?:http|tcp|mqtt):\/\/([^/]*)(?:\/.*)?$/i
+
+/** Parses `127.0.0.1:7001`, `[::1]:7001` or `http://127.0.0.1:18083`. @returns an error message for an invalid address */
 export function parseHostPort(text: string): HostPort | string {
-  const [, host, portText] = shape.exec(text) ?? []
+  const [, host, portText] = shape.exec(printedUrl.exec(text)?.[1] ?? text) ?? []
   if (host === undefined) return 'no address: write it like 127.0.0.1:7001'
   const port = Number(portText)
   if (port > 65_535) return `port ${port} is above 65535`

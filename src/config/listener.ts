@@ -46,7 +46,9 @@ const defaultPorts = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084 }
 const shape = /^(tcp|tls|ws|wss):\/\/(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?(\/[^\s?#]*)?$/i
 
 /** Parses `tcp://127.0.0.1:1883`. @returns an error message for an invalid address */
-export function parseAddress(text: string): ListenAddress | string {
+export function parseAddress(given: string): ListenAddress | string {
+  // The schemes that clients use.
+  const text = given.replace(/^mqtt:/i, 'tcp:').replace(/^(mqtts|ssl):/i, 'tls:')
   if (/^unix:/i.test(text)) return parseSocketPath(text)
   const [, scheme, bracketed, portText, path = ''] = shape.exec(text) ?? []
   if (scheme === undefined || bracketed === undefined) return addressFault(text)

@@ -198,7 +198,13 @@ const durabilityRule = object(
 
 const threadsRule = 'must be auto, or a whole number from 0 to 64'
 
-const directory = z.string('must be a directory name').min(1, 'must be a directory name')
+const directory = z
+  .string('must be a directory name')
+  .min(1, 'must be a directory name')
+  .refine(
+    (path) => !/^(~\w+\/|\$\{?[A-Z_]+\b|%\w+%)/.test(path),
+    'variables and ~NAME are not replaced: write ~/ or the full path',
+  )
 
 /**
  * Schemas by field, which flags, variables and the file share. `npm run docs` writes the descriptions to
@@ -393,6 +399,8 @@ export interface JsonSchema {
   readonly additionalProperties?: JsonSchema | boolean
   readonly required?: readonly string[]
   readonly items?: JsonSchema
+  readonly anyOf?: readonly JsonSchema[]
+  readonly maximum?: number
 }
 
 let jsonSchema: JsonSchema | undefined
@@ -408,7 +416,11 @@ export function configSchema(): JsonSchema {
 
 /** The keys of the map at `path`, for suggestions. */
 export function keysAt(path: readonly PropertyKey[]): readonly string[] {
-  return Object.keys(path.reduce(schemaAt, configSchema()).properties ?? {})
+  return Object.keys(schemaOfKey(path).properties ?? {})
+}
+
+export function schemaOfKey(path: readonly PropertyKey[]): JsonSchema {
+  return path.reduce(schemaAt, configSchema())
 }
 
 function schemaAt({ properties, items, additionalProperties }: JsonSchema, key: PropertyKey): JsonSchema {

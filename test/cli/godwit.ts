@@ -8,13 +8,13 @@ class Transcript {
   #bytes = Buffer.alloc(0)
   #watchers = new Set<() => void>()
 
-  constructor(isTTY: boolean) {
+  constructor(isTTY: boolean, columns?: number) {
     const write = (chunk: Buffer, _encoding: string, done: () => void): void => {
       this.#bytes = Buffer.concat([this.#bytes, chunk])
       for (const watch of this.#watchers) watch()
       done()
     }
-    this.screen = Object.assign(new Writable({ write }), { isTTY })
+    this.screen = Object.assign(new Writable({ write }), { isTTY, columns })
   }
 
   get bytes(): Buffer {
@@ -44,6 +44,8 @@ export interface Given {
   readonly input?: string | Buffer
   /** Whether stdin, stdout and stderr are terminals. */
   readonly terminal?: boolean
+  /** Width of the terminal. Default: 200. */
+  readonly columns?: number
   readonly env?: Record<string, string>
 }
 
@@ -61,7 +63,7 @@ export class Godwit {
 
   constructor(args: readonly string[], given: Given = {}) {
     const { input, terminal = false, env = {} } = given
-    this.out = new Transcript(terminal)
+    this.out = new Transcript(terminal, given.columns ?? 200)
     this.err = new Transcript(terminal)
     if (input !== undefined) this.stdin.end(input)
     const io: Io = {

@@ -77,7 +77,7 @@ describe('reports errors', () => {
     [rule('who: { users: ann }'), `${at('3:19', '.0.who.users')}must be a list, not "ann"`],
     [rule('who: { users: [] }'), `${at('3:19', '.0.who.users')}must name one, or be left out, not []`],
     [rule("who: { users: [''] }"), `${at('3:20', '.0.who.users.0')}must not be empty, not ""`],
-    [rule('who: { users: [7] }'), `${at('3:20', '.0.who.users.0')}must be a text, not 7`],
+    [rule('who: { users: [true] }'), `${at('3:20', '.0.who.users.0')}must be a text, not true`],
     [
       'permissions:\n  - { effect: allow, whom: everybody, actions: [publish], topics: [a] }',
       `${at('2:5', '.0.who')}is missing: ${whoIs}\n${at('2:22', '.0.whom')}unknown key, did you mean "who"?`,

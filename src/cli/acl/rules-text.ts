@@ -1,4 +1,5 @@
 import { Document, isCollection, isMap, isScalar, isSeq, type Node, parseDocument, visit, type YAMLSeq } from 'yaml'
+import { yamlText } from '../../platform/typed-yaml.ts'
 
 const style = { lineWidth: 0, singleQuote: true, flowCollectionPadding: false }
 
@@ -46,7 +47,7 @@ function formatted(document: Document, at: number, rule: object | undefined): st
   if (rule) document.setIn(['permissions', at], document.createNode(rule))
   else if (document.hasIn(['permissions', 1])) document.deleteIn(['permissions', at])
   else document.delete('permissions')
-  return document.toString({ ...style, verifyAliasOrder: false })
+  return yamlText(document, { ...style, verifyAliasOrder: false })
 }
 
 function ruleLines(rule: object, indent: number): string {
@@ -55,7 +56,7 @@ function ruleLines(rule: object, indent: number): string {
     const value = document.getIn([0, key])
     if (isCollection(value)) value.flow = true
   }
-  return document.toString(style).replace(/[^\n]+/g, (line) => ' '.repeat(indent) + line)
+  return yamlText(document, style).replace(/[^\n]+/g, (line) => ' '.repeat(indent) + line)
 }
 
 /** The end of the last value. The range of a block can include comments that follow it. */

@@ -3,7 +3,7 @@ import { api, type ApiRoute } from '../../api/index.ts'
 import type { ListPage } from '../../api/pages.ts'
 import { integer } from '../flags.ts'
 import { CliError, Exit, note, usageError, whenClosed, type Io } from '../io.ts'
-import { type Column, jsonLines, rowsText, type ShowFlags } from '../output.ts'
+import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from '../output.ts'
 import { escapeControls } from '../terminal.ts'
 import { countText } from '../text.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
@@ -22,6 +22,7 @@ export function listFlags(command: Command): Command {
     .option('--limit <count>', `most lines (default: ${shownOnTerminal} on a terminal, else all)`, integer(1, 1e9))
     .option('--node <name>', 'only this node of the cluster')
     .option('--json', 'print each item as a line of JSON')
+    .addOption(csvOption())
     .option('--no-headers', 'print no column names')
 }
 
@@ -37,7 +38,10 @@ export async function showList<Input extends object, Row extends object>(
   io: Io,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
-  const limit = flags.limit ?? (io.stdout.isTTY && !flags.json ? shownOnTerminal : Infinity)
+  const isTable = isForScreen(flags, io)
+  // The columns of a table depend on all of its rows.
+  const tableRows: Row[] = []
+  const limit = flags.limit ?? (isTable ? shownOnTerminal : Infinity)
   const closed = whenClosed(io.stdout)
   const missing = new Set<string>()
   let shown = 0
@@ -48,13 +52,16 @@ export async function showList<Input extends object, Row extends object>(
     const page = await client.call(route, pageQuery)
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0
-    const lines = flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
-    if (!io.stdout.write(lines) && (await Promise.race([closed, drained(io)]))) return
+    const lines = (): string =>
+      flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
+    if (isTable) tableRows.push(...page.items)
+    else if (!io.stdout.write(lines()) && (await Promise.race([closed, drained(io)]))) return
     for (const node of page.unreachable ?? []) missing.add(node)
     shown += page.items.length
     total = Math.max(total, page.total ?? 0)
     cursor = page.next
   } while (cursor !== undefined && shown < limit)
+  if (isTable) io.stdout.write(rowsText(tableRows, columns, flags, io))
   if (shown < total && cursor !== undefined && io.stdout.isTTY)
     note(io, `${countText(shown)} of ${countText(total)}; --limit shows more`)
   for (const node of missing) note(io, `node ${node} did not answer: its items are missing`)

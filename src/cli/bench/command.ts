@@ -1,9 +1,9 @@
 import { Command, Option } from 'commander'
 import { decimal, integer, protocolVersion, qos } from '../flags.ts'
 import { CliError, Exit, note, silenced, usageError, type Io } from '../io.ts'
-import { jsonLines } from '../output.ts'
+import { csvOption, jsonLines } from '../output.ts'
 import { Progress } from '../progress.ts'
-import { countText, table } from '../text.ts'
+import { countText } from '../text.ts'
 import type { BenchHost, BenchOutcome } from './bench.ts'
 import type { BenchVersion } from './frames.ts'
 import {
@@ -15,6 +15,7 @@ import {
   type SubscribeOptions,
 } from './options.ts'
 import { tcpDial } from './socket.ts'
+import { csvLine, table } from '../table.ts'
 
 const maxClients = 1_000_000
 const maxMessages = 1e12
@@ -102,6 +103,7 @@ function subcommand(name: string, description: string): Command {
     .option('--at-once <n>', 'number of clients that connect at the same time', integer(1, 10_000), 200)
     .option('--timeout <s>', 'time limit, in addition to --seconds and --hold', decimal(0.001, maxSeconds), 60)
     .option('--json', 'print the result as a line of JSON')
+    .addOption(csvOption())
     .option('--quiet', 'print no notes on stderr')
     .option('--no-headers', 'print no column names in a pipe')
 }
@@ -172,6 +174,7 @@ async function runAndReport(
 
 export interface ReportOptions {
   readonly json?: boolean
+  readonly csv?: boolean
   readonly headers: boolean
 }
 
@@ -180,12 +183,13 @@ function render(command: string, outcome: BenchOutcome, options: ReportOptions, 
   const { stats, ok, ending } = outcome
   if (options.json) return jsonLines([{ bench: command, ok, ending, ...stats }])
   const rows = Object.entries(stats)
+  if (options.csv) return [...(options.headers ? [['figure', 'value']] : []), ...rows].map(csvLine).join('')
   if (!terminal) {
     const lines = rows.map(([name, value]) => `${name}\t${value}`)
     return [...(options.headers ? ['figure\tvalue'] : []), ...lines, ''].join('\n')
   }
   const cells = rows.map(([name, value]) => [name, typeof value === 'number' ? countText(value) : value])
-  return table(cells, new Set([1]))
+  return table(cells, { right: new Set([1]) })
 }
 
 /** A run fails when a client or message was lost or refused. */

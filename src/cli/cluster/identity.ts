@@ -1,5 +1,5 @@
 import { Argument, Command, Option } from 'commander'
-import { parseHostPort } from '../../config/host-port.ts'
+import { hostPortText, parseHostPort } from '../../config/host-port.ts'
 import { openDataFolder } from '../../platform/files/data-folder.ts'
 import { ClusterDirectory, initCluster } from '../../platform/identity/cluster-directory.ts'
 import { isNodeName } from '../../platform/identity/cluster-names.ts'
@@ -128,7 +128,7 @@ async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
 function checkedAddress(text: string): string {
   const parsed = parseHostPort(text)
   if (typeof parsed === 'string') throw new Error(parsed)
-  return text
+  return hostPortText(parsed)
 }
 
 const rotateKeyHelp = `

@@ -6,7 +6,7 @@ import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } f
 import { confirm } from '../confirm.ts'
 import { decimal } from '../flags.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../io.ts'
-import { type Column, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../output.ts'
+import { type Column, isForScreen, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../output.ts'
 import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
 import { bytesText, plural } from '../text.ts'
@@ -17,7 +17,7 @@ export function statusCommand(io: Io): Command {
   return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
     const status = await callAdmin(flags, io, api.cluster.status, {})
     if (flags.json) return printJson(io, status)
-    if (io.stdout.isTTY) io.stdout.write(summary(status))
+    if (isForScreen(flags, io)) io.stdout.write(summary(status))
     io.stdout.write(rowsText(status.nodes, statusColumns, flags, io))
   })
 }

@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { loadConfig, type Config } from '../../config/config.ts'
-import { parseFile, valueAt, type ProblemPlace } from '../../config/file.ts'
+import { parseFile, type ProblemPlace } from '../../config/file.ts'
 import { faultText, type ReadFile } from '../../config/files.ts'
 import { Conversion } from '../../config/mosquitto/conversion.ts'
 import { type ConfLine, results } from '../../config/mosquitto/lines.ts'
@@ -16,6 +16,7 @@ import { printRecord } from '../output.ts'
 import { readTextFile, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { loadAsStart } from './load.ts'
+import { valueAt } from '../../config/readings.ts'
 
 /** `godwit config check`. @throws ConfigError; with `--json` a CliError with the same exit code */
 export async function check(flags: Flags & { readonly json?: true }, io: Io): Promise<void> {

@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { hostPortText, parseHostPort } from '../../config/host-port.ts'
@@ -6,12 +6,18 @@ import { parseJson } from '../../platform/attempt.ts'
 import { ifPresent } from '../../platform/files/file-system.ts'
 import type { AdminFlags } from '../admin/client.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
+import { expandHome } from '../../platform/files/home.ts'
+import { readText } from '../../platform/files/read-file.ts'
+import { characterFault } from '../../platform/typed-text.ts'
+import { shownUrl } from '../../config/secrets.ts'
+
+const path = z.string().overwrite((text) => expandHome(text))
 
 /** How to reach the admin listener of a node. */
 const context = z.strictObject({
-  data: z.string().exactOptional(),
+  data: path.exactOptional(),
   admin: z.string().exactOptional(),
-  tokenFile: z.string().exactOptional(),
+  tokenFile: path.exactOptional(),
 })
 export type Context = Readonly<z.output<typeof context>>
 
@@ -30,13 +36,14 @@ export function readContexts(env: Io['env']): ContextsFile {
   const file = fileOf(env)
   let text: string | undefined
   try {
-    text = file && ifPresent(() => readFileSync(file, 'utf8'))
+    text = file && ifPresent(() => readText(file))
   } catch (error) {
     throw new CliError(Exit.failure, `cannot read ${file}: ${(error as Error).message}`)
   }
   const contexts = text === undefined ? { contexts: {} } : fileSchema.safeParse(parseJson(text)).data
   if (contexts) return contexts
-  throw new CliError(Exit.config, `${file} is damaged: correct or delete it, and add the contexts again`)
+  const advice = characterFault(text!) ?? 'correct or delete it, and add the contexts again'
+  throw new CliError(Exit.config, `${file} is damaged: ${advice}`)
 }
 
 export function writeContexts(contexts: ContextsFile, env: Io['env']): void {
@@ -79,6 +86,6 @@ export function contextNamed(name: string, contexts: ContextsFile['contexts']): 
 /** Checks and normalizes the value of --admin. @throws CliError */
 export function adminAddress(text: string): string {
   const address = parseHostPort(text)
-  if (typeof address === 'string') throw usageError(`--admin: ${JSON.stringify(text)}: ${address}`)
+  if (typeof address === 'string') throw usageError(`--admin: ${JSON.stringify(shownUrl(text))}: ${address}`)
   return hostPortText(address)
 }

@@ -18,6 +18,8 @@ import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { configSections, isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
+import { characterFault } from '../../platform/typed-text.ts'
+import { yamlText } from '../../platform/typed-yaml.ts'
 
 /** The files of a broker, and the definitions in them. */
 interface Installation {
@@ -40,7 +42,13 @@ export function readInstallation(given: string | undefined, usersOptional: boole
 /** Reads and checks an exported file. @throws CliError, ConfigError */
 export async function readDefinitions(file: string, io: Io): Promise<DefinitionsFile> {
   const source = file === '-' ? 'stdin' : file
-  const { schemaVersion, ...definitions } = jsonOf(source, await textOf(file, io))
+  const json = jsonOf(source, await textOf(file, io))
+  if (Array.isArray(json))
+    throw new CliError(
+      Exit.config,
+      `${source}: is a JSON array, but must be one object, as godwit defs export writes it`,
+    )
+  const { schemaVersion, ...definitions } = json
   if (schemaVersion !== 1)
     throw new CliError(Exit.config, `${source}: schemaVersion must be 1, as godwit defs export writes it`)
   const problems = userProblems(source, definitions['users'] ?? {})
@@ -82,7 +90,8 @@ function jsonOf(source: string, text: string): Record<string, unknown> {
     // The message may quote a password hash.
     const position = /at position (\d+)/.exec((error as Error).message)?.[1]
     const line = position === undefined ? '' : `:${text.slice(0, Number(position)).split('\n').length}`
-    throw new CliError(Exit.config, `${source}${line}: not valid JSON`)
+    const cause = characterFault(text)
+    throw new CliError(Exit.config, `${source}${line}: not valid JSON${cause ? `; ${cause}` : ''}`)
   }
 }
 
@@ -170,7 +179,7 @@ function editConfig(source: string, text: string, changes: readonly DefinitionCh
     if (value === undefined) document.delete(section)
     else document.set(section, value)
   }
-  const edited = document.toString({ lineWidth: 0 })
+  const edited = yamlText(document, { lineWidth: 0 })
   const problems: Problem[] = []
   if (!parseFile(`${source} after the import`, edited, problems)) throw errorWithoutLines(problems)
   return edited

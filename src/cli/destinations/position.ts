@@ -16,7 +16,7 @@ export function parsePosition(text: string, now: Date = new Date()): string {
 function timeOf(text: string, now: Date): Date | undefined {
   const ageSeconds = parseDuration(text)
   if (ageSeconds >= 0) return new Date(now.getTime() - ageSeconds * 1000)
-  const [, day, time = '00:00'] = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d)?))?$/i.exec(text) ?? []
+  const [, day, time = '00:00'] = /^(\d{4}-\d\d-\d\d)(?:[T\s](\d\d:\d\d(?::\d\d(?:\.\d+)?)?))?$/i.exec(text) ?? []
   if (day === undefined) return timeOfDay(text, now)
   const date = new Date(`${day}T${time}`)
   // Date turns February 30 into a day of March.

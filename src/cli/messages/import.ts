@@ -156,11 +156,11 @@ function invalid(file: LineFile, faults: readonly ImportError[], count: number):
   return new CliError(Exit.failure, `nothing was imported, as ${plural(count, 'line')} cannot be used:\n${text}`)
 }
 
-function problems({ name }: LineFile, faults: readonly ImportError[], count: number): readonly string[] {
-  const lines = faults.map(({ line, message }) => escapeControls(`${name}:${line}: ${message}`))
+function problems(file: LineFile, faults: readonly ImportError[], count: number): readonly string[] {
+  const lines = faults.map(({ line, message }) => escapeControls(`${file.place(line)}: ${message}`))
   return count > faults.length ? [...lines, `and ${countText(count - faults.length)} more`] : lines
 }
 
-function stopped({ name }: LineFile, { line, message }: ImportError): CliError {
-  return new CliError(Exit.refused, `stopped before ${name}:${line}: ${escapeControls(message)}`)
+function stopped(file: LineFile, { line, message }: ImportError): CliError {
+  return new CliError(Exit.refused, `stopped before ${file.place(line)}: ${escapeControls(message)}`)
 }

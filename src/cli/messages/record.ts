@@ -1,6 +1,7 @@
 import { parseJson } from '../../platform/attempt.ts'
+import { characterFault, isoTimeText } from '../../platform/typed-text.ts'
 
-// A line of a file with messages: what `retained export`, `queue export` and `sub --json` print, or mosquitto_sub with
+// A line of a file with messages: what `retained export`, `sessions queue export` and `sub --json` print, or mosquitto_sub with
 // `-F %j` or `-F %J`. The result has the fields that the admin API takes, which also checks them.
 
 type JsonFields = Readonly<Record<string, unknown>>
@@ -23,11 +24,14 @@ const hopProperties = new Set(['topicAlias', 'subscriptionIdentifier'])
 /** @throws Error when the line is not a message */
 export function parseRecord(line: string): JsonFields {
   const value = parseJson(line)
-  if (value === undefined) throw new Error('it is not valid JSON')
+  if (value === undefined) throw new Error(['it is not valid JSON', characterFault(line)].filter(Boolean).join('; '))
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw new Error('it is not a JSON object')
   const fields = value as JsonFields
   const { time, properties, ...rest } = 'payloadlen' in fields ? fromMosquitto(fields) : fields
   const known = Object.fromEntries(Object.entries(rest).filter(([name]) => !metadataFields.has(name)))
+  if (typeof known['expiresAt'] === 'string')
+    known['expiresAt'] = isoTimeText(known['expiresAt']).replace(/(T\d\d:\d\d)(?!:)/, '$1:00')
+  if (typeof known['qos'] === 'string' && /^[012]$/.test(known['qos'])) known['qos'] = Number(known['qos'])
   return { ...known, ...withAbsoluteExpiry(properties, time) }
 }
 
@@ -37,7 +41,7 @@ function withAbsoluteExpiry(properties: unknown, time: unknown): JsonFields {
   if (typeof properties !== 'object' || properties === null) return { properties }
   const kept = Object.fromEntries(Object.entries(properties).filter(([name]) => !hopProperties.has(name)))
   const { messageExpiryInterval, ...others } = kept
-  const atMs = typeof time === 'string' ? Date.parse(time) : NaN
+  const atMs = typeof time === 'string' ? Date.parse(isoTimeText(time)) : NaN
   if (typeof messageExpiryInterval !== 'number' || Number.isNaN(atMs)) return { properties: kept }
   return { properties: others, expiresAt: new Date(atMs + messageExpiryInterval * 1000).toISOString() }
 }

@@ -6,6 +6,7 @@ import { pipeline } from 'node:stream/promises'
 import { guessedText } from '../../config/files.ts'
 import { interruptible, note, type Io } from '../io.ts'
 import { readError, readTextPieces, readWith } from '../read-file.ts'
+import { arrayItems, isJsonArray } from './json-array.ts'
 
 export interface Line {
   /** From 1. */
@@ -20,6 +21,7 @@ export class LineFile {
   readonly #path: string
   readonly #io: Io
   #isGuessed = false
+  #isArray = false
 
   constructor(name: string, path: string, io: Io) {
     this.name = name
@@ -27,10 +29,22 @@ export class LineFile {
     this.#io = io
   }
 
-  /** All lines that are not blank. @throws CliError */
+  /** The place of a line in messages. */
+  place(number: number): string {
+    return this.#isArray ? `${this.name}, item ${number}` : `${this.name}:${number}`
+  }
+
+  /** All lines that are not blank, or the items of a JSON array. @throws CliError */
   *lines(): Generator<Line, void, void> {
     let number = 1
     let partial = ''
+    let start = ''
+    for (const piece of this.#pieces()) if ((start += piece).trim().length > 1) break
+    this.#isArray = isJsonArray(start)
+    if (this.#isArray) {
+      for (const text of arrayItems(this.#pieces())) yield { number: number++, text }
+      return
+    }
     for (const piece of this.#pieces()) {
       const lines = (partial + piece).split('\n')
       partial = lines.pop()!

@@ -3,7 +3,7 @@ import { unpackGrant } from '../../routing/delivery.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { OfflineQueue, OfflineStore } from '../../store/inspect/offline.ts'
 import { Entry } from '../../store/port.ts'
-import { type Io, note } from '../io.ts'
+import { type Io, note, usageError } from '../io.ts'
 import { printRecord } from '../output.ts'
 import type { StoreListFlags } from '../store.ts'
 import { escapeControls } from '../terminal.ts'
@@ -11,12 +11,16 @@ import { damageText, plainDamage } from './damages.ts'
 import { statsOf, indexStats, tableStats, tablesText, timeOf, userQueues } from './stats.ts'
 import { filesIn, type OpenedData, withStore } from './open.ts'
 import type { ListedSession } from './sessions.ts'
-import { bytesText, cell, countText, plural, sum, table } from '../text.ts'
+import { bytesText, countText, plural, sum } from '../text.ts'
+import { csvLine, table, widthOf } from '../table.ts'
 
 /** Prints the sessions and retained messages of a data directory. @returns false when damage was found */
 export async function list(directory: string, flags: StoreListFlags, io: Io): Promise<boolean> {
+  if (flags.csv && flags.sessions && flags.retained)
+    throw usageError('a CSV file has one list: give --sessions or --retained')
   const listing = await withStore(directory, (opened) => listingOf(opened, flags))
   if (flags.json) printRecord(io, recordOf(listing))
+  else if (flags.csv) printCsv(listing, io)
   else printListing(listing, io)
   return listing.damage.length === 0
 }
@@ -26,7 +30,7 @@ type StoreListing = ReturnType<typeof listingOf>
 function listingOf(opened: OpenedData, flags: StoreListFlags) {
   const {
     json,
-    limit = json ? Infinity : 100,
+    limit = json || flags.csv ? Infinity : 100,
     retained: showsRetained,
     sessions: showsSessions = !showsRetained,
   } = flags
@@ -63,11 +67,24 @@ function printListing({ summary, sessions, moreSessions, retained, damage }: Sto
       `${countText(summary.retained.messages)} retained (${bytesText(summary.retained.bytes)})\n`,
   )
   if (Object.keys(summary.tables).length > 0) io.stdout.write(`tables: ${tablesText(summary.tables)}\n`)
-  if (sessions && sessions.length > 0) io.stdout.write(`\n${sessionTable(sessions)}`)
+  if (sessions && sessions.length > 0) io.stdout.write(`\n${sessionTable(sessions, widthOf(io.stdout))}`)
   io.stdout.write(more(moreSessions, 'session'))
-  if (retained && retained.length > 0) io.stdout.write(`\n${retainedTable(retained)}`)
+  if (retained && retained.length > 0) io.stdout.write(`\n${retainedTable(retained, widthOf(io.stdout))}`)
   if (retained) io.stdout.write(more(summary.retained.messages - retained.length, 'retained message'))
   if (damage.length > 0) note(io, `\n${damageText(damage)}\nfor a complete check, run godwit store verify`)
+}
+
+const sessionHeads = ['CLIENT', 'EPOCH', 'CONNECTED', 'ENDS', 'QUEUED', 'BYTES', 'QOS 2', 'WILL', 'SUBSCRIPTIONS']
+const retainedHeads = ['TOPIC', 'QOS', 'BYTES', 'EXPIRES']
+
+function printCsv({ sessions, retained = [], damage }: StoreListing, io: Io): void {
+  const records =
+    sessions?.map(({ clientId, epoch, connected, ends, queued, incoming, will, subscriptions }) => [
+      ...[ownerText(clientId), epoch, connected, ends ?? '', queued.messages, queued.bytes, incoming.length],
+      ...[will?.topic ?? '', subscriptions.map(({ filter }) => filter).join(' ')],
+    ]) ?? retained.map(({ topic, qos, bytes, expires }) => [topic, qos, bytes, expires ?? ''])
+  io.stdout.write([sessions ? sessionHeads : retainedHeads, ...records].map(csvLine).join(''))
+  if (damage.length > 0) note(io, damageText(damage))
 }
 
 type SessionRow = ReturnType<typeof sessionRow>
@@ -120,38 +137,40 @@ function retainedRow(message: Message, aheadMs: number) {
   return { topic: topic.name, qos, bytes: payloadLength, expires: timeOf(expiresAtMs + aheadMs) }
 }
 
-/** Most filters in a row of the table. */
+/** Most filters in a row on a terminal. */
 const maxFilters = 3
 
-function sessionTable(sessions: readonly SessionRow[]): string {
+function sessionTable(sessions: readonly SessionRow[], width: number): string {
   const rows = sessions.map(({ clientId, epoch, connected, ends, subscriptions, queued, incoming, will }) => [
-    cell(ownerText(clientId)),
+    escapeControls(ownerText(clientId)),
     String(epoch),
     connected ? 'yes' : 'no',
     ends ?? 'never',
     countText(queued.messages),
     bytesText(queued.bytes),
     countText(incoming.length),
-    will ? cell(will.topic) : '-',
-    filtersText(subscriptions.map(({ filter }) => filter)),
+    will ? escapeControls(will.topic) : '-',
+    filtersText(
+      subscriptions.map(({ filter }) => filter),
+      Number.isFinite(width) ? maxFilters : Infinity,
+    ),
   ])
-  const heads = ['CLIENT', 'EPOCH', 'CONNECTED', 'ENDS', 'QUEUED', 'BYTES', 'QOS 2', 'WILL', 'SUBSCRIPTIONS']
-  return table([heads, ...rows], new Set([1, 4, 5, 6]))
+  return table([sessionHeads, ...rows], { width, hasHeads: true, right: new Set([1, 4, 5, 6]), cut: new Set([0, 7]) })
 }
 
-function filtersText(filters: readonly string[]): string {
-  const shown = filters.slice(0, maxFilters).map(cell).join(' ')
-  return filters.length > maxFilters ? `${shown} and ${countText(filters.length - maxFilters)} more` : shown || '-'
+function filtersText(filters: readonly string[], most: number): string {
+  const shown = filters.slice(0, most).map(escapeControls).join(' ')
+  return filters.length > most ? `${shown} and ${countText(filters.length - most)} more` : shown || '-'
 }
 
-function retainedTable(retained: readonly RetainedRow[]): string {
+function retainedTable(retained: readonly RetainedRow[], width: number): string {
   const rows = retained.map(({ topic, qos, bytes, expires }) => [
-    cell(topic),
+    escapeControls(topic),
     String(qos),
     bytesText(bytes),
     expires ?? 'never',
   ])
-  return table([['TOPIC', 'QOS', 'BYTES', 'EXPIRES'], ...rows], new Set([1, 2]))
+  return table([retainedHeads, ...rows], { width, hasHeads: true, right: new Set([1, 2]), cut: new Set([0]) })
 }
 
 function more(count: number, what: string): string {

@@ -5,7 +5,8 @@ import { escapeControls } from '../terminal.ts'
 import { damageText, type PlainDamage, plainDamage } from './damages.ts'
 import { statsOf, indexStats, type QueueStats, tableStats, tablesText, timeOf } from './stats.ts'
 import { filesIn, withStore } from './open.ts'
-import { bytesText, countText, plural, sum, table } from '../text.ts'
+import { bytesText, countText, plural, sum } from '../text.ts'
+import { table, widthOf } from '../table.ts'
 
 interface Report extends QueueStats {
   readonly directory: string
@@ -56,7 +57,7 @@ export async function verify(directory: string, json: boolean, io: Io): Promise<
     }
   })
   const sound = report.damage.length === 0
-  io.stdout.write(json ? asJson(report, sound) : asText(report, sound))
+  io.stdout.write(json ? asJson(report, sound) : asText(report, sound, widthOf(io.stdout)))
   return sound
 }
 
@@ -68,6 +69,7 @@ function asJson({ log, ...report }: Report, sound: boolean): string {
 function asText(
   { directory, format, storeId, log, index, sessions, queued, retained, ...rest }: Report,
   sound: boolean,
+  width: number,
 ): string {
   const { lastHeardOf, tables, quarantine, damage } = rest
   const records = [...log.records].map(([type, count]) => `${countText(count)} ${type}`)
@@ -89,7 +91,10 @@ function asText(
       `${bytesText(log.tornBytes)} of an interrupted write that was never acknowledged: no damage`,
     ])
   for (const { name, bytes } of quarantine) rows.push(['quarantined', `${escapeControls(name)}, ${bytesText(bytes)}`])
-  const stats = table(rows.map(([name, text]) => [`  ${name}`, text!]))
+  const stats = table(
+    rows.map(([name, text]) => [`  ${name}`, text!]),
+    { width },
+  )
   const verdict = sound ? 'nothing is damaged\n' : damageText(damage)
   return `${escapeControls(directory)}: format ${format}, store ${id}\n\n${stats}\n${verdict}`
 }

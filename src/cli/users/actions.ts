@@ -123,6 +123,11 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
 function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPasswords> {
   let guesses = 0
   const text = readWith(from, (path) => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
+  if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text))
+    throw new CliError(
+      Exit.config,
+      `${from} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import`,
+    )
   const faults: LineError[] = []
   const warnings: LineError[] = []
   const users = parseMosquittoPasswords(text, faults, warnings)

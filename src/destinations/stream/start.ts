@@ -1,6 +1,7 @@
 import type { StartTime, StreamStart } from '../consumer.ts'
 import type { ArrivalTimes } from '../log/arrival-times.ts'
 import type { LogContext, MessageLog } from '../log/message-log.ts'
+import { isoTimeText } from '../../platform/typed-text.ts'
 
 export const startRule =
   'earliest, latest, an offset, a Unix time in milliseconds or microseconds, or a time like 2030-01-31T14:00:00Z'
@@ -19,7 +20,8 @@ export function parseStart(given: string): StreamStart | undefined {
     if (number < firstMilliseconds) return { offset: number }
     return { atMs: number < firstMicroseconds ? number : Math.ceil(number / 1000) }
   }
-  const atMs = isoTime.test(text.toUpperCase()) ? Date.parse(text.toUpperCase()) : NaN
+  const time = isoTimeText(text)
+  const atMs = isoTime.test(time) ? Date.parse(time) : NaN
   return Number.isNaN(atMs) ? undefined : { atMs }
 }
 

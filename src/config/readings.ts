@@ -1,0 +1,78 @@
+import { type Document, isMap, isPair, isScalar, isSeq, type Scalar } from 'yaml'
+import type { z } from 'zod'
+import { numberText } from '../platform/typed-yaml.ts'
+import { fileSchema, type FileConfig, schemaOfKey } from './schema.ts'
+import { isSecretName } from './secrets.ts'
+
+// YAML selects the type of a value by its form. Here the key selects it: `007` is a name in `users`, and `"100"` is a
+// number in `limits`.
+
+type KeyPath = readonly PropertyKey[]
+
+/** Checks the values of a file. A value that its key refuses is replaced by its other reading, if the key accepts that. */
+export function checkValues(values: unknown, nodeAt: (path: KeyPath) => unknown): z.ZodSafeParseResult<FileConfig> {
+  const replaced = new Map<string, { readonly before: unknown; isRestored: boolean }>()
+  // Some checks run only when others have passed, so there are several rounds. Each value changes at most twice.
+  for (;;) {
+    const result = fileSchema.safeParse(values)
+    let hasChanged = false
+    for (const [key, path] of new Map(result.error?.issues.map(({ path }) => [JSON.stringify(path), path]))) {
+      const known = replaced.get(key)
+      const node = nodeAt(path)
+      if (!isScalar(node) || known?.isRestored || path.length === 0 || isSecretName(path.join('.'))) continue
+      const value = known ? known.before : otherReading(node)
+      if (value === undefined) continue
+      replaced.set(key, { before: node.value, isRestored: known !== undefined })
+      setValue(values, path, value)
+      hasChanged = true
+    }
+    if (!hasChanged) return result
+  }
+}
+
+/** Finds numbers like `10.000`, which is ten thousand in many languages. */
+export function* ambiguousNumbers(document: Document, values: unknown): Generator<[KeyPath, message: string], void> {
+  for (const [path, text] of unusualNumbers(document.contents, [])) {
+    if (typeof valueAt(values, path) !== 'number' || !thousands.test(text)) continue
+    const whole = Number(text.replace('.', ''))
+    const schema = schemaOfKey(path)
+    // Only expressions also take booleans.
+    if (whole > (schema.maximum ?? Infinity) || JSON.stringify(schema.anyOf ?? '').includes('"boolean"')) continue
+    const decimal = text.endsWith('0') ? Number(text) : `${text}0`
+    yield [path, `${text} can mean ${Number(text)} or ${whole}: write ${decimal} or ${whole}`]
+  }
+}
+
+/** Headers take any value as text, so `1.10` must not become `1.1`. */
+export function keepHeaderTexts(document: Document, values: unknown): void {
+  for (const [path, text] of unusualNumbers(document.get('outputs', true), ['outputs']))
+    if (path.at(-2) === 'headers') setValue(values, path, text)
+}
+
+export function valueAt(values: unknown, path: KeyPath): unknown {
+  return path.reduce<unknown>((value, key) => (value as Record<PropertyKey, unknown> | null)?.[key], values)
+}
+
+const thousands = /^[1-9]\d{0,2}\.\d{3}$/
+
+function otherReading(node: Scalar): unknown {
+  const { value } = node
+  if (typeof value !== 'string') return numberText(node)
+  if (value === 'true' || value === 'false') return value === 'true'
+  return /^-?\d+(\.\d+)?$/.test(value) && !thousands.test(value) ? Number(value) : undefined
+}
+
+function setValue(values: unknown, path: KeyPath, value: unknown): void {
+  Reflect.set(Object(valueAt(values, path.slice(0, -1))) as object, path.at(-1)!, value)
+}
+
+/** Numbers that are not written as plain integers. */
+function* unusualNumbers(node: unknown, path: KeyPath): Generator<[KeyPath, string], void> {
+  if (isMap(node) || isSeq(node))
+    for (const [at, item] of node.items.entries())
+      yield* isPair(item)
+        ? unusualNumbers(item.value, [...path, String(item.key)])
+        : unusualNumbers(item, [...path, at])
+  const text = isScalar(node) ? numberText(node) : undefined
+  if (text !== undefined && !/^[1-9]\d{0,14}$/.test(text)) yield [path, text]
+}
