@@ -89,8 +89,9 @@ function measuring(
   )
 }
 
-function nodeCommand(name: string, description: string): Command {
-  return adminCommand(name, description).option('--node <name>', 'another node of the cluster')
+/** As in other plugins for Nagios, `-c` is the critical threshold. */
+function nodeCommand(name: string, description: string, hasThresholds = true): Command {
+  return adminCommand(name, description, hasThresholds).option('--node <name>', 'another node of the cluster')
 }
 
 function thresholds(

@@ -22,6 +22,13 @@ export class ConfigOption extends Option {
     this.alternative = alternative
     this.locates = locates
   }
+
+  /** For a command in which `-c` has another meaning. */
+  withoutShort(): this {
+    this.flags = '--config <file>'
+    delete this.short
+    return this
+  }
 }
 
 /** `-c` of a command that needs only a directory or the admin listener of a node. */
@@ -52,7 +59,7 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
   const usesLocal = named === undefined ? alternative === undefined : resolve(named) === resolve(localFile)
   if (hasLocal && !usesLocal) {
     const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
-    const advice = named === undefined ? '; to use it, add -c godwit.yaml' : ''
+    const advice = named === undefined ? '; to use it, add --config godwit.yaml' : ''
     note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
   }
   if (alternative !== undefined) return

@@ -20,11 +20,12 @@ export interface AdminFlags extends CommonFlags {
   readonly context?: string
 }
 
-/** A command that uses the admin API of a node. */
-export function adminCommand(name: string, description: string): Command {
+/** A command that uses the admin API of a node. @param hasOwnC it gives `-c` another meaning */
+export function adminCommand(name: string, description: string, hasOwnC = false): Command {
+  const config = locatingOption(otherNode).conflicts('context')
   return new Command(name)
     .description(description)
-    .addOption(locatingOption(otherNode).conflicts('context'))
+    .addOption(hasOwnC ? config.withoutShort() : config)
     .option('--data <directory>', dataHelp)
     .option('--admin <host:port>', 'admin listener of the node, if its data directory is not on this machine')
     .option(
@@ -162,7 +163,7 @@ async function urlOfDataDirectory(data: string): Promise<URL> {
   if (!url)
     throw new CliError(
       Exit.failure,
-      `no node with an admin listener runs on ${data}: name its configuration with -c, its directory with --data, or its address with --admin; one that was started with --admin off has none`,
+      `no node with an admin listener runs on ${data}: name its configuration with --config, its directory with --data, or its address with --admin; one that was started with --admin off has none`,
     )
   // A listener on all addresses also accepts connections on loopback.
   if (url.hostname === '0.0.0.0') url.hostname = '127.0.0.1'
