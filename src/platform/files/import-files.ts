@@ -1,8 +1,8 @@
-import { closeSync, existsSync, fstatSync, openSync, readFileSync, readSync, renameSync } from 'node:fs'
+import { closeSync, existsSync, fstatSync, openSync, readFileSync, readSync } from 'node:fs'
 import { rmSync, type Stats, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Disk } from '../../host.ts'
-import { createFolder, ifPresent, isSystemError, sync, writeAtomically } from './file-system.ts'
+import { createFolder, ifPresent, isSystemError, rename, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 
 /** A file that is read in parts. */
@@ -94,7 +94,7 @@ export class ImportFolder {
   /** Call it after the new store is closed. */
   commit(version: string): void {
     writeAtomically(this.#mark, `${version}\n`, true)
-    renameSync(join(this.#draft, 'log'), join(this.#root, 'log'))
+    rename(join(this.#draft, 'log'), join(this.#root, 'log'))
     sync(this.#root)
     rmSync(this.#draft, { recursive: true })
   }
@@ -103,7 +103,7 @@ export class ImportFolder {
   clear(): void {
     if (this.#has('log')) {
       createFolder(this.#draft)
-      renameSync(join(this.#root, 'log'), join(this.#draft, 'log'))
+      rename(join(this.#root, 'log'), join(this.#draft, 'log'))
       sync(this.#root)
     }
     for (const path of [join(this.#root, 'index'), this.#mark, this.#draft])
