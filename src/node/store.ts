@@ -34,6 +34,8 @@ export async function openStore(
 ): Promise<OpenStore> {
   const { data, store: settings, durability } = config
   if (settings === undefined) {
+    if (config.mosquittoDb !== undefined)
+      host.log.warn({ file: config.mosquittoDb }, 'mosquitto.db is not imported, because the durability is memory')
     const store = new MemoryStore()
     const recovered = { sessions: [], retained: [] }
     const failed = new Promise<DiskError>(() => {})

@@ -41,7 +41,8 @@ async function take(client: RawClient, count: number): Promise<string[]> {
   return lines
 }
 
-const warnings = ({ log }: TestBroker): string[] => log.flatMap(({ level, message }) => (level === 'warn' ? message : []))
+const warnings = ({ log }: TestBroker): string[] =>
+  log.flatMap(({ level, message }) => (level === 'warn' ? message : []))
 
 const retainedOnly = (payload: string): DbWriter => new DbWriter().message(1, 'r', payload).retained(1)
 
@@ -51,38 +52,41 @@ async function retainedIn(broker: TestBroker): Promise<string> {
   return String((await client.expect('publish')).payload)
 }
 
-test.for(Object.keys(layouts) as (keyof typeof layouts)[])('%s: all that has not expired is imported', async (layout) => {
-  const db = new DbWriter(layout)
-    .message(4, 'a', 'expired', { expiresAt: nowSeconds - 5 })
-    .message(3, 'a', 'first', { expiresAt: nowSeconds + 1000 })
-    .message(2, 'a', 'second')
-    .message(1, 'r', 'kept', { retain: true })
-    .client('gone', { interval: 10, endsAt: nowSeconds - 5 })
-    .queued('gone', 2, 1)
-    .client('c', { user: 'ann', interval: 5000, endsAt: nowSeconds + 1000 })
-    .queued('c', 3, 1)
-    .queued('c', 4, 2)
-    .queued('c', 2, 3)
-    .subscription('c', '$share/g/s', 1, 8, 77)
-    .retained(1)
-  const { start, file } = site(db)
-  const broker = await start()
-  expect(broker.log.find(({ message }) => message === 'mosquitto.db is imported')!.fields).toMatchObject({
-    ...{ retained: 1, sessions: 1, subscriptions: 1, queued: 2, expiredSessions: 1, expiredMessages: 1 },
-  })
-  expect(broker.node.broker.sessions.get('c')).toMatchObject({
-    expirySeconds: 5000,
-    username: layout === 'format 5' ? undefined : 'ann',
-  })
-  const client = await resume(broker, 'c')
-  const first = await client.expect('publish')
-  expect([String(first.payload), first.dup]).toEqual(['first', false])
-  expect((first.properties as { messageExpiryInterval: number }).messageExpiryInterval).toBeLessThanOrEqual(1000)
-  expect(await take(client, 1)).toEqual(['publish 3 second'])
-  client.publish('s', 'x', { retain: true })
-  expect(await client.expect('publish')).toMatchObject({ retain: true, properties: { subscriptionIdentifier: 77 } })
-  expect([await retainedIn(broker), warnings(broker), readFileSync(file)]).toEqual(['kept', [], db.bytes])
-})
+test.for(Object.keys(layouts) as (keyof typeof layouts)[])(
+  '%s: all that has not expired is imported',
+  async (layout) => {
+    const db = new DbWriter(layout)
+      .message(4, 'a', 'expired', { expiresAt: nowSeconds - 5 })
+      .message(3, 'a', 'first', { expiresAt: nowSeconds + 1000 })
+      .message(2, 'a', 'second')
+      .message(1, 'r', 'kept', { retain: true })
+      .client('gone', { interval: 10, endsAt: nowSeconds - 5 })
+      .queued('gone', 2, 1)
+      .client('c', { user: 'ann', interval: 5000, endsAt: nowSeconds + 1000 })
+      .queued('c', 3, 1)
+      .queued('c', 4, 2)
+      .queued('c', 2, 3)
+      .subscription('c', '$share/g/s', 1, 8, 77)
+      .retained(1)
+    const { start, file } = site(db)
+    const broker = await start()
+    expect(broker.log.find(({ message }) => message === 'mosquitto.db is imported')!.fields).toMatchObject({
+      ...{ retained: 1, sessions: 1, subscriptions: 1, queued: 2, expiredSessions: 1, expiredMessages: 1 },
+    })
+    expect(broker.node.broker.sessions.get('c')).toMatchObject({
+      expirySeconds: 5000,
+      username: layout === 'format 5' ? undefined : 'ann',
+    })
+    const client = await resume(broker, 'c')
+    const first = await client.expect('publish')
+    expect([String(first.payload), first.dup]).toEqual(['first', false])
+    expect((first.properties as { messageExpiryInterval: number }).messageExpiryInterval).toBeLessThanOrEqual(1000)
+    expect(await take(client, 1)).toEqual(['publish 3 second'])
+    client.publish('s', 'x', { retain: true })
+    expect(await client.expect('publish')).toMatchObject({ retain: true, properties: { subscriptionIdentifier: 77 } })
+    expect([await retainedIn(broker), warnings(broker), readFileSync(file)]).toEqual(['kept', [], db.bytes])
+  },
+)
 
 test.for([
   [1, 2, 3],
@@ -160,7 +164,8 @@ test('what a killed import has left does not count', async () => {
   await (await other.start()).node.close()
   const { start, data } = site(retainedOnly('complete'))
   mkdirSync(data)
-  for (const name of ['store.json', 'imported', 'index']) cpSync(join(other.data, name), join(data, name), { recursive: true })
+  for (const name of ['store.json', 'imported', 'index'])
+    cpSync(join(other.data, name), join(data, name), { recursive: true })
   cpSync(join(other.data, 'log'), join(data, 'import.new/log'), { recursive: true })
   expect([await retainedIn(await start()), existsSync(join(data, 'import.new'))]).toEqual(['complete', false])
 })
