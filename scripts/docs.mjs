@@ -19,6 +19,7 @@ import { exitMeanings } from '../dist/cli/io.js'
 import { program } from '../dist/cli/program.js'
 import { loadConfig } from '../dist/config/config.js'
 import { keysOf } from '../dist/config/keys.js'
+import { optionRows } from '../dist/config/mosquitto/options.js'
 import { variables } from '../dist/config/overrides.js'
 import { valuesInUse } from '../dist/config/settings.js'
 
@@ -44,6 +45,7 @@ checkComplete()
 
 const pages = {
   'docs/configuration-reference.md': configurationPage,
+  'docs/mosquitto-options.md': mosquittoPage,
   'docs/cli.md': commandsPage,
   'docs/metrics.md': metricsPage,
   'docs/admin-api.md': adminPage,
@@ -81,6 +83,34 @@ Every key of the configuration file, which \`godwit start --config FILE\` or the
 - File names are relative to the configuration file.
 
 ${[...sections].map(([name, rows]) => `## ${name}\n\n${keysTable(rows)}`).join('\n\n')}
+`
+}
+
+function mosquittoPage() {
+  const titles = { global: 'General', security: 'Log-in and permissions', listener: 'Listeners', bridge: 'Bridges' }
+  const sections = Object.entries(optionRows).map(([scope, rows]) => {
+    const cells = rows.map(([names, effect, note]) => [
+      names.split(' ').map(code).join(', '),
+      effect === 'restricts' ? 'left out' : effect,
+      plain(note),
+    ])
+    return `## ${titles[scope]}\n\n${table(['Option', 'Result', 'In godwit'], cells)}`
+  })
+  return `# Options of Mosquitto
+
+${generated}
+
+What godwit does with each option of a [\`mosquitto.conf\`](mosquitto-migration.md). An unknown option is an error.
+
+- **converted:** it sets this [key](configuration-reference.md). Where 0 means no limit, the key gets its highest value.
+- **ignored, unsupported:** the start lists the option, and continues.
+- **left out:** godwit would allow more than Mosquitto, so it does not open the listeners or the bridge that the option
+  applies to. A value that restricts nothing, such as \`max_qos 2\`, is accepted.
+
+A listener is also left out if it has \`protocol http_api\`, or accepts all IPv6 addresses but no IPv4. A listener without
+an address accepts both. Without \`user\`, a broker that root starts runs as \`mosquitto\`, or else as \`nobody\`.
+
+${sections.join('\n\n')}
 `
 }
 

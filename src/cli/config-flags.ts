@@ -17,7 +17,7 @@ export function configFlags(command: Command): Command {
       '--durability <class>',
       'what an acknowledgement waits for, unless configured otherwise: replicated, fsync, os, memory',
     )
-    .addOption(new ConfigOption('configuration file (YAML)', overriding))
+    .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf', overriding))
     .option('--cluster <directory>', 'directory of the cluster, made by godwit cluster init')
     .option('--node <name>', 'name of this node in the cluster: unique, and the same at each start')
     .option('--cluster-listen <host:port>', 'address for links of other nodes')

@@ -57,6 +57,7 @@ function diffCommand(io: Io): Command {
 }
 
 const convertHelp = `
+Writes the configuration that godwit start -c runs for this file, with the passwords of bridges.
 Reports on stderr whether each option is converted, ignored or unsupported. A listener is left out if it would give
 clients more access than in Mosquitto. The exit code is 1 when the result can be used but options are unsupported, and 3
 when there is no result or it does not pass godwit config check.
@@ -68,7 +69,7 @@ Examples:
 function convertCommand(io: Io): Command {
   return new Command('convert')
     .description('convert a mosquitto.conf to a configuration of godwit')
-    .argument('<file>', 'configuration of Mosquitto 2.0; the files in its include_dir are read too')
+    .argument('<file>', 'configuration of Mosquitto 1.6, 2.0 or 2.1; the files in its include_dir are read too')
     .option('-o, --output <file>', 'new file for the configuration (default: stdout)')
     .option('--json', 'print the configuration and the report as JSON')
     .addHelpText('after', convertHelp)

@@ -21,10 +21,8 @@ export class ConfigError extends Error {
   }
 }
 
-const maxShown = 20
-
 /** A line for each of the first problems, and the number of further ones. */
-export function firstProblems(problems: readonly Problem[]): readonly string[] {
+export function firstProblems(problems: readonly Problem[], maxShown = 20): readonly string[] {
   const more = problems.length - maxShown
   const lines = problems.slice(0, maxShown).map(problemText).map(shortened)
   return more > 0 ? [...lines, `and ${more.toLocaleString('en')} more`] : lines

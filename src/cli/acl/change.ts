@@ -7,7 +7,7 @@ import { definedOnly } from '../../platform/defined-only.ts'
 import { changeOwned } from '../../platform/files/owned-file.ts'
 import type { AclFlags, AclSetFlags } from '../acl.ts'
 import { applyChanges, definitionsChange } from '../admin/apply.ts'
-import { type ConfigFile, readConfigFile } from '../config/load.ts'
+import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
@@ -80,6 +80,7 @@ function readRulesFile({ config }: AclFlags, { env }: Io): RulesFile {
   const source = config ?? env['GODWIT_CONFIG']
   if (!source) throw usageError('name the configuration: --config FILE')
   const file = readConfigFile(source)
+  checkEditable(file)
   return { ...file, rules: (file.values.permissions ?? []) as Rule[] }
 }
 

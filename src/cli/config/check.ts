@@ -18,6 +18,9 @@ import { escapeControls } from '../terminal.ts'
 import { loadAsStart } from './load.ts'
 import { valueAt } from '../../config/readings.ts'
 
+/** Enough for all options of a mosquitto.conf. */
+const maxWarnings = 100
+
 /** `godwit config check`. @throws ConfigError; with `--json` a CliError with the same exit code */
 export async function check(flags: Flags & { readonly json?: true }, io: Io): Promise<void> {
   const name = flags.config ?? (io.env['GODWIT_CONFIG'] || undefined)
@@ -35,7 +38,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
     if (problems.length > 0) throw new CliError(Exit.config, '')
     return
   }
-  for (const line of firstProblems(warnings)) note(io, `warning: ${line}`)
+  for (const line of firstProblems(warnings, maxWarnings)) note(io, `warning: ${escapeControls(line)}`)
   if (problems.length > 0) throw new ConfigError(problems)
   note(io, `${name ?? 'the configuration of flags and variables'} is valid`)
 }
@@ -48,9 +51,8 @@ interface Findings {
 /** Reads the files that only a start reads: certificates, tokens and the cluster directory. */
 export async function checkNamedFiles(config: Config): Promise<Findings> {
   const problems: Problem[] = []
-  const warnings: Problem[] = [config.auth, ...(config.listenerAuth?.values() ?? [])].flatMap(
-    (auth) => auth?.warnings ?? [],
-  )
+  const auths = [config.auth, ...(config.listenerAuth?.values() ?? [])]
+  const warnings = [...(config.file?.converted?.notes ?? []), ...auths.flatMap((auth) => auth?.warnings ?? [])]
   const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))
   /** Flags and variables can also name most of these files. */
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {

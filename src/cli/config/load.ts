@@ -4,7 +4,7 @@ import type { Flags } from '../../config/overrides.ts'
 import { ConfigError, type Problem } from '../../config/problem.ts'
 import { readText } from '../../platform/files/read-file.ts'
 import { availableMemory } from '../../platform/memory.ts'
-import { Exit, type Io } from '../io.ts'
+import { CliError, Exit, type Io } from '../io.ts'
 import { readTextFile, readTextPieces, readWith } from '../read-file.ts'
 
 /** Loads a configuration as `godwit start` does. @throws ConfigError */
@@ -23,4 +23,11 @@ export function readConfigFile(source: string): ConfigFile {
   const file = parseFile(source, text, problems)
   if (!file) throw new ConfigError(problems)
   return { ...file, text }
+}
+
+/** @throws CliError for a mosquitto.conf, which godwit never changes */
+export function checkEditable({ source, notes }: ParsedFile): void {
+  if (notes === undefined) return
+  const advice = 'edit its acl_file, or make a YAML file with godwit config convert'
+  throw new CliError(Exit.config, `${source} is a file of Mosquitto, which godwit does not change: ${advice}`)
 }

@@ -11,7 +11,7 @@ import { didYouMean } from '../../config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { changeOwned } from '../../platform/files/owned-file.ts'
 import { decodeText, readText } from '../../platform/files/read-file.ts'
-import { type ConfigFile, readConfigFile } from '../config/load.ts'
+import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { wholeInput } from '../input.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
@@ -131,6 +131,7 @@ function fieldsOf({ password, scram, ...rest }: FileUser): UserFields {
 /** Checks that the changes can be made. @returns a function that makes them. @throws CliError, ConfigError */
 export function prepareChanges(installation: Installation, changes: readonly DefinitionChange[]): () => Promise<void> {
   const { config, usersFile } = installation
+  checkEditable(config)
   const { text } = config
   const ofUsers = changes.filter(({ section }) => section === 'users')
   if (ofUsers.length > 0 && usersFile === undefined)

@@ -20,7 +20,9 @@ export function parseConf(
     return void problems.push(...error.problems)
   }
   const { config, leftOut, notes } = conversion
-  if (config === undefined) return void problems.push(...leftOut)
+  // One line may be the reason for several listeners.
+  if (config === undefined)
+    return void problems.push(...new Map(leftOut.map((one) => [`${one.source}:${one.line}`, one])).values())
   const found: Problem[] = []
   const file = parseYaml(source, config, found)
   for (const { key = '', message } of found) problems.push({ ...conversion.placeOf(key), message })

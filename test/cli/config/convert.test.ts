@@ -1,7 +1,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { machine } from '../../../src/platform/machine.ts'
 import { temporary } from '../../support/program.ts'
 import { makeCertificate } from '../certificates.ts'
 import { godwit } from '../godwit.ts'
@@ -22,72 +24,110 @@ async function convert(text: string, ...flags: string[]): Promise<{ code: number
   return { code, config: parse(out.replaceAll(folder, '')), err: err.replaceAll(folder, '') }
 }
 
-const local = { url: 'tcp://127.0.0.1:1883' }
-const open = { url: 'tcp://0.0.0.0:1' }
+const hasIpv6 = machine.addresses().includes('::1')
+const anonymous = { allowAnonymous: true, trustUserNames: true }
+const local = ['127.0.0.1', ...(hasIpv6 ? ['[::1]'] : [])].map((host) => ({ url: `tcp://${host}:1883`, ...anonymous }))
+const any = hasIpv6 ? '[::]' : '0.0.0.0'
+const open = { url: `tcp://${any}:1` }
 const auth = { mosquitto: { password_file: '/pw' } }
 
+/** The keys that decide who may connect. */
+function accessOf(config: unknown): object {
+  const { listeners, auth, allowPublic } = config as Record<string, unknown>
+  return { listeners, auth, allowPublic }
+}
+
 test.each([
-  ['# nothing', { listeners: [local] }],
-  ['password_file @/pw', { listeners: [local], auth }],
+  ['# nothing', { listeners: local }],
+  ['password_file @/pw', { listeners: local, auth }],
+  ['listener 1', { listeners: [{ ...open, auth: {} }] }],
   ['listener 1 # plant;password_file @/pw', { listeners: [open], auth }],
-  ['port 1;allow_anonymous true', { listeners: [open], allowPublic: true }],
+  ['port 1;allow_anonymous true', { listeners: [{ ...open, ...anonymous }], allowPublic: true }],
   ['allow_anonymous true;listener 1;password_file @/pw;allow_anonymous false', { listeners: [open], auth }],
+  ['listener 1 0.0.0.0;listener 1 ::;password_file @/pw', { listeners: [{ url: 'tcp://[::]:1' }], auth }],
+  ['listener 1;socket_domain ipv4;password_file @/pw', { listeners: [{ url: 'tcp://0.0.0.0:1' }], auth }],
+  [
+    'listener 1;max_connections 5;use_username_as_clientid true;password_file @/pw',
+    { listeners: [{ ...open, maxConnections: 5, userNameAsClientId: true }], auth },
+  ],
   [
     'per_listener_settings true;listener 1;password_file @/pw;listener 2 ::1;protocol websockets;allow_anonymous true',
-    { listeners: [open, { url: 'ws://[::1]:2', allowAnonymous: true }], auth },
-  ],
-  ['acl_file @/acl', { listeners: [{ ...local, allowAnonymous: true }], auth: { mosquitto: { acl_file: '/acl' } } }],
-  [
-    'persistence false;max_packet_size 900;message_size_limit 0;max_queued_messages 0;persistent_client_expiration 2d;max_qos 2',
     {
-      listeners: [local],
-      durability: 'memory',
-      limits: { packetBytes: 900, queueMessages: 1e9, sessionExpirySeconds: 172_800 },
+      listeners: [
+        { ...open, auth },
+        { url: 'ws://[::1]:2', ...anonymous, origins: ['*'], auth: {} },
+      ],
     },
   ],
 ])('converts %s', async (text, expected) => {
   const { code, config } = await convert(text)
-  expect([code, config]).toEqual([0, expected])
+  expect([code, accessOf(config)]).toEqual([0, expected])
+})
+
+test.each([
+  ['', { durability: 'memory', limits: { packetBytes: 268_435_460, sessionExpirySeconds: 2 ** 32 - 1 } }],
+  [
+    'max_packet_size 900;message_size_limit 0;max_queued_messages 0;persistent_client_expiration 2d;max_qos 2',
+    { limits: { packetBytes: 900, queueMessages: 1e9, sessionExpirySeconds: 172_800 } },
+  ],
+  ['persistence true;persistence_location @/d;persistence_file a.db', { data: '/d/godwit', mosquittoDb: '/d/a.db' }],
+  [
+    'user ann;log_dest syslog;log_dest file @/a b;log_type error;log_type warning',
+    { user: 'ann', logTo: ['syslog', { file: '/a b' }], logLevel: 'warn' },
+  ],
+  [
+    'connection c;address h ::1:7;topic #;topic "a b" IN 2 "" r/ # note;username u;password p #q',
+    {
+      bridges: {
+        c: {
+          url: ['mqtt://h:1883', 'mqtt://[::1]:7'],
+          out: [{ filter: '#', qos: 0 }],
+          in: [{ filter: 'a b', qos: 2, remotePrefix: 'r/' }],
+          ...{ clientId: `${hostname()}.c`, username: 'u', password: 'p #q', state: 'both', protocol: '3.1.1' },
+        },
+      },
+    },
+  ],
+])('converts the settings of "%s"', async (text, expected) => {
+  expect(await convert(text)).toMatchObject({ code: 0, config: expected })
 })
 
 test.each([
   'plugin p.so',
+  'protocol http_api',
   'mount_point a/',
-  'bind_interface lo',
+  'bind_interface missing0',
   'psk_hint h',
-  'tls_version tlsv1.3',
+  'max_qos 1',
+  'accept_protocol_versions 4,5',
   'socket_domain ipv6',
-  'use_username_as_clientid true',
+  'use_subject_as_username true',
   'use_identity_as_username true',
   'require_certificate true',
-  'certfile c;keyfile k;require_certificate true;capath d',
-  'password_file other',
-  'acl_file other',
-  'allow_anonymous false',
+  'certfile c;keyfile k;require_certificate true;capath @/d',
 ])('leaves out a listener with %s', async (lines) => {
   const { code, config, err } = await convert(
-    `per_listener_settings true;listener 1;password_file @/pw;acl_file @/acl;listener 2;allow_anonymous true;${lines}`,
+    `per_listener_settings true;listener 1;password_file @/pw;listener 2;allow_anonymous true;${lines}`,
   )
-  expect([code, config]).toEqual([
-    1,
-    { listeners: [open], auth: { mosquitto: { ...auth.mosquitto, acl_file: '/acl' } } },
-  ])
-  expect(err).toContain(':2 is left out: ')
+  expect([code, accessOf(config)]).toEqual([1, { listeners: [open], auth }])
+  expect(err).toContain('port 2 is left out: ')
 })
 
 test.each([
-  ['listener 1', 'no client can log in'],
-  ['listener 0 /run/m;allow_anonymous true', 'Unix sockets'],
-  ['allow_anonymous true;listener 1;listener 2;plugin p.so', 'without plugin at /m.conf:4'],
-  ['clientid_prefixes a', 'without clientid_prefixes'],
-  ['retain_available false', 'without retain_available'],
+  ['listener 0', 'needs the path of a Unix socket'],
+  ['topic a', 'must come after a line with connection'],
+  ['connection c;topic a', 'needs a line with address'],
+  ['plugin_use p', 'no earlier plugin_load'],
+  ['allow_anonymous true;listener 1;listener 2;plugin p.so', '/m.conf:4:1: plugin: the listener on port 1 is left out'],
+  ['clientid_prefixes a', 'clientid_prefixes: the listener'],
+  ['retain_available false', 'retain_available: the listener'],
   ['pasword_file pw', 'unknown option'],
   ['allow_anonymous no', ':1:1: allow_anonymous: must be true or false'],
   ['listener 70000', 'above 65535'],
   ['acl_file', 'needs a value'],
   ['acl_file a;acl_file b', 'already set'],
   ['acl_file a;per_listener_settings true', 'must come before acl_file'],
-  ['include_dir @/missing', '/missing: cannot be read'],
+  ['include_dir @/missing', ':1:1: include_dir: cannot read /missing'],
   ['listener 1;include_dir @/d;require_certificate true', 'follows a listener of another file'],
   ['ann:$7$101$secret', 'is not an option'],
 ])('writes nothing for %s', async (text, message) => {
@@ -101,9 +141,9 @@ test('reports each line in the order of Mosquitto, without secrets', async () =>
   write('d/B.conf', 'allow_anonymous false;include_dir @')
   write('d/a.conf', 'listener 1;allow_anonymous true')
   write('d/c.conf.old', 'allow_anonymous true')
-  const text = 'include_dir @/d;;password_file @/pw;remote_password secret;max_packet_size 5'
+  const text = 'include_dir @/d;;password_file @/pw;psk_file secret;queue_qos0_messages true'
   const { code, config, err } = await convert(text)
-  expect([code, config]).toEqual([1, { listeners: [open], auth }])
+  expect([code, accessOf(config)]).toEqual([1, { listeners: [open], auth }])
   expect(
     err
       .trim()
@@ -116,8 +156,8 @@ test('reports each line in the order of Mosquitto, without secrets', async () =>
     '/d/B.conf:1 allow_anonymous converted',
     '/d/B.conf:2 include_dir ignored',
     '/m.conf:3 password_file converted',
-    '/m.conf:4 remote_password unsupported',
-    '/m.conf:5 max_packet_size unsupported',
+    '/m.conf:4 psk_file unsupported',
+    '/m.conf:5 queue_qos0_messages unsupported',
     '4 converted, 2 ignored, 2 unsupported',
   ])
   const json = (await convert(text, '--json')).config
@@ -129,16 +169,14 @@ test('a certificate does not replace a password, and the new file passes config 
   const { cert, key } = await makeCertificate(folder)
   const tls = `certfile ${cert};keyfile ${key};cafile ${cert};require_certificate true`
   const output = join(folder, 'godwit.yaml')
-  const { err } = await convert(
-    `password_file @/pw;listener 1;${tls};use_identity_as_username true;listener 2;${tls}`,
-    '-o',
-    output,
-  )
-  expect(err).toContain('tls://0.0.0.0:2 is left out')
+  await convert(`password_file @/pw;listener 1;${tls};use_identity_as_username true;listener 2;${tls}`, '-o', output)
   expect((await convert('', '-o', output)).err).toContain('it exists already')
-  expect(parse(readFileSync(output, 'utf8'))).toMatchObject({
-    listeners: [{ url: 'tls://0.0.0.0:1', tls: { cert, key, ca: cert, requestCert: true } }],
-    auth: { order: ['certificate', 'mosquitto'], certificate: { user: 'cn' } },
+  const files = { cert, key, ca: cert, requestCert: true }
+  expect(accessOf(parse(readFileSync(output, 'utf8')))).toEqual({
+    listeners: [
+      { url: `tls://${any}:1`, tls: files, auth: { certificate: { user: 'cn' } } },
+      { url: `tls://${any}:2`, tls: files, auth: { mosquitto: { password_file: join(folder, 'pw') } } },
+    ],
   })
   expect((await godwit(['config', 'check', output])).code).toBe(0)
 })
