@@ -36,8 +36,7 @@ export async function importMosquittoDb(file: string, options: ImportOptions): P
     if (bytes) await transfer(file, bytes, folder, options)
     else host.log.info({ file }, 'there is no mosquitto.db to import')
   } catch (error) {
-    if (!(error instanceof ImportRefusal || error instanceof UnknownFormatError || isSystemError(error)))
-      throw error
+    if (!(error instanceof ImportRefusal || error instanceof UnknownFormatError || isSystemError(error))) throw error
     folder.clear()
     const message = `${file} cannot be imported: ${(error as Error).message}. To start without its content, rename the file`
     throw new DataFolderError('unusable', message, error)
