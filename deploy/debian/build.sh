@@ -1,0 +1,69 @@
+#!/usr/bin/env bash
+# After `npm ci`: bash deploy/debian/build.sh [DIRECTORY] writes godwit_VERSION_ARCHITECTURE.deb, and prints its path.
+# The package contains the Node.js that runs this script, because that of Debian 12 is too old.
+# DEB_REVISION (default: 1), DEBFULLNAME and DEBEMAIL set the revision and the maintainer.
+set -euo pipefail
+umask 022
+output=$(realpath "${1:-.}")
+cd "$(dirname "$0")/../.."
+
+fail() { echo "error: $*" >&2 && exit 1; }
+
+[ -d "$output" ] || fail "$output is not a directory"
+command -v dpkg-deb >/dev/null || fail 'dpkg-deb is not installed'
+case $(node -p 'process.platform + "-" + process.arch') in
+  linux-x64) architecture=amd64 ;;
+  linux-arm64) architecture=arm64 ;;
+  *) fail 'the package can be built only on Linux, for amd64 and arm64' ;;
+esac
+node=$(node -p process.execPath)
+shared=$(ldd "$node" | awk '/=>/ && $1 !~ /^(lib(c|m|dl|rt|pthread|gcc_s|stdc\+\+|atomic)\.so|\/)/ { print $1 }' | xargs)
+[ -z "$shared" ] || fail "$node needs $shared: use a Node.js from nodejs.org, which contains its libraries"
+prefix=$(dirname "$node")/..
+for license in "$prefix/LICENSE" "$prefix/share/doc/nodejs/copyright" ''; do [ ! -f "$license" ] || break; done
+[ -n "$license" ] || fail "the licence of Node.js is not in $prefix/LICENSE: use a Node.js from nodejs.org"
+version=$(node -p 'require("./package.json").version.replace("-", "~")')-${DEB_REVISION:-1}
+node scripts/build.mjs >&2
+
+tree=$(mktemp -d)
+trap 'rm -rf "$tree"' EXIT
+lib=$tree/usr/lib/godwit
+doc=$tree/usr/share/doc/godwit
+node deploy/stage.mjs "$lib"
+install "$node" "$lib/node"
+sed -i '1s|.*|#!/usr/lib/godwit/node|' "$lib/dist/main.js"
+install -d "$tree/usr/bin" "$tree/DEBIAN" "$doc"
+ln -s ../lib/godwit/dist/main.js "$tree/usr/bin/godwit"
+install -D -m 644 deploy/systemd/godwit.service "$tree/lib/systemd/system/godwit.service"
+cp -r docs CHANGELOG.md "$doc"
+cp LICENSE "$doc/copyright"
+cp "$license" "$doc/copyright.node"
+
+# postinst creates the users file. As a conffile, it would make upgrades ask about each added user.
+node dist/main.js init "$tree/etc/godwit" 2>/dev/null
+rm "$tree/etc/godwit/users.yaml"
+sed -i 's|^data: .*|data: /var/lib/godwit|' "$tree/etc/godwit/godwit.yaml"
+echo /etc/godwit/godwit.yaml >"$tree/DEBIAN/conffiles"
+install deploy/debian/{postinst,prerm,postrm} "$tree/DEBIAN"
+chmod -R u=rwX,go=rX "$tree"
+
+glibc=$(find "$lib" -type f \( -name node -o -name '*.node' \) -exec grep -aohE 'GLIBC_2\.[0-9]+' {} + | sort -V | tail -1)
+atomic=$(ldd "$node" | awk '/libatomic/ { print ", libatomic1" }')
+cat >"$tree/DEBIAN/control" <<CONTROL
+Package: godwit
+Version: $version
+Architecture: $architecture
+Maintainer: ${DEBFULLNAME:-the godwit authors}${DEBEMAIL:+ <$DEBEMAIL>}
+Installed-Size: $(du -sk "$tree" | cut -f1)
+Depends: adduser, init-system-helpers, libc6 (>= ${glibc#GLIBC_}), libgcc-s1, libstdc++6, procps$atomic
+Section: net
+Priority: optional
+Description: MQTT broker for IoT fleets
+ Supports MQTT 3.1, 3.1.1 and 5.0, and stores sessions, queues and retained
+ messages on disk. Contains Node.js $(node -p process.versions.node).
+CONTROL
+(cd "$tree" && find usr lib -type f -exec md5sum {} + >DEBIAN/md5sums)
+
+package=$output/godwit_${version}_$architecture.deb
+dpkg-deb --root-owner-group --build "$tree" "$package" >&2
+echo "$package"

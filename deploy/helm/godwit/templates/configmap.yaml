@@ -1,0 +1,13 @@
+{{- if not (or .Values.config.auth .Values.config.allowPublic) }}
+{{- fail "clients would need no log-in: set config.auth, or config.allowPublic=true" }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "godwit.name" . }}
+  {{- include "godwit.metadata" . | nindent 2 }}
+data:
+  godwit.yaml: |
+    {{- toYaml .Values.config | nindent 4 }}
+  pre-stop.mjs: |
+    {{- .Files.Get "files/pre-stop.mjs" | nindent 4 }}

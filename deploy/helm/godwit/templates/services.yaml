@@ -1,0 +1,31 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "godwit.name" . }}
+  {{- include "godwit.metadata" . | nindent 2 }}
+  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "godwit.selector" . | nindent 4 }}
+  ports:
+    {{- range .Values.config.listeners }}
+    {{- $url := urlParse .url }}
+    {{- if ne $url.scheme "unix" }}
+    {{- $port := regexFind ":[0-9]+$" $url.host | trimPrefix ":" | required (printf "config.listeners: %s needs a port" .url) }}
+    - { name: {{ $url.scheme }}-{{ $port }}, port: {{ $port }} }
+    {{- end }}
+    {{- end }}
+---
+# Gives each node a name in DNS, which the others need before it is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "godwit.name" . }}-nodes
+  {{- include "godwit.metadata" . | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "godwit.selector" . | nindent 4 }}
+  ports:
+    - { name: cluster, port: 7001 }
+    - { name: admin, port: 18083 }

@@ -1,0 +1,58 @@
+replicaCount: 3
+
+image:
+  # Required: where you have pushed the image of deploy/Dockerfile.
+  repository: ''
+  # Default: the appVersion of the chart.
+  tag: ''
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Names of Secrets that you create. The chart stores no secret in the release.
+secrets:
+  # The files of "godwit cluster init".
+  cluster: godwit-cluster
+  # Mounted at /secrets: users.yaml, and other files that "config" names.
+  files: godwit-files
+
+# godwit.yaml. The chart sets the data directory, the admin listener, and the name and addresses of each node.
+# Helm merges your values with these; null removes a key. A change restarts the nodes one at a time.
+config:
+  listeners:
+    - url: tcp://0.0.0.0:1883
+    # - url: tls://0.0.0.0:8883
+    #   tls: { cert: /secrets/tls.crt, key: /secrets/tls.key }
+  auth:
+    users: /secrets/users.yaml
+  # replica: { url: 'postgres://godwit@db.example.com/mqtt', passwordFile: /secrets/replica-password }
+  # admin:
+  #   tokens: [{ file: /secrets/metrics-token, scope: metrics }]
+
+# The Service has a port for each listener in "config".
+service:
+  type: ClusterIP
+  annotations: {}
+
+persistence:
+  size: 10Gi
+  # Default: the default class of the cluster.
+  storageClass: ''
+
+drain:
+  clientsPerSecond: 100
+  # Time for a drain and the shutdown. What has not moved by then stays on the volume of the node.
+  timeoutSeconds: 1800
+
+# Time that a start may take, including the restore from a replica.
+startTimeoutSeconds: 1800
+
+# The broker derives its memory limits from that of the container.
+resources:
+  requests: { cpu: 500m, memory: 1Gi }
+  limits: { memory: 1Gi }
+
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# Default: prefer a different machine for each node.
+affinity: {}

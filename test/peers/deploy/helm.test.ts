@@ -1,0 +1,173 @@
+import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { parse, parseAllDocuments } from 'yaml'
+import { listening } from '../../../src/platform/net/sockets.ts'
+import { version } from '../../../src/version.ts'
+import { makeCertificates } from '../../support/certificates.ts'
+import { godwit, Program, readListeners, run, temporary } from '../../support/program.ts'
+import { Container, deploy, image, Network, output, tool, user } from './kit.ts'
+
+type Probes = Record<`${'startup' | 'readiness' | 'liveness'}Probe`, { httpGet: { path: string; port: string } }>
+
+interface ContainerSpec extends Probes {
+  command: string[]
+  args: string[]
+  env: { name: string; value?: string }[]
+  ports: { name: string; containerPort: number }[]
+  volumeMounts: { name: string; mountPath: string }[]
+  lifecycle: { preStop: { exec: { command: string[] } } }
+}
+
+interface PodSpec {
+  initContainers: [ContainerSpec]
+  containers: [ContainerSpec]
+  volumes: { name: string; configMap?: object; secret?: { secretName: string; defaultMode: number } }[]
+}
+
+/** The objects of the chart by kind; of the two Services, that for clients. */
+interface Rendered {
+  StatefulSet: { spec: { replicas: number; serviceName: string; template: { spec: PodSpec } } }
+  ConfigMap: { data: Record<string, string> }
+  Service: { spec: { ports: object[] } }
+  Role: { rules: [{ resources: [string]; resourceNames: [string] }] }
+}
+
+const chart = join(deploy, 'helm/godwit')
+const required = ['--set', 'image.repository=godwit']
+
+async function render(helm: string, ...args: string[]): Promise<Rendered> {
+  const text = await output(new Program(helm, ['template', 'mqtt', chart, '-n', 'plant', ...required, ...args]))
+  const objects = parseAllDocuments(text).map((one) => one.toJS() as { kind: string; spec?: { clusterIP?: string } })
+  const entries = objects.filter(({ spec }) => spec?.clusterIP === undefined).map((one) => [one.kind, one])
+  return Object.fromEntries(entries) as Rendered
+}
+
+test('the chart passes helm lint, and has the version of the broker', async (context) => {
+  await output(new Program(tool('helm', context), ['lint', '--strict', chart, ...required]))
+  expect(parse(readFileSync(join(chart, 'Chart.yaml'), 'utf8'))).toMatchObject({ version, appVersion: version })
+})
+
+test.for([
+  ['image.repository=', 'set image.repository'],
+  ['config.auth=null', 'clients would need no log-in'],
+  ['config.listeners[0].url=tcp://0.0.0.0', 'tcp://0.0.0.0 needs a port'],
+] as const)('the chart refuses %s', async ([value, message], context) => {
+  const { code, err } = await run(tool('helm', context), ['template', chart, ...required, '--set', value])
+  expect([code, err]).toEqual([1, expect.stringContaining(message)])
+})
+
+test('scaling changes no pod, and a change of the configuration does', async (context) => {
+  const helm = tool('helm', context)
+  const values = join(temporary(), 'values.yaml')
+  const listeners = "[{ url: 'tls://[::]:8883' }, { url: 'ws://0.0.0.0:8083/mqtt' }]"
+  writeFileSync(values, `config: { listeners: ${listeners}, limits: { packetBytes: 20000000 } }`)
+  const [plain, scaled, changed] = await Promise.all([
+    render(helm),
+    render(helm, '--set', 'replicaCount=5'),
+    render(helm, '-f', values),
+  ])
+  expect(scaled.StatefulSet.spec).toEqual({ ...plain.StatefulSet.spec, replicas: 5 })
+  expect(changed.StatefulSet.spec.template).not.toEqual(plain.StatefulSet.spec.template)
+  expect(changed.ConfigMap.data['godwit.yaml']).toContain('packetBytes: 20000000')
+  expect(changed.Service.spec.ports).toEqual([
+    { name: 'tls-8883', port: 8883 },
+    { name: 'ws-8083', port: 8083 },
+  ])
+})
+
+/** The one request of the Kubernetes API that the role allows. It gives the `answers` in turn. */
+async function startApi({ rules: [{ resources, resourceNames }] }: Rendered['Role']) {
+  const { cert, key } = await makeCertificates()
+  const account = temporary()
+  for (const [name, text] of Object.entries({ 'ca.crt': cert, namespace: 'plant', token: 'a-token' }))
+    writeFileSync(join(account, name), text)
+  const allowed = `/apis/apps/v1/namespaces/plant/${resources[0].replace('/', `/${resourceNames[0]}/`)}`
+  const answers: (readonly [status: number, body: object])[] = []
+  const server = createServer({ cert, key }, ({ url, headers }, response) => {
+    const isAllowed = url === allowed && headers.authorization === 'Bearer a-token'
+    const [status, body] = (isAllowed && answers.shift()) || [403, { message: 'forbidden' }]
+    response.writeHead(status).end(JSON.stringify(body))
+  })
+  await listening(server, { host: '127.0.0.1', port: 0 })
+  onTestFinished(() => void server.close())
+  const { port } = server.address() as AddressInfo
+  return { account, answers, env: { KUBERNETES_SERVICE_HOST: '127.0.0.1', KUBERNETES_SERVICE_PORT: String(port) } }
+}
+
+test('the pods form a cluster; a restart drains nothing, and a scale-down does', async (context) => {
+  const { StatefulSet, ConfigMap, Role } = await render(tool('helm', context))
+  const { replicas, serviceName, template } = StatefulSet.spec
+  const [[init], [spec]] = [template.spec.initContainers, template.spec.containers]
+  const secrets: Record<string, string> = { 'godwit-cluster': temporary(), 'godwit-files': temporary() }
+  const users = join(secrets['godwit-files']!, 'users.yaml')
+  const [api] = await Promise.all([
+    startApi(Role),
+    output(godwit(['cluster', 'init', secrets['godwit-cluster']!])),
+    output(godwit(['users', 'add', user.username, '--file', users], { input: user.password })),
+  ])
+  const network = new Network()
+  const names = Array.from({ length: replicas }, (_, at) => `mqtt-godwit-${at}`)
+  const hostOf = (name: string): string => `${name}.${serviceName}.plant.svc`
+  for (const name of names) await network.add(hostOf(name), 1883, ...spec.ports.map((port) => port.containerPort))
+
+  const pods = names.map((podName) => {
+    const env: Record<string, string> = {}
+    for (const { name, value = podName } of spec.env)
+      env[name] = value.replace(/\$\((\w+)\)/g, (_, earlier: string) => env[earlier]!)
+    const pod = new Container(hostOf(podName), network, env)
+    pod.mounts.set('/var/run/secrets/kubernetes.io/serviceaccount', api.account)
+    for (const { name, mountPath } of [...init.volumeMounts, ...spec.volumeMounts]) {
+      const { secret } = template.spec.volumes.find((volume) => volume.name === name) ?? {}
+      const folder = secret ? secrets[secret.secretName]! : temporary()
+      if (secret) for (const file of readdirSync(folder)) chmodSync(join(folder, file), secret.defaultMode)
+      pod.mounts.set(mountPath, folder)
+    }
+    mkdirSync(pod.translate('/data/lost+found'))
+    for (const [name, text] of Object.entries(ConfigMap.data))
+      writeFileSync(pod.translate(`/etc/godwit/${name}`), pod.translate(text))
+    return pod
+  })
+  const start = async (pod: Container): Promise<Program> => {
+    await output(pod.exec(init.command))
+    const program = pod.exec([...image.entrypoint, ...spec.args])
+    await readListeners(program)
+    for (const { httpGet } of [spec.startupProbe, spec.readinessProbe, spec.livenessProbe]) {
+      const { containerPort } = spec.ports.find(({ name }) => name === httpGet.port)!
+      expect((await fetch(pod.url('http', containerPort) + httpGet.path)).status).toBe(200)
+    }
+    return program
+  }
+  const [first, second, last] = pods as [Container, Container, Container]
+  const preStop = (...answers: typeof api.answers): Program => {
+    api.answers.push(...answers)
+    return last.exec(spec.lifecycle.preStop.exec.command, '', api.env)
+  }
+  const statesWith = (state: string): string[] => [`${names[0]} self`, `${names[1]} alive`, `${names[2]} ${state}`]
+
+  // As with OrderedReady, the first pod must become ready alone.
+  await start(first)
+  const [, before] = await Promise.all([start(second), start(last)])
+  await expect.poll(() => first.states()).toEqual(statesWith('alive'))
+  await last.subscribe()
+  await first.publish('7')
+
+  // A restart, a scale-down to 0, and helm uninstall.
+  await output(preStop([200, { spec: { replicas: 3 } }]))
+  await output(preStop([200, { spec: {} }]))
+  const removed = await preStop([404, { message: 'not found' }]).ended()
+  expect(removed).toMatchObject({ code: 1, err: expect.stringContaining('the node is not drained') as string })
+  expect(await first.states()).toEqual(statesWith('alive'))
+  before.signal('SIGTERM')
+  await output(before)
+  const after = await start(last)
+  await expect.poll(() => first.states()).toEqual(statesWith('alive'))
+
+  const drained = await preStop([500, { message: 'busy' }], [200, { spec: { replicas: 2 } }]).ended()
+  expect(drained).toMatchObject({ code: 0, err: expect.stringContaining('1 session moved') as string })
+  await output(after)
+  await expect.poll(() => first.states()).toEqual(statesWith('left'))
+  expect(await second.receive()).toBe('7')
+})
