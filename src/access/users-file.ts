@@ -167,8 +167,12 @@ class UsersDocument implements UsersText {
     }
     const mistyped = typingFaults(this.#document, text)
     for (const { offset, message } of mistyped) error(offset, message)
-    // All values are texts, also a group `007`.
-    visit(this.#document, { Scalar: (_, node) => void (node.value = numberText(node) ?? node.value) })
+    // A group or tenant `007` is a name.
+    visit(this.#document, {
+      Pair: (_, { key, value }) =>
+        isScalar(key) && key.value === 'password' && !isMap(value) ? visit.SKIP : undefined,
+      Scalar: (_, node) => void (node.value = numberText(node) ?? node.value),
+    })
     const broken = [...this.#document.errors, ...this.#document.warnings]
     // The messages of the library quote the text, which may contain hashes.
     for (const { pos, code } of broken) error(pos[0], `YAML: ${code.toLowerCase().replaceAll('_', ' ')}`)

@@ -89,8 +89,10 @@ export async function run(args: readonly string[], io: Io): Promise<Exit> {
 /** @returns the program with the command that `args` name, or with all of them */
 export async function program(args: readonly string[], io: Io): Promise<Command> {
   // Loads only the named command, to start faster. `completion` describes all of them.
-  const [first = ''] = args
-  const loadsAll = first === 'completion' || !Object.values(groups).some((makers) => Object.hasOwn(makers, first))
+  const first = args[0] === 'clients' ? 'sessions' : (args[0] ?? '')
+  const loadsAll =
+    first === 'completion' ||
+    (first !== 'queue' && !Object.values(groups).some((makers) => Object.hasOwn(makers, first)))
   const root = new Command('godwit')
     .description('An MQTT broker for IoT fleets, with clients and tools for administration.')
     .helpOption('-h, --help', 'show this help; after a command, its help')

@@ -114,7 +114,8 @@ function linesOf(text: string, width: number, wraps: boolean): readonly string[]
   const lines: string[] = []
   for (const word of text.split(' ')) {
     if (lines.length > 0 && textWidth(`${lines.at(-1)} ${word}`) <= width) lines.push(`${lines.pop()} ${word}`)
-    else for (let rest = charactersOf(word); rest.length > 0;) lines.push(rest.splice(0, fitting(rest, width)).join(''))
+    else
+      for (const rest = charactersOf(word); rest.length > 0;) lines.push(rest.splice(0, fitting(rest, width)).join(''))
   }
   return lines
 }

@@ -50,7 +50,12 @@ export function keepHeaderTexts(document: Document, values: unknown): void {
 }
 
 export function valueAt(values: unknown, path: KeyPath): unknown {
-  return path.reduce<unknown>((value, key) => (value as Record<PropertyKey, unknown> | null)?.[key], values)
+  // A single text may stand for a list.
+  return path.reduce<unknown>(
+    (value, key) =>
+      typeof value === 'string' && key === 0 ? value : (value as Record<PropertyKey, unknown> | null)?.[key],
+    values,
+  )
 }
 
 const thousands = /^[1-9]\d{0,2}\.\d{3}$/

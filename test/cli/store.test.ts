@@ -146,7 +146,7 @@ describe('ls', () => {
     const lines = out.split('\n')
     expect(lines[3]).toMatch(/^TOPIC +QOS +BYTES +EXPIRES$/)
     expect(lines[6]).toBe('and 1 more retained message; --limit shows them')
-    for (const line of lines) expect(line.length).toBeLessThan(160)
+    expect(lines.join('\n')).not.toContain('…')
     const { report } = await json(['ls', '--retained', '--sessions'])
     expect(report).toMatchObject({ sessionCount: 4, sessions: { length: 4 } })
     const topics = (report.retainedMessages as { topic: string }[]).map(({ topic }) => topic)

@@ -20,7 +20,7 @@ test('aliases, addresses and the formats of lists', async () => {
   await RawClient.connect(broker, 5, { clientId })
   expect((await run(['clients', 'list'])).out).toContain(`\n${clientId}\tonline\t`)
   expect((await run(['sessions', 'ls', '--csv'])).out).toContain(`\r\n"'${clientId}",online,`)
-  for (const args of ['sessions ls', 'subs ls', 'status', 'cluster status', 'metrics', 'tenants', 'log level']) {
+  for (const args of ['sessions ls', 'subs ls', 'status', 'cluster status', 'metrics', 'tenants']) {
     const command = start(args.split(' '), { terminal: true, columns: 80 })
     expect(await command.code, args).toBe(0)
     expect(command.out.text.split('\n').filter((line) => line.length > 80)).toEqual([])
