@@ -26,6 +26,8 @@ export interface PeerCertificate {
   readonly subject?: Readonly<Record<string, string | readonly string[] | undefined>>
   /** `DNS:a.example, URI:urn:b`. */
   readonly subjectaltname?: string
+  /** The certificate in DER. */
+  readonly raw?: Bytes
   readonly valid_from: string
   readonly valid_to: string
   /** TLS has verified the chain, the validity and the revocation lists. */

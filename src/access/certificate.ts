@@ -1,9 +1,10 @@
 import type { PeerCertificate } from '../host.ts'
 import { parseJson } from '../platform/attempt.ts'
+import { subjectOf } from '../platform/identity/subject.ts'
 import { type AuthenticationResult, type Authenticator, type Credentials, isName } from './identity.ts'
 
-/** The field of a certificate that contains the user name: the common name, or a kind of subject alternative name. */
-export const certificateNames = ['cn', 'dns', 'email', 'uri'] as const
+/** The field of a certificate that contains the user name: the common name, the whole subject, or a kind of subject alternative name. */
+export const certificateNames = ['cn', 'dns', 'email', 'uri', 'subject'] as const
 export type CertificateName = (typeof certificateNames)[number]
 
 /**
@@ -28,13 +29,18 @@ export class CertificateAuthenticator implements Authenticator {
     // A resumed TLS session does not check the dates again.
     if (!(from <= this.#now() && this.#now() < to))
       return { denied: 'certificate: it has expired, or is not valid yet' }
-    const names = this.#name === 'cn' ? commonNames(certificate) : alternativeNames(certificate, this.#name)
+    const names = namesOf(certificate, this.#name)
     if (names === undefined) return { denied: 'certificate: its names cannot be read' }
     if (names.length !== 1) return { denied: `certificate: ${names.length} names of the kind ${this.#name}` }
     const [user] = names
     if (!isName(user)) return { denied: `certificate: its ${this.#name} is not a valid user name` }
     return { identity: { user, source: 'certificate', expiresAt: Math.floor(to / 1000) } }
   }
+}
+
+function namesOf(certificate: PeerCertificate, kind: CertificateName): readonly string[] | undefined {
+  if (kind === 'subject') return certificate.raw && [subjectOf(certificate.raw)]
+  return kind === 'cn' ? commonNames(certificate) : alternativeNames(certificate, kind)
 }
 
 function commonNames({ subject }: PeerCertificate): readonly string[] {
@@ -45,7 +51,7 @@ function commonNames({ subject }: PeerCertificate): readonly string[] {
 const labels = { dns: 'DNS', email: 'email', uri: 'URI' } as const
 
 /** @returns undefined when the list does not have the format of Node.js */
-function alternativeNames({ subjectaltname = '' }: PeerCertificate, kind: Exclude<CertificateName, 'cn'>) {
+function alternativeNames({ subjectaltname = '' }: PeerCertificate, kind: keyof typeof labels) {
   const names: string[] = []
   for (let at = 0; at < subjectaltname.length;) {
     const entry = entryAt(subjectaltname, at)

@@ -10,6 +10,7 @@ import {
   type ConnectPacket,
   type DisconnectPacket,
   PacketDecoder,
+  type SubscribeEntry,
   type SubscribePacket,
   type UnsubscribePacket,
 } from '../mqtt/packets.ts'
@@ -287,7 +288,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   subscribe(from: Client, packet: SubscribePacket): void {
     if (this.#packetTrace.active) this.#packetTrace.subscribe(from, packet)
-    this.#subscribing.subscribe(from, packet)
+    const { maxQos } = from.listener
+    const limited = (entry: SubscribeEntry): SubscribeEntry => (entry.qos > maxQos ? { ...entry, qos: maxQos } : entry)
+    this.#subscribing.subscribe(from, maxQos === 2 ? packet : { ...packet, entries: packet.entries.map(limited) })
   }
 
   unsubscribe(from: Client, packet: UnsubscribePacket): void {

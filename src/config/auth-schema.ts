@@ -61,7 +61,9 @@ const certificate = object(
   {
     user: z
       .enum(certificateNames, `must be ${certificateNames.join(', ')}`)
-      .describe('Field with the user name: the common name, or a subject alternative name of this type.'),
+      .describe(
+        'Field with the user name: the common name, a subject alternative name of this type, or the whole subject (RFC 2253).',
+      ),
   },
   'a map with user: the field with the user name',
 )

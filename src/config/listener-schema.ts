@@ -110,6 +110,15 @@ export const listenerSchema = object(
     userNameAsClientId: flag
       .optional()
       .describe('Replaces each client id with the user name, and refuses clients without one.'),
+    maxQos: z
+      .literal([0, 1, 2], 'must be 0, 1 or 2')
+      .optional()
+      .describe(
+        'Highest QoS of messages, wills and subscriptions. A client that publishes with a higher one is disconnected. Default: 2.',
+      ),
+    retainAvailable: flag
+      .optional()
+      .describe('`false` disconnects clients that publish a retained message. Default: true.'),
     maxConnections: maxConnections.optional().describe('Most open connections of this listener. Default: no limit.'),
     socketMode: socketMode.optional().describe('Permissions of a Unix socket, such as `660`. Default: by the umask.'),
     durability: durability

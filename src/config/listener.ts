@@ -32,6 +32,8 @@ export interface Listener extends ListenAddress {
   /** Its key in `Config.listenerAuth`; undefined: the general `auth` applies. */
   readonly authName?: string
   readonly maxConnections?: number
+  readonly maxQos?: 0 | 1 | 2
+  readonly retainAvailable?: boolean
   /** Permissions of a Unix socket. */
   readonly socketMode?: number
   /** Addresses and networks of proxies, which must send the client's address. */

@@ -17,7 +17,7 @@ import { MqttError, Reason, reasonName, allowedReason } from './reason.ts'
 import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
 import type { LogThrottle } from './log-throttle.ts'
 import { PacketSender } from './sender.ts'
-import { defaultListenerRules, type ListenerRules } from './listener-rules.ts'
+import { defaultListenerRules, type ListenerRules, unsupportedBy } from './listener-rules.ts'
 import { isTls, wrongProtocolMessage } from './wrong-protocol.ts'
 import type { QoS, Topic, TopicTable } from './topic.ts'
 
@@ -331,6 +331,8 @@ export class Connection<S> implements StreamEvents {
       if (topicEnd > body + 2 || this.version !== 5) topic = this.#findTopic(chunk, body + 2, topicEnd)
     }
     const retain = (first & 1) === 1
+    const unsupported = qos > 0 || retain ? unsupportedBy(this.listener, qos, retain) : undefined
+    if (unsupported) throw unsupported
     let whole = !retain
     let properties: Uint8Array | undefined
     let expiresAtMs = Infinity

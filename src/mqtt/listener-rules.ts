@@ -1,3 +1,6 @@
+import { MqttError, Reason } from './reason.ts'
+import type { QoS } from './topic.ts'
+
 /** How a listener admits clients. Its connections share the object, and a reload changes it. */
 export interface ListenerRules {
   /** Name of the listener's own log-ins and permissions; undefined: the general ones apply. */
@@ -7,6 +10,9 @@ export interface ListenerRules {
   /** Only with `allowAnonymous`: credentials that no log-in method checks are accepted, and rules apply to such a user name. */
   readonly trustUserNames: boolean
   readonly userNameAsClientId: boolean
+  /** A reload keeps these two, because CONNACK has told them to the clients. */
+  readonly maxQos: QoS
+  readonly retainAvailable: boolean
 }
 
 export const defaultListenerRules: ListenerRules = {
@@ -14,4 +20,17 @@ export const defaultListenerRules: ListenerRules = {
   allowAnonymous: false,
   trustUserNames: false,
   userNameAsClientId: false,
+  maxQos: 2,
+  retainAvailable: true,
+}
+
+/** Why a listener does not take a message or will with this QoS and retain flag; undefined if it does. */
+export function unsupportedBy(
+  { maxQos, retainAvailable }: ListenerRules,
+  qos: QoS,
+  retain: boolean,
+): MqttError | undefined {
+  if (qos > maxQos) return new MqttError(Reason.qosNotSupported, 'MQTT-3.2.2-11', `the listener has maxQos: ${maxQos}`)
+  if (!retain || retainAvailable) return undefined
+  return new MqttError(Reason.retainNotSupported, 'MQTT-3.2.2-14', 'the listener has retainAvailable: false')
 }

@@ -165,7 +165,8 @@ export class ClientListeners {
       this.#maxConnections = maxConnections
       for (const { open, next, settings } of changes) {
         if (!next || !settings) continue
-        Object.assign(open.clients.rules, rulesOf(next))
+        const { maxQos, retainAvailable } = open.clients.rules
+        Object.assign(open.clients.rules, rulesOf(next), { maxQos, retainAvailable })
         open.clients.maxConnections = next.maxConnections
         this.#change(open, settings)
       }
@@ -231,8 +232,10 @@ function rulesOf({
   allowAnonymous,
   trustUserNames = false,
   userNameAsClientId = false,
+  maxQos = 2,
+  retainAvailable = true,
 }: Listener): ListenerRules {
-  return { authName, allowAnonymous, trustUserNames, userNameAsClientId }
+  return { authName, allowAnonymous, trustUserNames, userNameAsClientId, maxQos, retainAvailable }
 }
 
 /** @throws TlsFileError */

@@ -173,7 +173,10 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
       '1:16: auth.scram: its verifiers are in a users file: name one with users',
     ],
     ['auth: { certificate: { user: cn } }', '1:22: auth.certificate: no listener asks for certificates'],
-    ['auth: { certificate: { user: CN } }', '1:30: auth.certificate.user: must be cn, dns, email, uri, not "CN"'],
+    [
+      'auth: { certificate: { user: CN } }',
+      '1:30: auth.certificate.user: must be cn, dns, email, uri, subject, not "CN"',
+    ],
     [
       `auth: { jwt: { key: key.pem } }`,
       '1:14: auth.jwt.issuer: is missing: must be a text',

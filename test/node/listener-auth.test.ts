@@ -124,6 +124,19 @@ test('the will of a session whose listener is gone is not published', async () =
   await watcher.expectQuiet()
 })
 
+test('a delayed message is checked by the rules of the listener that has accepted it', { tags: ['slow'] }, async () => {
+  const files = filesOf()
+  files.write('acl', 'user ann\ntopic ann/#\ntopic $delayed/#\n')
+  const { connect, reload } = await nodeOf(files, both)
+  const ann = await connect(0, { ...as('ann', 'secret'), ...kept })
+  for (const topic of ['revoked', 'kept']) expect(await mayPublish(ann, `$delayed/3/ann/${topic}`)).toBe(true)
+  files.write('acl', 'user ann\ntopic ann/kept\ntopic $delayed/#\n')
+  await reload()
+  const moved = await connect(1, { ...as('ann'), ...kept })
+  await moved.subscribe('ann/#')
+  expect((await moved.expect('publish')).topic).toBe('ann/kept')
+})
+
 test('without trustUserNames, an anonymous listener refuses a name that it cannot check', async () => {
   const { codeOf } = await nodeOf(filesOf(), `listeners: [${open.replace(', trustUserNames: true', '')}]`)
   expect([await codeOf(0), await codeOf(0, as('ann'))]).toEqual([0, 0x86])

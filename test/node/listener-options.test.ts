@@ -9,7 +9,8 @@ import { godwit } from '../cli/godwit.ts'
 import { errorText } from '../config/given.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { makeCertificates } from '../support/certificates.ts'
-import { nodeOf, openAt } from './kit.ts'
+import { connectPacket } from '../support/raw.ts'
+import { mayPublish, nodeOf, openAt } from './kit.ts'
 
 const url = "url: 'tcp://127.0.0.1:0'"
 
@@ -66,6 +67,21 @@ test('maxConnections of a listener and of the broker close further connections',
   await connect(0)
 })
 
+test('maxQos and retainAvailable are announced, and limit messages, wills and subscriptions', async () => {
+  const text = `listeners: [{ ${url}, maxQos: 1, retainAvailable: false }]`
+  const { connect, codeOf, ports } = await nodeOf(new AuthFiles(), text)
+  const client = await openAt(ports[0]!)
+  const { properties } = await client.send(connectPacket(5, { clientId: 'c' })).expect('connack')
+  expect(properties).toMatchObject({ maximumQoS: 1, retainAvailable: false })
+  expect(await client.subscribe('other', 2)).toBe(1)
+  expect(await mayPublish(client, 't')).toBe(true)
+  await client.publish('t', 'x', { qos: 2, messageId: 1 }).expectDisconnect(0x9b)
+  await (await connect(0)).publish('t', 'x', { retain: true }).expectDisconnect(0x9a)
+  const will = { topic: 't', payload: Buffer.from('x') }
+  expect(await codeOf(0, { will: { ...will, qos: 2 } })).toBe(0x9b)
+  expect(await codeOf(0, { will: { ...will, retain: true } })).toBe(0x9a)
+})
+
 async function tlsNode(settings: string, more = '') {
   const files = new AuthFiles()
   const [certificates, other] = await Promise.all([makeCertificates(), makeCertificates('other')])
@@ -100,6 +116,7 @@ test('tls.minVersion and tls.ciphers limit the handshake', async () => {
 test.each([
   ['auth: { certificate: { user: cn } }', true],
   ['auth: {}, allowAnonymous: true, trustUserNames: true', true],
+  ['auth: { certificate: { user: subject } }', true],
   ['auth: {}', false],
 ])('a client with only a certificate, on a listener with several authorities and %s', async (auth, isAccepted) => {
   const options = await tlsNode('ca: [other, cert], requestCert: true', auth)

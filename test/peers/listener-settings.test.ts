@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { chmodSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { subjectOf } from '../../src/platform/identity/subject.ts'
 import { as, logInAt, mayPublish, nodeOf, passwordLine } from '../node/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { freePort, main, Program, run, startGodwit } from '../support/program.ts'
@@ -51,6 +52,19 @@ test('listeners with their own settings admit and restrict clients as those of M
     await node.close()
   }
 })
+
+test.each(['/C=GB/O=Example, Inc./OU=a/CN=sensor 1', '/OU=a/O=Grüße \\+ 😀/OU=b+CN= #x"'])(
+  'the subject %s gives the user name that OpenSSL prints for Mosquitto',
+  (subject) => {
+    const key = ['-newkey', 'ed25519', '-nodes', '-keyout', join(new AuthFiles().folder, 'key')]
+    const request = ['req', '-x509', '-utf8', '-subj', subject, '-outform', 'DER', ...key]
+    const input = execFileSync('openssl', request, { stdio: 'pipe' })
+    const printed = execFileSync('openssl', ['x509', '-inform', 'DER', '-noout', '-subject', '-nameopt', 'RFC2253'], {
+      input,
+    })
+    expect(`subject=${subjectOf(input)}\n`).toBe(String(printed))
+  },
+)
 
 const idOf = (flag: string): string => execFileSync('id', [flag, 'nobody'], { encoding: 'utf8' }).trim()
 

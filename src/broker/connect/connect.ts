@@ -1,5 +1,6 @@
 import type { IConnackPacket } from 'mqtt-packet'
 import type { Clock, Log } from '../../host.ts'
+import { unsupportedBy } from '../../mqtt/listener-rules.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
 import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../mqtt/producer-offset.ts'
@@ -89,6 +90,8 @@ export class ConnectHandshake {
 
   #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
     if (!will) return then(undefined)
+    const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
+    if (unsupported) return client.fail(unsupported)
     const { topicPrefix } = client
     const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
     this.#parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
@@ -294,7 +297,7 @@ type ConnackProperties = NonNullable<IConnackPacket['properties']>
 
 /** What differs from the client's CONNECT, and the limits of the broker. */
 function connackProperties(
-  { clientId, keepAliveSeconds }: Client,
+  { clientId, keepAliveSeconds, listener }: Client,
   packet: ConnectPacket,
   expirySeconds: number,
   limits: Limits,
@@ -305,6 +308,8 @@ function connackProperties(
     receiveMaximum: limits.receiveMaximum,
     maximumPacketSize: limits.packetBytes,
     topicAliasMaximum: limits.topicAliases,
+    ...(listener.maxQos < 2 && { maximumQoS: listener.maxQos }),
+    ...(!listener.retainAvailable && { retainAvailable: false }),
     ...(packet.clientId === '' && { assignedClientIdentifier: clientId }),
     ...(expirySeconds !== packet.sessionExpirySeconds && { sessionExpiryInterval: expirySeconds }),
     ...(keepAliveSeconds !== packet.keepAliveSeconds && { serverKeepAlive: keepAliveSeconds }),

@@ -22,7 +22,7 @@ export interface PolicySet {
   readonly isUnused?: boolean
 }
 
-interface Rules {
+interface RulesInUse {
   readonly policySet: PolicySet
   readonly permissions: Permissions
 }
@@ -53,7 +53,7 @@ const sessionsPerTick = 1000
  */
 export class SessionPermissions {
   /** By the `authName` of listeners. */
-  readonly #rules = new Map<string | undefined, Rules>()
+  readonly #rules = new Map<string | undefined, RulesInUse>()
   readonly #identities: Pick<ClientIdentities, 'holderOf'>
   /** Sessions that have not been renewed since the last reload. */
   #outdated: Iterator<Session> | undefined = undefined
