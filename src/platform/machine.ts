@@ -18,7 +18,8 @@ export const machine = {
     const interfaces = Object.entries(attempt(networkInterfaces) ?? {})
     return interfaces.flatMap(([own, all = []]) => ((name ?? own) === own ? all.map(({ address }) => address) : []))
   },
-  isRoot: (): boolean => process.getuid?.() === 0,
+  /** Read once, so that a reload after the change of the user gets the same result. */
+  startedAsRoot: process.getuid?.() === 0,
   hasUser: (name: string): boolean =>
     attempt(() => `\n${readFileSync('/etc/passwd', 'latin1')}`.includes(`\n${name}:`)) ?? false,
 }

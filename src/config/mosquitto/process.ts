@@ -17,7 +17,7 @@ export function storageOf(global: Section): { durability: string; data?: string;
 /** Mosquitto never continues as root unless the file says so. */
 export function userOf(global: Section): string | undefined {
   const byDefault = (): string => (machine.hasUser('mosquitto') ? 'mosquitto' : 'nobody')
-  return global.get('user')?.text() ?? (machine.isRoot() ? byDefault() : undefined)
+  return global.get('user')?.text() ?? (machine.startedAsRoot ? byDefault() : undefined)
 }
 
 /** The most detailed level first. */

@@ -2,7 +2,9 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
+import { PasswordPool } from '../../../src/platform/passwords/password-pool.ts'
+import { hashNow } from '../../../src/platform/passwords/password-work.ts'
 import { freePort, temporary } from '../../support/program.ts'
 import { makeCertificate } from '../certificates.ts'
 import { Godwit, godwit } from '../godwit.ts'
@@ -32,6 +34,8 @@ beforeAll(async () => {
   rmSync(folder, { recursive: true })
 })
 beforeEach(() => {
+  // The threads for passwords exist only in the built program.
+  vi.spyOn(PasswordPool.prototype, 'hash').mockImplementation((work) => Promise.resolve(hashNow(work)))
   // Without spaces, which the path of a Unix socket cannot have in a mosquitto.conf.
   root = mkdtempSync(join(tmpdir(), 'godwit-'))
   conf = join(root, 'etc/mosquitto/mosquitto.conf')
@@ -41,6 +45,7 @@ beforeEach(() => {
 afterEach(async () => {
   for (const command of running) command.signal('SIGTERM')
   await Promise.all(running.splice(0).map(({ code }) => code))
+  vi.restoreAllMocks()
   rmSync(root, { recursive: true })
 })
 
@@ -93,7 +98,7 @@ test.each(Object.entries(examples))('%s', async (_, example) => {
   const output = broker.out.text + broker.err.text
   for (const text of says) expect(output).toContain(text)
   expect(output).not.toContain('bridge secret')
-  if (access === 'refused') return expect([await broker.code, output.trim().split('\n').length]).toEqual([3, 1])
+  if (access === 'refused') return expect([await broker.code, output]).toEqual([3, expect.stringContaining('a mistake in')])
   expect(output).toContain('godwit sub')
   const allowed = [
     await publishes(broker),
