@@ -105,7 +105,7 @@ What godwit does with each option of a [\`mosquitto.conf\`](mosquitto-migration.
 - **converted:** it sets this [key](configuration-reference.md). Where 0 means no limit, the key gets its highest value.
 - **ignored, unsupported:** the start lists the option, and continues.
 - **left out:** godwit would allow more than Mosquitto, so it does not open the listeners or the bridge that the option
-  applies to. A value that restricts nothing, such as \`max_qos 2\`, is accepted.
+  applies to. A value that restricts nothing, such as \`global_max_clients -1\`, is accepted.
 
 A listener is also left out if it has \`protocol http_api\`, or accepts all IPv6 addresses but no IPv4. A listener without
 an address accepts both. Without \`user\`, a broker that root starts runs as \`mosquitto\`, or else as \`nobody\`.

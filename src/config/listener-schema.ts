@@ -110,6 +110,7 @@ export const listenerSchema = object(
     userNameAsClientId: flag
       .optional()
       .describe('Replaces each client id with the user name, and refuses clients without one.'),
+    requireClientId: flag.optional().describe('Refuses clients with an empty client id, instead of assigning one.'),
     maxQos: z
       .literal([0, 1, 2], 'must be 0, 1 or 2')
       .optional()

@@ -29,6 +29,7 @@ export interface Listener extends ListenAddress {
   /** Only with `allowAnonymous`: see `ListenerRules`. */
   readonly trustUserNames?: boolean
   readonly userNameAsClientId?: boolean
+  readonly requireClientId?: boolean
   /** Its key in `Config.listenerAuth`; undefined: the general `auth` applies. */
   readonly authName?: string
   readonly maxConnections?: number

@@ -58,12 +58,12 @@ export function openListener(
 ): Listener {
   const { address, tls, proxy, origins, allowAnonymous } = wanted
   const url = addressUrl(address)
-  const { userNameAsClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
+  const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
     ...{ ...address, url, allowAnonymous, durability },
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
-    ...definedOnly({ authName: authNameOf(wanted), maxQos, retainAvailable }),
+    ...definedOnly({ authName: authNameOf(wanted), requireClientId, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
     problems.push({ ...wanted.where('tls'), message: 'a Unix socket cannot use TLS' })

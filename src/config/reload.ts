@@ -24,6 +24,12 @@ interface Next extends Pick<Config, 'listeners' | 'listenerAuth'> {
  */
 export function checkReload({ config, open }: Running, { file, ...next }: Next, problems: Problem[]): void {
   if (!file) return
+  // A mosquitto.conf says nothing about a listener that is left out, which would keep running with the rules of the others.
+  const gone = file.notes && open.find(({ url }) => !next.listeners.some((now) => now.url === url))
+  if (gone) {
+    const message = `${gone.url} is open, but now removed or left out; that needs a restart`
+    return void problems.push({ ...file.where([]), message })
+  }
   const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? [])
   for (const message of faults) problems.push({ ...file.where(['listeners']), message })
   if (faults.length > 0 || open.every(({ authName }) => authName !== undefined)) return

@@ -10,6 +10,7 @@ export interface ListenerRules {
   /** Only with `allowAnonymous`: credentials that no log-in method checks are accepted, and rules apply to such a user name. */
   readonly trustUserNames: boolean
   readonly userNameAsClientId: boolean
+  readonly requireClientId: boolean
   /** A reload keeps these two, because CONNACK has told them to the clients. */
   readonly maxQos: QoS
   readonly retainAvailable: boolean
@@ -20,6 +21,7 @@ export const defaultListenerRules: ListenerRules = {
   allowAnonymous: false,
   trustUserNames: false,
   userNameAsClientId: false,
+  requireClientId: false,
   maxQos: 2,
   retainAvailable: true,
 }

@@ -232,10 +232,11 @@ function rulesOf({
   allowAnonymous,
   trustUserNames = false,
   userNameAsClientId = false,
+  requireClientId = false,
   maxQos = 2,
   retainAvailable = true,
 }: Listener): ListenerRules {
-  return { authName, allowAnonymous, trustUserNames, userNameAsClientId, maxQos, retainAvailable }
+  return { authName, allowAnonymous, trustUserNames, userNameAsClientId, requireClientId, maxQos, retainAvailable }
 }
 
 /** @throws TlsFileError */

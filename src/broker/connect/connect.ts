@@ -63,6 +63,8 @@ export class ConnectHandshake {
     const { authentication, host, limits } = this.#parts
     const refusal = clientIdRefusal(packet, limits)
     if (refusal) return client.fail(refusal)
+    if (packet.clientId === '' && client.listener.requireClientId)
+      return client.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'this listener needs a client id'))
     if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
     authentication.connect(client, packet, (authenticationData) => {
       if (client.listener.userNameAsClientId && !this.#useNameAsClientId(client)) return

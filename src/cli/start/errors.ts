@@ -37,7 +37,8 @@ function listenFault(error: unknown, config: Config, invocation: string): unknow
   return new CliError(isFile ? Exit.data : Exit.failure, `cannot listen on ${url}: ${why}`)
 }
 
-function portTaken(url: string, { listeners, allowPublic }: Config, invocation: string): string {
+function portTaken(url: string, { listeners, allowPublic, file }: Config, invocation: string): string {
+  if (file?.converted) return 'another program has this port. If it is Mosquitto, stop it first'
   const words = 'another program has this port. Stop it, or choose another port'
   // Flags cannot configure certificates, so there is no command to suggest.
   if (listeners.some(({ tls }) => tls)) return words

@@ -11,6 +11,7 @@ export const listenerKeys: Readonly<Record<string, string>> = {
   tls: 'certfile',
   origins: 'websockets_origin',
   maxConnections: 'max_connections',
+  maxQos: 'max_qos',
   'auth.mosquitto.password_file': 'password_file',
   'auth.mosquitto.acl_file': 'acl_file',
 }
@@ -45,7 +46,7 @@ export class ConfListener {
     const domain = own.get('socket_domain')?.choice('ipv4', 'ipv6')
     this.hosts = this.port === 0 ? [] : this.#hostsOf(domain)
     this.isIpv6Only = /^[0:]*:[0:]*$/.test(this.hosts[0] ?? '') && (this.#named ?? domain) !== undefined
-    this.allowsAnonymous = (this.get('allow_anonymous')?.flag() ?? !this.line) && !this.#is('use_identity_as_username')
+    this.allowsAnonymous = (this.get('allow_anonymous')?.flag() ?? !this.line) && this.#identity === undefined
   }
 
   get(option: string): ConfLine | undefined {
@@ -73,7 +74,7 @@ export class ConfListener {
         'TLS needs certfile and keyfile',
       ],
       [needsCertificate && this.#authorities().length === 0, 'require_certificate', noAuthority],
-      [this.#is('use_identity_as_username') && !needsCertificate, 'use_identity_as_username', needsRequire],
+      [this.#identity && !needsCertificate, this.#identity, needsRequire],
       [this.port === 0 && (isSecure || this.#protocol !== 'mqtt'), 'listener', 'Unix sockets have no TLS or WebSocket'],
       [this.port !== 0 && this.hosts.length === 0, 'bind_interface', 'the interface has no matching address'],
       [this.isIpv6Only, has('socket_domain') ? 'socket_domain' : this.line?.option, alsoIpv4],
@@ -85,18 +86,18 @@ export class ConfListener {
 
   /** Its `auth` section, which is empty if there is no way to log in. */
   get auth(): object {
-    const usesIdentity = this.#is('use_identity_as_username')
+    const usesIdentity = this.#identity !== undefined
     // With the name from the certificate, Mosquitto checks no password.
     const password_file = usesIdentity ? undefined : this.get('password_file')?.file()
     const acl_file = this.get('acl_file')?.file()
     return {
-      ...(usesIdentity && { certificate: { user: 'cn' } }),
+      ...(usesIdentity && { certificate: { user: this.#identity === 'use_identity_as_username' ? 'cn' : 'subject' } }),
       ...((password_file ?? acl_file) !== undefined && { mosquitto: { password_file, acl_file } }),
     }
   }
 
   get refusesAll(): boolean {
-    return !this.allowsAnonymous && !this.#is('use_identity_as_username') && !this.get('password_file')
+    return !this.allowsAnonymous && this.#identity === undefined && !this.get('password_file')
   }
 
   get urls(): string[] {
@@ -113,10 +114,18 @@ export class ConfListener {
       tls: this.get('certfile') && this.#tls(),
       ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
       ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
+      ...(this.get('allow_zero_length_clientid')?.flag() === false && { requireClientId: true }),
+      retainAvailable: this.get('retain_available')?.flag(),
+      maxQos: this.get('max_qos')?.number(),
       maxConnections: this.get('max_connections')?.number() || undefined,
       ...(this.#protocol === 'websockets' && { origins: origins.length > 0 ? origins : ['*'] }),
       proxy: this.get('enable_proxy_protocol') && ['0.0.0.0/0', '::/0'],
     }
+  }
+
+  /** The option by which the certificate gives the user name. */
+  get #identity(): string | undefined {
+    return ['use_identity_as_username', 'use_subject_as_username'].find((option) => this.#is(option))
   }
 
   #tls(): object {

@@ -10,7 +10,6 @@ type Effect = 'converted' | 'ignored' | 'unsupported' | 'restricts'
 type Row = readonly [options: string, effect: Effect, note: string, neutral?: RegExp]
 
 const off = /^(false|0)$/
-const on = /^(true|1)$/
 const noSetting = 'godwit needs no such setting'
 
 export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
@@ -54,7 +53,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['global_plugin', 'converted', 'as plugin, for all listeners'],
     ['global_max_clients', 'restricts', 'sessions are not limited by number; use global_max_connections', /^(-1|0)$/],
     ['clientid_prefixes', 'restricts', 'client ids cannot be restricted by a prefix'],
-    ['retain_available', 'restricts', 'only a rule in permissions can forbid retained messages', on],
+    ['retain_available', 'converted', 'listeners[].retainAvailable'],
   ],
   security: [
     ['allow_anonymous', 'converted', 'listeners[].allowAnonymous and trustUserNames'],
@@ -67,7 +66,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ],
     ['auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
     ['psk_file', 'unsupported', 'there is no TLS-PSK'],
-    ['allow_zero_length_clientid', 'restricts', 'godwit assigns an id to a client that has none', on],
+    ['allow_zero_length_clientid', 'converted', 'listeners[].requireClientId'],
   ],
   listener: [
     ['listener protocol socket_domain bind_interface', 'converted', 'listeners[].url'],
@@ -75,7 +74,8 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['plugin_use', 'converted', 'see plugin'],
     ['max_connections', 'converted', 'listeners[].maxConnections'],
     ['certfile keyfile cafile capath crlfile require_certificate tls_version ciphers', 'converted', 'listeners[].tls'],
-    ['use_identity_as_username', 'converted', 'auth.certificate'],
+    ['use_identity_as_username use_subject_as_username', 'converted', 'auth.certificate'],
+    ['max_qos maximum_qos', 'converted', 'listeners[].maxQos'],
     ['use_username_as_clientid', 'converted', 'listeners[].userNameAsClientId'],
     ['websockets_origin', 'converted', 'listeners[].origins'],
     ['enable_proxy_protocol', 'converted', 'listeners[].proxy'],
@@ -85,12 +85,10 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['max_topic_alias max_topic_alias_broker', 'unsupported', 'limits.topicAliases applies to all listeners'],
     ['disable_client_cert_date_checks', 'unsupported', 'expired certificates are refused', off],
     ['mount_point', 'restricts', 'only tenants can separate topics'],
-    ['max_qos maximum_qos', 'restricts', 'godwit always accepts QoS 2', /^2$/],
     ['accept_protocol_versions', 'restricts', 'godwit accepts all versions of MQTT', /^(?=.*3)(?=.*4).*5/],
     ['psk_hint', 'restricts', 'there is no TLS-PSK'],
     ['ciphers_tls1.3', 'restricts', 'the ciphers of TLS 1.3 are fixed', /^(?=.*128_GCM)(?=.*256_GCM).*CHACHA20/],
     ['tls_engine tls_engine_kpass_sha1 tls_keyform', 'restricts', 'keys must be PEM files', /^pem$/],
-    ['use_subject_as_username', 'restricts', 'only use_identity_as_username is supported', off],
     ['proxy_protocol_v2_require_tls', 'restricts', 'godwit does not check that the proxy used TLS', off],
   ],
   bridge: [

@@ -6,6 +6,7 @@ import { Plugins } from './plugins.ts'
 const otherNames = new Map([
   ['retained_persistence', 'persistence'],
   ['listener_allow_anonymous', 'allow_anonymous'],
+  ['maximum_qos', 'max_qos'],
   ['addresses', 'address'],
   ['clientid', 'remote_clientid'],
   ['username', 'remote_username'],

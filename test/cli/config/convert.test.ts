@@ -47,8 +47,8 @@ test.each([
   ['listener 1 0.0.0.0;listener 1 ::;password_file @/pw', { listeners: [{ url: 'tcp://[::]:1' }], auth }],
   ['listener 1;socket_domain ipv4;password_file @/pw', { listeners: [{ url: 'tcp://0.0.0.0:1' }], auth }],
   [
-    'listener 1;max_connections 5;use_username_as_clientid true;password_file @/pw',
-    { listeners: [{ ...open, maxConnections: 5, userNameAsClientId: true }], auth },
+    'listener 1;max_connections 5;use_username_as_clientid true;max_qos 1;retain_available false;password_file @/pw',
+    { listeners: [{ ...open, maxConnections: 5, userNameAsClientId: true, maxQos: 1, retainAvailable: false }], auth },
   ],
   [
     'per_listener_settings true;listener 1;password_file @/pw;listener 2 ::1;protocol websockets;allow_anonymous true',
@@ -98,7 +98,6 @@ test.each([
   'mount_point a/',
   'bind_interface missing0',
   'psk_hint h',
-  'max_qos 1',
   'accept_protocol_versions 4,5',
   'socket_domain ipv6',
   'use_subject_as_username true',
@@ -120,7 +119,7 @@ test.each([
   ['plugin_use p', 'no earlier plugin_load'],
   ['allow_anonymous true;listener 1;listener 2;plugin p.so', '/m.conf:4:1: plugin: the listener on port 1 is left out'],
   ['clientid_prefixes a', 'clientid_prefixes: the listener'],
-  ['retain_available false', 'retain_available: the listener'],
+  ['global_max_clients 9', 'global_max_clients: the listener'],
   ['pasword_file pw', 'unknown option'],
   ['allow_anonymous no', ':1:1: allow_anonymous: must be true or false'],
   ['listener 70000', 'above 65535'],

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { connectAsync } from 'mqtt'
 import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
 import { PasswordPool } from '../../../src/platform/passwords/password-pool.ts'
 import { hashNow } from '../../../src/platform/passwords/password-work.ts'
@@ -98,7 +99,8 @@ test.each(Object.entries(examples))('%s', async (_, example) => {
   const output = broker.out.text + broker.err.text
   for (const text of says) expect(output).toContain(text)
   expect(output).not.toContain('bridge secret')
-  if (access === 'refused') return expect([await broker.code, output]).toEqual([3, expect.stringContaining('a mistake in')])
+  if (access === 'refused')
+    return expect([await broker.code, output]).toEqual([3, expect.stringContaining('a mistake in')])
   expect(output).toContain('godwit sub')
   const allowed = [
     await publishes(broker),
@@ -142,6 +144,27 @@ test('commands and SIGHUP work with a mosquitto.conf', async () => {
 
   write('etc/mosquitto/conf.d/more.conf', '\nmax_packet_size 5')
   expect(await run('config', 'reload')).toContain('more.conf:2:1: max_packet_size: must be')
+})
+
+test('a reload does not leave out an open listener', async () => {
+  const broker = await start({ conf: 'password_file /etc/mosquitto/passwd\nlistener 1883\nlistener 1884' })
+  const text = readFileSync(conf, 'utf8').replace(/^password_file.*/, 'allow_anonymous true')
+  writeFileSync(conf, `${text}mount_point a/`)
+  broker.signal('SIGHUP')
+  await broker.err.until('now removed or left out')
+  expect(await publishes(broker)).toBe(false)
+})
+
+test('allow_zero_length_clientid false refuses an empty client id', async () => {
+  const broker = await start({ conf: 'allow_zero_length_clientid false\nallow_anonymous true\nlistener 1883' })
+  const url = `mqtt://${/127\.0\.0\.1:\d+/.exec(broker.out.text)![0]}`
+  await expect(connectAsync(url, { clientId: '', reconnectPeriod: 0 })).rejects.toThrow('Identifier rejected')
+  expect(await publishes(broker, '-i', 'a')).toBe(true)
+})
+
+test('a second broker names Mosquitto as the likely owner of the port', async () => {
+  await start({ conf: 'listener 1883' })
+  expect((await godwit(['start', '-c', conf], given)).err).toContain('If it is Mosquitto, stop it first')
 })
 
 test.each([
