@@ -90,8 +90,8 @@ function measuring(
 }
 
 /** As in other plugins for Nagios, `-c` is the critical threshold. */
-function nodeCommand(name: string, description: string, hasThresholds = true): Command {
-  return adminCommand(name, description, hasThresholds).option('--node <name>', 'another node of the cluster')
+function nodeCommand(name: string, description: string): Command {
+  return adminCommand(name, description, true).option('--node <name>', 'another node of the cluster')
 }
 
 function thresholds(

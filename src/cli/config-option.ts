@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
+import { attempt } from '../platform/attempt.ts'
 import { type Io, note } from './io.ts'
 
 /** The configuration of commands that are given no other. */
@@ -57,7 +58,8 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
   const alternative = flags.config === undefined ? await option.alternative(flags, io.env) : undefined
   const named = flags.config ?? inVariable
   const usesLocal = named === undefined ? alternative === undefined : resolve(named) === resolve(localFile)
-  if (hasLocal && !usesLocal) {
+  const isSameNode = hasLocal && option.locates && (await isLocalData(flags.data, io.env))
+  if (hasLocal && !usesLocal && !isSameNode) {
     const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
     const advice = named === undefined ? '; to use it, add --config godwit.yaml' : ''
     note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
@@ -71,4 +73,11 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
       if (flags[key] === undefined && command.options.some((one) => one.attributeName() === key))
         command.setOptionValueWithSource(key, value, 'config')
   } else if (named === undefined) command.setOptionValueWithSource('config', localFile, 'default')
+}
+
+/** With the data directory of the local file, a command reaches the same node without the file. */
+async function isLocalData(data: string | undefined, env: Io['env']): Promise<boolean> {
+  if (data === undefined) return false
+  const { defaultsFrom } = await import('./config/location.ts')
+  return attempt(() => resolve(defaultsFrom(localFile, {}, env).data)) === resolve(data)
 }
