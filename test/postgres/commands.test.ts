@@ -7,7 +7,7 @@ import { Godwit, godwit } from '../cli/godwit.ts'
 import { shell } from '../cli/destinations.ts'
 import type { TestBroker } from '../support/broker.ts'
 import { Cluster } from '../support/cluster.ts'
-import { freePort, temporary } from '../support/program.ts'
+import { freePort, godwit as godwitProcess, temporary } from '../support/program.ts'
 import { RawClient } from '../support/raw.ts'
 import { startPostgres } from './server.ts'
 
@@ -100,10 +100,11 @@ test('classes, an outage and a replacement are reported', slow, async () => {
 })
 
 test('verify finds changed and missing data, and rebuild repairs it', slow, async () => {
-  const { postgres, run, until, retain } = await replicated()
+  const { postgres, folder, data, run, until, retain } = await replicated()
   await retain('a')
   await retain('b')
-  expect(await run('replica verify')).toContain('and are equal')
+  const besideFile = await godwitProcess(['replica', 'verify'], { cwd: folder, env: { GODWIT_DATA: data } }).ended()
+  expect(besideFile.out, besideFile.err).toContain('and are equal')
   const where = "where position('the payload'::bytea in bytes) > 0"
   for (const [change, found] of [
     [

@@ -34,7 +34,9 @@ export async function withCopy(flags: CopyFlags, io: Io, use: (copy: OpenCopy) =
   if (!replica)
     throw new CliError(
       Exit.config,
-      flags.config !== undefined ? `no replica is configured in ${flags.config}` : 'no replica is configured: name the configuration with --config, or set GODWIT_REPLICA',
+      flags.config !== undefined
+        ? `no replica is configured in ${flags.config}`
+        : 'no replica is configured: name the configuration with --config, or set GODWIT_REPLICA',
     )
   const { node } = replica
   const title = escapeControls(`copy of ${node} in ${replica.url} (schema ${replica.schema})`)

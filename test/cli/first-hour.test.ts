@@ -1,0 +1,143 @@
+// @run slow alone
+import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Command } from 'commander'
+import { expect, onTestFinished, test } from 'vitest'
+import type { Io } from '../../src/cli/io.ts'
+import { program } from '../../src/cli/program.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { main, Program } from '../support/program.ts'
+import { godwit } from './godwit.ts'
+
+const env = { GODWIT_DURABILITY: '' }
+const using = 'using ./godwit.yaml\n'
+const applied = 'applied to the running broker'
+
+const run = (line: string, more = {}) => godwit(line.split(' '), { env: { ...env, ...more }, input: 'secret\n' })
+
+function edit(file: string, from: string | RegExp, to: string): void {
+  writeFileSync(file, readFileSync(file, 'utf8').replace(from, to))
+}
+
+function enter(folder: string): void {
+  const before = process.cwd()
+  process.chdir(folder)
+  onTestFinished(() => process.chdir(before))
+}
+
+/** The files of `godwit init` in the working directory, with free ports. */
+async function initialized(): Promise<string> {
+  const folder = temporaryFolder()
+  enter(folder)
+  await run('init --user ann')
+  edit('godwit.yaml', /127\.0\.0\.1:\d+/g, '127.0.0.1:0')
+  edit('godwit.yaml', 'data: godwit-data', 'data: state\nadmin: { listen: 127.0.0.1:0, tokenFile: token }')
+  return folder
+}
+
+/** A process, because the threads that check passwords need the build. */
+async function start() {
+  const broker = new Program(process.execPath, [main, 'start'], { cwd: process.cwd(), env: { GODWIT_DATA: '' } })
+  await broker.out.until('Try it')
+  const port = /tcp:\/\/127\.0\.0\.1:(\d+)/.exec(broker.out.text)![1]!
+  const as = (user: string, line: string) => run(`${line} -p ${port} -u ${user} -P secret`)
+  const pub = (user: string, topic: string) => as(user, `pub -q 1 -m x -t ${topic}`)
+  return { broker, port, as, pub }
+}
+
+test('a plain start uses the files of init, and its admin can use queues, streams and dead letters', async () => {
+  const folder = await initialized()
+  const { broker, port, as, pub } = await start()
+  expect(broker.err.text).toContain(using)
+  expect((await run(`pub -p ${port} -t a -m x`)).code).toBe(5)
+  expect(await run('queues add jobs')).toMatchObject({ code: 0, err: expect.stringContaining(using) as string })
+  expect((await run('streams add log')).code).toBe(0)
+  for (const topic of ['$queue/jobs', '$stream/log', '$delayed/1/a', 'nobody/listens'])
+    expect((await pub('ann', topic)).code, topic).toBe(0)
+  expect((await as('ann', 'sub -t $queue/jobs -C 1')).out).toBe('x\n')
+  for (const filter of ['$stream/log', '$share/g/$stream/log', '$share/$queue:jobs/+/#', '$queue/new/a/#', '$dlq/#'])
+    expect(await as('ann', `sub -E -t ${filter}`), filter).toMatchObject({ code: 0, err: '' })
+  expect(await pub('ann', '$queue/jbos')).toMatchObject({ code: 5, err: expect.stringContaining('0x90') as string })
+  const ws = /ws:\S+/.exec(broker.out.text)![0]
+  expect((await run(`pub -L ${ws} -u ann -P secret -q 1 -t a -m x`)).code).toBe(0)
+
+  // A mistake in another section does not hide the node.
+  appendFileSync('godwit.yaml', 'limits: [\n')
+  expect((await run('status')).code).toBe(0)
+  process.chdir(temporaryFolder())
+  const config = join(folder, 'godwit.yaml')
+  for (const line of ['status', 'sessions ls', 'backup create backups'])
+    expect((await run(`${line} -c ${config}`)).code, line).toBe(0)
+  expect((await run('status', { GODWIT_CONFIG: config })).code).toBe(0)
+})
+
+test('commands find the mistakes of ./godwit.yaml, or warn that it is not used', async () => {
+  await initialized()
+  appendFileSync('godwit.yaml', 'limts: {}\n')
+  for (const line of ['start', 'config check', 'config show', 'doctor', 'users ls', 'acl ls', 'replica verify']) {
+    const { code, out, err } = await run(line)
+    expect([code === 0, err.startsWith(using), (out + err).includes('limts')], line).toEqual([false, true, true])
+  }
+  writeFileSync('other.yaml', 'logLevel: warn\n')
+  for (const [line, variables, cause] of [
+    ['config check --log-level warn', {}, '--log-level'],
+    ['config check', { GODWIT_LISTEN: 'tcp://127.0.0.1:0' }, 'GODWIT_LISTEN'],
+    ['config check', { GODWIT_CONFIG: 'other.yaml' }, 'GODWIT_CONFIG'],
+    ['config check -c other.yaml', {}, '--config'],
+    ['status --data elsewhere', {}, '--data'],
+    ['users ls --file more.yaml', {}, '--file'],
+  ] as const)
+    expect((await run(line, variables)).err, line).toContain(`warning: ./godwit.yaml is not used, because ${cause} is`)
+  expect((await run('status --data state')).err).not.toContain('warning')
+  expect((await run('config check other.yaml')).err).toBe('other.yaml is valid\n')
+  expect((await run('config check -c godwit.yaml')).err).not.toContain('warning')
+})
+
+test('each command that names a node or a configuration accepts -c', async () => {
+  const all = (command: Command): Command[] => [command, ...command.commands.flatMap(all)]
+  const has = ({ options }: Command, ...flags: string[]): boolean =>
+    options.some(({ long = '', short = '' }) => flags.includes(long) || flags.includes(short))
+  const lacking = all(await program([], { env: {} } as Io))
+    .filter((command) => has(command, '--data', '--admin', '--config', '--cluster') && !has(command, '-c'))
+    .map((command) => `${command.parent!.name()} ${command.name()}`)
+  expect(lacking).toEqual(['context add'])
+})
+
+test('changes of users and rules take effect at once, and other edits do not', async () => {
+  await initialized()
+  expect((await run('users add early')).err).toContain('not applied yet: no broker')
+  const { pub } = await start()
+  edit('users.yaml', 'admins', 'unfinished')
+  edit('godwit.yaml', 'deadLetters: {}', 'limits: { packetBytes: 3000 }\ntracing: { endpoint: http://127.0.0.1:1 }')
+  expect((await run('users add lamp')).err).toBe(`${using}lamp was added\n${applied}\n`)
+  expect((await pub('lamp', 'devices/lamp/a')).code).toBe(0)
+  expect(await pub('lamp', 'hall')).toMatchObject({ code: 5, err: expect.stringContaining('not authorized') as string })
+  expect((await run('acl set allow publish hall --user lamp')).err).toContain(applied)
+  expect([(await pub('lamp', 'hall')).code, (await pub('ann', 'hall')).code]).toEqual([0, 0])
+  const { out } = await run('config reload --dry-run')
+  expect([out.includes('packetBytes'), out.includes('permissions')]).toEqual([true, false])
+  expect((await run('acl rm 4 --yes')).err).toContain(applied)
+  expect((await pub('lamp', 'hall')).code).toBe(5)
+
+  writeFileSync('new.json', JSON.stringify({ schemaVersion: 1, queues: { jobs: {} } }))
+  expect((await run('defs import new.json')).err).toContain(applied)
+  expect((await pub('ann', '$queue/jobs')).code).toBe(0)
+  expect((await run('users rm lamp --yes --file users.yaml')).err).toContain(applied)
+  expect((await pub('lamp', 'devices/lamp/a')).code).toBe(5)
+
+  edit('godwit.yaml', 'devices/%u/#', '#')
+  expect((await run('acl set allow publish door --user early')).err).toContain('other changes that are not applied')
+  expect((await pub('early', 'door')).code).toBe(5)
+})
+
+test('a broker that uses other files is not changed', async () => {
+  await initialized()
+  const { broker } = await start()
+  copyFileSync('godwit.yaml', 'copy.yaml')
+  for (const line of ['users add bob --file more.yaml', 'acl set deny publish # --everybody -c copy.yaml'])
+    expect(await run(line), line).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('does not use this') as string,
+    })
+  expect(broker.err.text).not.toContain('was applied')
+})
