@@ -7,10 +7,10 @@ import { type Io, note } from './io.ts'
 /** The configuration of commands that are given no other. */
 export const localFile = './godwit.yaml'
 
-type Values = Readonly<Record<string, unknown>>
+type GivenOptions = Readonly<Record<string, unknown>>
 
 /** @returns the option or variable that is given in place of a configuration file, if there is one */
-type Alternative = (flags: Values, env: Io['env']) => string | undefined | Promise<string | undefined>
+type Alternative = (flags: GivenOptions, env: Io['env']) => string | undefined | Promise<string | undefined>
 
 /** `-c` of all commands that work with the configuration of a broker. */
 export class ConfigOption extends Option {
@@ -38,7 +38,7 @@ export function locatingOption(alternative: Alternative = anyOf('--data', 'GODWI
 }
 
 /** @param names of long options and of variables */
-export function anyOf(...names: readonly string[]): (flags: Values, env: Io['env']) => string | undefined {
+export function anyOf(...names: readonly string[]): (flags: GivenOptions, env: Io['env']) => string | undefined {
   return (flags, env) =>
     names.find((name) => (name.startsWith('--') ? flags[new Option(name).attributeName()] !== undefined : env[name]))
 }
@@ -47,7 +47,7 @@ export function anyOf(...names: readonly string[]): (flags: Values, env: Io['env
 export async function chooseConfig(command: Command, io: Io): Promise<void> {
   const option = command.options.find((one) => one instanceof ConfigOption)
   if (!option) return
-  const flags = command.opts<Values & { readonly config?: string; readonly data?: string }>()
+  const flags = command.opts<GivenOptions & { readonly config?: string; readonly data?: string }>()
   // `config check FILE`, `store ls DIRECTORY`
   const argument = command.registeredArguments.findIndex((one) => !one.required && one.description.includes('--config'))
   if (command.args[argument] !== undefined) return

@@ -193,5 +193,7 @@ test('test gives the same result with a running broker and with only a configura
   expect((await broker.run('why', '--outputs', 'plant/7')).out).toContain(', if payload.temp > 20')
   expect((await broker.run('why', '--outputs', 'plant/7', '--payload', '{"temp":1}')).out).toContain('\tno\twhen:')
   expect((await godwit(['outputs', 'test', 'cold', '--topic', 'a', '--config', broker.file], { env })).code).toBe(4)
-  expect((await godwit(['outputs', 'test', 'warm', '--config', broker.file])).err).toContain('give --topic')
+  expect((await godwit(['outputs', 'test', 'warm', '--config', broker.file, '--qos', '1'])).err).toContain(
+    'give --topic',
+  )
 })

@@ -24,12 +24,15 @@ async function opens(name: string, password: string): Promise<boolean> {
   return checkOf(blockingHasher).matches(hash, Buffer.from(password))
 }
 
+const notApplied =
+  'not applied yet: no broker with an admin listener runs on ./godwit-data. It takes effect at the next start, or after godwit config reload, or SIGHUP\n'
+
 describe('users add', () => {
   test('creates the file, readable only by its owner, with the password from stdin', async () => {
     expect(await users(['add', 'anna'], { input: 's3cret\n' })).toEqual({
       code: 0,
       out: '',
-      err: 'anna was added (a running broker reads the file at SIGHUP)\n',
+      err: `anna was added\n${notApplied}`,
     })
     expect(text()).toMatch(/^users:\n {2}anna:\n {4}password: "\$argon2id\$v=19\$[^"]+"\n$/)
     expect(statSync(file).mode & 0o777).toBe(0o600)
@@ -172,19 +175,14 @@ describe('on a terminal', () => {
     const asked = 'Password: \nRepeat the password: \n'
     expect(await typed('pa\u007fä ss\rpä ss\r')).toEqual({
       code: 0,
-      err: `${asked}anna was added (a running broker reads the file at SIGHUP)\n`,
+      err: `${asked}anna was added\n${notApplied}`,
       raw: false,
     })
     expect(await opens('anna', 'pä ss')).toBe(true)
   })
 
   for (const [name, keys, code, err] of [
-    [
-      'Ctrl-U begins anew',
-      'wrong\u0015right\nright\n',
-      0,
-      'anna was added (a running broker reads the file at SIGHUP)\n',
-    ],
+    ['Ctrl-U begins anew', 'wrong\u0015right\nright\n', 0, `anna was added\n${notApplied}`],
     ['not the same', 'secret\nSecret\n', 2, 'error: the two passwords are different\n'],
     ['nothing', '\n', 2, 'error: the password is empty\n'],
     ['Ctrl-C', 'secret\u0003', 130, ''],
@@ -203,7 +201,7 @@ describe('users passwd', () => {
     const before = parseUsers(text(), []).get('anna')!
     expect(await users(['passwd', 'anna'], { input: 'new' })).toMatchObject({
       code: 0,
-      err: 'the password of anna was changed (a running broker reads the file at SIGHUP)\n',
+      err: `the password of anna was changed\n${notApplied}`,
     })
     const after = parseUsers(text(), []).get('anna')!
     expect(after.scram!.salt).not.toEqual(before.scram!.salt)
@@ -219,9 +217,7 @@ test('users rm asks for confirmation', async () => {
   command.stdin.write('n\n')
   expect(await command.code).toBe(5)
   expect(parseUsers(text(), []).size).toBe(1)
-  expect((await users(['rm', 'anna', '--yes'])).err).toBe(
-    'anna was removed (a running broker reads the file at SIGHUP)\n',
-  )
+  expect((await users(['rm', 'anna', '--yes'])).err).toBe(`anna was removed\n${notApplied}`)
   expect(parseUsers(text(), []).size).toBe(0)
 })
 
@@ -274,7 +270,7 @@ describe('users import', () => {
     )
     expect(() => text()).toThrow()
     expect((await users(['import', 'test/access/mosquitto-pbkdf2.txt'])).err).toBe(
-      `6 users imported into ${file} (a running broker reads the file at SIGHUP)\n`,
+      `6 users imported into ${file}\n${notApplied}`,
     )
     expect(await opens('u3', 'pä$$wörd 日本')).toBe(true)
   })

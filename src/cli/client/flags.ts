@@ -81,7 +81,7 @@ export function clientFlags(command: Command): Command {
     .option('--pw-file <file>', 'file whose first line is the password')
     .option(
       '-V, --protocol-version <version>',
-      'mqttv31, mqttv311 or mqttv5 (default: mqttv5, or mqttv311 if the broker refuses that)',
+      'mqttv31, mqttv311 or mqttv5 (default: mqttv5, then mqttv311)',
       flagParser(protocolVersion),
     )
     .option('-k, --keepalive <seconds>', 'keep alive; 0 turns it off', integer(0, 65_535), 60)
