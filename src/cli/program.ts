@@ -77,7 +77,8 @@ ${Object.entries(exitMeanings)
  */
 export async function run(args: readonly string[], io: Io): Promise<Exit> {
   try {
-    await (await program(args, io)).parseAsync(args, { from: 'user' })
+    const root = (await program(args, io)).hook('preAction', (_root, command) => chooseConfig(command, io))
+    await root.parseAsync(args, { from: 'user' })
     return Exit.ok
   } catch (error) {
     // Monitoring systems take exit code 2 for a critical state.
@@ -100,7 +101,6 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
     .version(version, '-v, --version', 'show the version')
     .enablePositionalOptions()
     .hook('preAction', (_root, command) => convertValues(command))
-    .hook('preAction', (_root, command) => chooseConfig(command, io))
     .addHelpText('after', exitHelp)
   if (/^(-v|--version)$/.test(first)) return styled(root, args, io)
   for (const [group, makers] of Object.entries(groups))

@@ -303,7 +303,7 @@ describe('the address of the node', () => {
     admin = undefined
     expect(await cluster(['status'])).toMatchObject({
       code: 1,
-      err: `error: no node with an admin listener runs on ${data}: name the directory of one with --data, or its address with --admin; one that was started with --admin off has none\n`,
+      err: `error: no node with an admin listener runs on ${data}: name its configuration with --config, its directory with --data, or its address with --admin; one that was started with --admin off has none\n`,
     })
   })
 
