@@ -12,8 +12,8 @@ const eventually = <T>(value: () => T) => expect.poll(value, { timeout: 60_000, 
 
 /** The arguments of the commands in the steps of the page. */
 function commandsOfPage(file: string): string[][] {
-  const [steps] = readFileSync(join(root, 'docs/mosquitto-migration.md'), 'utf8').split(/^## (?!Steps)/m)
-  return [...steps!.matchAll(/^\s*(?:sudo )?godwit (.*?)(?:\s+#.*)?$/gm)].map(([, line]) =>
+  const [steps] = readFileSync(join(root, 'docs/mosquitto-migration.md'), 'utf8').split(/^## /m)
+  return [...steps!.matchAll(/```sh\n\s*godwit (.*)/g)].map(([, line]) =>
     line!.split(' ').map((word) => (word === '/etc/mosquitto/mosquitto.conf' ? file : word)),
   )
 }
@@ -104,10 +104,13 @@ test(
 
     const commands = commandsOfPage(file)
     const startAt = commands.findIndex(([command]) => command === 'start')
-    expect(commands[startAt]).toContain(file)
+    expect(commands.map(([command]) => command)).toEqual(['config', 'start', 'status'])
     const options = { env: { GODWIT_DATA: '', GODWIT_ADMIN_LISTEN: `127.0.0.1:${await freePort()}` } }
     const runAll = async (list: string[][]): Promise<void> => {
-      for (const args of list) expect(await godwit(args, options).ended()).toMatchObject({ code: 0 })
+      for (const args of list) {
+        const { code, err } = await godwit(args, options).ended()
+        expect(code, err).toBe(0)
+      }
     }
     await runAll(commands.slice(0, startAt))
     await stop(mosquitto)

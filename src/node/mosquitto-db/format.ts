@@ -35,7 +35,7 @@ const State = { resendPubrel: 6, waitForPubcomp: 9, queued: 11 } as const
 /** The file as a whole cannot be read. */
 export class UnknownFormatError extends Error {}
 
-class RecordError extends Error {}
+class InvalidFieldError extends Error {}
 
 /** The upper and lower 32 bits of the id of a message. */
 export type MessageId = readonly [high: number, low: number]
@@ -130,10 +130,10 @@ export class MosquittoFile {
     const end = start + bytes.readUInt32BE(16)
     try {
       const topic = this.#topics.at(bytes, topicStart, start)
-      if (isTenantTopic(topic.name)) throw new RecordError('the topic is reserved for tenants')
+      if (isTenantTopic(topic.name)) throw new InvalidFieldError('the topic is reserved for tenants')
       const reader = this.#reader.over(bytes, end, length)
       const block = end < length && checkProperties(reader, PropertyPlace.publish, noPropertyLimits, this.#properties)
-      if (reader.left > 0) throw new RecordError('bytes follow the properties of a message')
+      if (reader.left > 0) throw new InvalidFieldError('bytes follow the properties of a message')
       const properties = block ? forwardedProperties(bytes, block) : undefined
       const seconds = timeAt(bytes, 8)
       const expiresAtMs = seconds === 0 ? Infinity : epochMs + seconds * 1000
@@ -213,7 +213,7 @@ export class MosquittoFile {
     else {
       const filterStart = 12 + bytes.readUInt16BE(4)
       const subscriptionId = bytes.readUInt32BE(0)
-      if (subscriptionId > maxPacketBytes) throw new RecordError('a subscription identifier is too large')
+      if (subscriptionId > maxPacketBytes) throw new InvalidFieldError('a subscription identifier is too large')
       const options = { noLocal: (bytes[9]! & 4) !== 0, retainAsPublished: (bytes[9]! & 8) !== 0 }
       const grant = { qos: qosOf(bytes[8]!), subscriptionId, ...options }
       visitor.subscription(clientIdAt(bytes, 12, filterStart), readText(bytes, filterStart, bytes.length), grant)
@@ -247,7 +247,7 @@ export class MosquittoFile {
     const state = bytes[13]!
     const direction = bytes[15]!
     if (state > State.queued || direction > 1 || (qos > 0 && packetId === 0) || (direction === 0 && qos !== 2))
-      throw new RecordError('a queued message has an unknown state')
+      throw new InvalidFieldError('a queued message has an unknown state')
     const reader = this.#reader.over(bytes, clientEnd, bytes.length)
     const hasId = reader.left > 0 && reader.varint() > 0 && reader.u8() === 0x0b
     const isReleased = qos === 2 && (state === State.resendPubrel || state === State.waitForPubcomp)
@@ -264,7 +264,7 @@ export class MosquittoFile {
   }
 
   #failed(position: number, error: unknown): void {
-    if (!(error instanceof MqttError || error instanceof RecordError)) throw error
+    if (!(error instanceof MqttError || error instanceof InvalidFieldError)) throw error
     this.#damaged(position, error.message.slice(0, 200))
   }
 
@@ -274,12 +274,12 @@ export class MosquittoFile {
 }
 
 function clientIdAt(bytes: Buffer, start: number, end: number): string {
-  if (start === end) throw new RecordError('a client id is empty')
+  if (start === end) throw new InvalidFieldError('a client id is empty')
   return readText(bytes, start, end)
 }
 
 function qosOf(byte: number): QoS {
-  if (byte > 2) throw new RecordError(`a record has QoS ${byte}`)
+  if (byte > 2) throw new InvalidFieldError(`a record has QoS ${byte}`)
   return byte as QoS
 }
 
