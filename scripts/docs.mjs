@@ -118,7 +118,12 @@ function checkComplete() {
   const undescribed = keys.filter(({ schema }) => !schema.description).map(({ key }) => key)
   if (undescribed.length > 0)
     throw new Error(`no description: ${undescribed.join(', ')}. Add .describe('…') in src/config`)
-  const shown = new Set(['--config', 'GODWIT_CONFIG', ...keys.flatMap(({ flag, variable }) => [flag, variable])])
+  const shown = new Set([
+    '--config',
+    'GODWIT_CONFIG',
+    '--import-damaged',
+    ...keys.flatMap(({ flag, variable }) => [flag, variable]),
+  ])
   const missing = [...startFlags, ...variables].filter((name) => !shown.has(name))
   if (missing.length > 0) throw new Error(`no key found for ${missing.join(', ')}. See src/config/keys.ts`)
 }
