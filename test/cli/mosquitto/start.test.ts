@@ -146,6 +146,16 @@ test('commands and SIGHUP work with a mosquitto.conf', async () => {
   expect(await run('config', 'reload')).toContain('more.conf:2:1: max_packet_size: must be')
 })
 
+test('without persistence, admin commands need a token file', async () => {
+  write('etc/mosquitto/mosquitto.conf', await moved('listener 1883\nuser root'))
+  const env = { ...given.env, GODWIT_ADMIN_TOKEN_FILE: join(root, 'token') }
+  const admin = ['--admin', `127.0.0.1:${await freePort()}`]
+  const broker = new Godwit(['start', '-c', conf, ...admin], { env })
+  running.push(broker)
+  await broker.out.until('godwit sub')
+  expect((await godwit(['status', '-c', conf, ...admin], { env })).code).toBe(0)
+})
+
 test('a reload does not leave out an open listener', async () => {
   const broker = await start({ conf: 'password_file /etc/mosquitto/passwd\nlistener 1883\nlistener 1884' })
   const text = readFileSync(conf, 'utf8').replace(/^password_file.*/, 'allow_anonymous true')
