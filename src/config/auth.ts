@@ -15,6 +15,7 @@ import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import { authNameOf, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
+import type { KeyPath } from './readings.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */
 export interface AuthConfig {
@@ -165,8 +166,6 @@ function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): Http
     ca: ca === undefined ? undefined : reader.authority(ca),
   }
 }
-
-type KeyPath = readonly PropertyKey[]
 
 /** Opens the files of the section. Messages never contain their content. */
 class SecretReader {

@@ -7,7 +7,7 @@ import { isSecretName } from './secrets.ts'
 // YAML selects the type of a value by its form. Here the key selects it: `007` is a name in `users`, and `"100"` is a
 // number in `limits`.
 
-type KeyPath = readonly PropertyKey[]
+export type KeyPath = readonly PropertyKey[]
 
 /** Checks the values of a file. A value that its key refuses is replaced by its other reading, if the key accepts that. */
 export function checkValues(values: unknown, nodeAt: (path: KeyPath) => unknown): z.ZodSafeParseResult<FileConfig> {

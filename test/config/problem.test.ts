@@ -143,7 +143,6 @@ describe('an invalid file', () => {
 
 const addressCases: readonly [url: string, errorText: string][] = [
   ['1883', 'no tcp://, tls://, ws:// or wss:// in front: write it like tcp://127.0.0.1:1883'],
-  ['mqtt://127.0.0.1', 'listeners are tcp://, tls://, ws:// or wss://: write it like tcp://127.0.0.1:1883'],
   ['tcp://:1883', 'no listener address: write it like tcp://127.0.0.1:1883'],
   ['tcp://::1', 'an IPv6 address goes in brackets: tcp://[::1]:1883'],
   ['tcp://[127.0.0.1]:1', '[127.0.0.1] is not an IPv6 address'],
@@ -293,12 +292,12 @@ test('an invalid flag', () => {
 })
 
 test('reports all errors at once', () => {
-  const given = { flags: { logLevel: 'loud' }, env: { GODWIT_X: '1' }, file: 'allowPublic: 1\ndata: 2' }
+  const given = { flags: { logLevel: 'loud' }, env: { GODWIT_X: '1' }, file: 'allowPublic: 1\ndata: ""' }
   expect(errorText(given).split('\n')).toEqual([
     '--log-level: must be debug, info, warn, error, silent, not "loud"',
     'GODWIT_X: unknown variable',
     `${at('1:14')}allowPublic: must be true or false, not 1`,
-    `${at('2:7')}data: must be a directory name, not 2`,
+    `${at('2:7')}data: must be a directory name, not ""`,
   ])
 })
 

@@ -349,3 +349,13 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
     600_000,
   )
 })
+
+test('a session moves between idle nodes whose durability is `os`', () => {
+  const cluster = new TestCluster(['a', 'b'], { keeps: { durability: 'os', checkpointBytes: 2 ** 30 } })
+  cluster.run(5000)
+  cluster.persistentSubscriber('a', 'device', 't').disconnect()
+  cluster.run(5000)
+  const client = cluster.dial('b', 'device', { clean: false, expirySeconds: 1000 })
+  cluster.run(500)
+  expect(client.state).toBe('connected')
+})
