@@ -107,7 +107,10 @@ for (const [who, publisher] of [
     for (const format of formats)
       test(`are printed alike with ${JSON.stringify(format.join(' '))}`, async () => {
         const shown = format.includes('-T') ? [...count.slice(0, 2), '-W', '1'] : count
-        const [a, b] = [await theirs('sub', [...shown, ...format]), await ours('sub', [...shown, ...format])]
+        const [a, b] = [
+          await theirs('sub', [...shown, ...format]),
+          await ours('sub', [...theirDefault, ...shown, ...format]),
+        ]
         expect(steady(b)).toEqual(steady(a))
         expect(a.out.length).toBeGreaterThan(0)
       })
@@ -125,6 +128,9 @@ test('--retained-only and --remove-retained clear a topic tree', async () => {
   expect((await ours('sub', ['-t', 'y/#', '--remove-retained', '--retained-only'])).code).toBe(0)
   expect(await theirs('sub', ['-t', 'y/#', '-W', '1'])).toEqual({ code: 27, out: '' })
 })
+
+/** Without -V, the clients of Mosquitto use MQTT 3.1.1. A later -V overrides this one. */
+const theirDefault = ['-V', '311']
 
 describe('-d shows the same packets', () => {
   // mosquitto_sub prints these lines on stdout, between the messages. Packet ids differ.
@@ -145,7 +151,7 @@ describe('-d shows the same packets', () => {
       const flags = ['-i', 'me', '-d', ...args]
       const wanted = packets((await theirs(verb, flags)).out)
       expect(wanted.length).toBeGreaterThan(3)
-      expect(packets((await godwit([verb, '-p', port, ...flags])).err)).toEqual(wanted)
+      expect(packets((await godwit([verb, '-p', port, ...theirDefault, ...flags])).err)).toEqual(wanted)
     })
 })
 
