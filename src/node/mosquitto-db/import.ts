@@ -38,7 +38,7 @@ export async function importMosquittoDb(file: string, options: ImportOptions): P
   } catch (error) {
     if (!(error instanceof ImportRefusal || error instanceof UnknownFormatError || isSystemError(error))) throw error
     folder.clear()
-    const message = `${file} cannot be imported: ${(error as Error).message}. To start without its content, rename the file`
+    const message = `${file} cannot be imported: ${error.message}. To start without its content, rename the file`
     throw new DataFolderError('unusable', message, error)
   } finally {
     bytes?.close()
