@@ -1,5 +1,6 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
+import { DurabilityRules } from '../../../src/services/durability.ts'
 import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
@@ -351,7 +352,8 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
 })
 
 test('a session moves between idle nodes whose durability is `os`', () => {
-  const cluster = new TestCluster(['a', 'b'], { keeps: { durability: 'os', checkpointBytes: 2 ** 30 } })
+  const keeping = { durability: 'os', rules: new DurabilityRules([]), overflow: 'drop-newest' } as const
+  const cluster = new TestCluster(['a', 'b'], { keeping, keeps: { durability: 'os', checkpointBytes: 2 ** 30 } })
   cluster.run(5000)
   cluster.persistentSubscriber('a', 'device', 't').disconnect()
   cluster.run(5000)
