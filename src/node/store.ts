@@ -81,7 +81,8 @@ export async function openStore(
       topics,
       entryPages,
       checksum,
-      durability,
+      // Other nodes wait for the sync of a node's own records, also when its clients do not.
+      durability: config.cluster && durability !== 'replicated' ? 'fsync' : durability,
     })
     const { store, recovered } = opened
     return {

@@ -38,7 +38,7 @@ export async function mayPublish(client: RawClient, topic: string): Promise<bool
 
 /** A node with a configuration in YAML, and its data in the folder of `files`. */
 export async function nodeOf(files: AuthFiles, text: string, data = 'data') {
-  const configOf = (yaml: string) => files.config(`${yaml}\ndata: ${data}\ndurability: fsync\nadmin: { listen: 'off' }`)
+  const configOf = (yaml: string) => files.config(`${yaml}\ndata: ${data}\nadmin: { listen: 'off' }`)
   const warnings: object[] = []
   const log = { debug() {}, info() {}, error() {}, warn: (fields: object) => void warnings.push(fields) }
   const node = await startNode(configOf(text), log, { hasher: { ...blockingHasher, close: () => Promise.resolve() } })

@@ -97,18 +97,26 @@ test('an offline session keeps the rules of its listener after restarts', async 
   await expectStrictQueue(await nodeOf(files, both))
 })
 
-test('an offline session keeps the rules of its listener on another node', { tags: ['slow'] }, async () => {
-  const files = filesOf()
-  await godwit(['cluster', 'init', join(files.folder, 'cluster')])
-  const start = (name: string, more = '') =>
-    nodeOf(files, `${both}\ncluster: { directory: cluster, node: ${name}, listen: '127.0.0.1:0', ${more} }`, name)
-  const first = await start('a')
-  const second = await start('b', `join: ['${first.node.cluster!.address}']`)
-  await leaveSession(first)
-  await vi.waitFor(() => first.node.api.call('POST', '/v1/cluster/drain', {}), 20_000)
-  await vi.waitFor(() => expect(first.node.broker.sessions.get('kept')).toBeUndefined(), 20_000)
-  await expectStrictQueue(second)
-})
+test.for(['fsync', 'os'])(
+  'an offline session keeps its rules on another node: %s',
+  { tags: ['slow'] },
+  async (level) => {
+    const files = filesOf()
+    await godwit(['cluster', 'init', join(files.folder, 'cluster')])
+    const start = (name: string, more = '') =>
+      nodeOf(
+        files,
+        `${both}\ndurability: ${level}\ncluster: { directory: cluster, node: ${name}, listen: '127.0.0.1:0', ${more} }`,
+        name,
+      )
+    const first = await start('a')
+    const second = await start('b', `join: ['${first.node.cluster!.address}']`)
+    await leaveSession(first)
+    await vi.waitFor(() => first.node.api.call('POST', '/v1/cluster/drain', {}), 20_000)
+    await vi.waitFor(() => expect(first.node.broker.sessions.get('kept')).toBeUndefined(), 20_000)
+    await expectStrictQueue(second)
+  },
+)
 
 test('the will of a session whose listener is gone is not published', async () => {
   const files = filesOf()

@@ -6,7 +6,7 @@ import { type ParsedFilter, parseFilter, type TopicTable } from '../../mqtt/topi
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
-import type { Lsn, Store } from '../../store/port.ts'
+import type { Store } from '../../store/port.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
@@ -205,13 +205,6 @@ export class HandoverContext {
   isLive(node: NodeId): boolean {
     for (const live of this.parts.nodes.reachable()) if (live === node) return true
     return false
-  }
-
-  /** Calls `then` when a record is durable. With a lower default durability, records do not ask for a sync themselves. */
-  whenSynced(lsn: Lsn, then: () => void): void {
-    const { store } = this.parts
-    if (lsn !== 0 && !store.full) store.sync()
-    store.whenDurable(lsn, then)
   }
 
   /** Calls `then` when everything that the live nodes have sent to this one is stored here. */

@@ -265,7 +265,7 @@ export class SessionExporter {
       lsn = sessions.handOver(session, result.completedTo)
     }
     if (exported === undefined || exported.isOffer) return
-    this.#context.whenSynced(skipsWaiting(parts.store) ? 0 : lsn, () =>
+    parts.store.whenDurable(skipsWaiting(parts.store) ? 0 : lsn, () =>
       this.#context.send(exported.to, FrameType.released, exported.id),
     )
   }

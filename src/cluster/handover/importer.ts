@@ -232,7 +232,7 @@ export class SessionImporter {
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
     this.#filterDuplicates(pending, imported, session, unreachable, unfenced)
-    this.#context.whenSynced(lsn, () => this.#onDurable(pending, session))
+    this.#context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))
   }
 
   #filterDuplicates(

@@ -200,7 +200,7 @@ export class SessionMerger {
     const session = sessions.get(clientId)
     if (session === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     counts.merged++
-    this.#context.whenSynced(sessions.record(session), () => {
+    parts.store.whenDurable(sessions.record(session), () => {
       if (sessions.get(clientId) === session) parts.claims.claim(session)
       this.#context.sendCommitted(from, id, true)
     })

@@ -1,6 +1,5 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../../src/services/durability.ts'
 import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
@@ -349,15 +348,4 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
     },
     600_000,
   )
-})
-
-test('a session moves between idle nodes whose durability is `os`', () => {
-  const keeping = { durability: 'os', rules: new DurabilityRules([]), overflow: 'drop-newest' } as const
-  const cluster = new TestCluster(['a', 'b'], { keeping, keeps: { durability: 'os', checkpointBytes: 2 ** 30 } })
-  cluster.run(5000)
-  cluster.persistentSubscriber('a', 'device', 't').disconnect()
-  cluster.run(5000)
-  const client = cluster.dial('b', 'device', { clean: false, expirySeconds: 1000 })
-  cluster.run(500)
-  expect(client.state).toBe('connected')
 })

@@ -26,7 +26,7 @@ export interface TestClusterOptions {
   readonly networkConditions?: NetworkConditions
   /** Maximum bytes of publish frames in transit to a node. */
   readonly creditBytes?: number
-  readonly keeps?: StoreSizes & { readonly reserveBytes?: number; readonly durability?: 'os' }
+  readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
   /** The queues and streams in the configuration of each node. */
   readonly destinations?: BrokerCoreOptions['destinations']
   readonly presence?: boolean
