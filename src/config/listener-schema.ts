@@ -111,6 +111,11 @@ export const listenerSchema = object(
       .optional()
       .describe('Replaces each client id with the user name, and refuses clients without one.'),
     requireClientId: flag.optional().describe('Refuses clients with an empty client id, instead of assigning one.'),
+    acceptDeniedWills: flag
+      .optional()
+      .describe(
+        'Accepts a client that has no permission for its will, and drops the will when it is due. Default: the client is refused.',
+      ),
     maxQos: z
       .literal([0, 1, 2], 'must be 0, 1 or 2')
       .optional()

@@ -30,6 +30,7 @@ export interface Listener extends ListenAddress {
   readonly trustUserNames?: boolean
   readonly userNameAsClientId?: boolean
   readonly requireClientId?: boolean
+  readonly acceptDeniedWills?: boolean
   /** Its key in `Config.listenerAuth`; undefined: the general `auth` applies. */
   readonly authName?: string
   readonly maxConnections?: number

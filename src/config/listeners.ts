@@ -59,11 +59,12 @@ export function openListener(
   const { address, tls, proxy, origins, allowAnonymous } = wanted
   const url = addressUrl(address)
   const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
+  const { acceptDeniedWills } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
     ...{ ...address, url, allowAnonymous, durability },
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
-    ...definedOnly({ authName: authNameOf(wanted), requireClientId, maxQos, retainAvailable }),
+    ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
     problems.push({ ...wanted.where('tls'), message: 'a Unix socket cannot use TLS' })

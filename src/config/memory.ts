@@ -3,10 +3,10 @@ import type { Limits } from '../services/limits.ts'
 import { object } from './schema-parts.ts'
 
 /** The program itself needs most of this. */
-const minBytes = 128 * 2 ** 20
+export const minMemoryBytes = 128 * 2 ** 20
 
 const memoryShape = {
-  limitBytes: wholeNumber(minBytes, 2 ** 40)
+  limitBytes: wholeNumber(minMemoryBytes, 2 ** 40)
     .optional()
     .describe(
       'Memory that the process may use. Default: 85% of the lowest limit of its control group and the groups above it, or half of the memory of the machine if there is no such limit.',

@@ -11,6 +11,8 @@ export interface ListenerRules {
   readonly trustUserNames: boolean
   readonly userNameAsClientId: boolean
   readonly requireClientId: boolean
+  /** A client may connect with a will that it has no permission for. The check when the will is due remains. */
+  readonly acceptDeniedWills: boolean
   /** A reload keeps these two, because CONNACK has told them to the clients. */
   readonly maxQos: QoS
   readonly retainAvailable: boolean
@@ -22,6 +24,7 @@ export const defaultListenerRules: ListenerRules = {
   trustUserNames: false,
   userNameAsClientId: false,
   requireClientId: false,
+  acceptDeniedWills: false,
   maxQos: 2,
   retainAvailable: true,
 }

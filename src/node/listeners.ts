@@ -233,10 +233,20 @@ function rulesOf({
   trustUserNames = false,
   userNameAsClientId = false,
   requireClientId = false,
+  acceptDeniedWills = false,
   maxQos = 2,
   retainAvailable = true,
 }: Listener): ListenerRules {
-  return { authName, allowAnonymous, trustUserNames, userNameAsClientId, requireClientId, maxQos, retainAvailable }
+  return {
+    authName,
+    allowAnonymous,
+    trustUserNames,
+    userNameAsClientId,
+    requireClientId,
+    acceptDeniedWills,
+    maxQos,
+    retainAvailable,
+  }
 }
 
 /** @throws TlsFileError */

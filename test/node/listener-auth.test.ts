@@ -61,6 +61,26 @@ test('a reload that adds passwords disconnects clients with unchecked names only
   await anonymous.expectQuiet()
 })
 
+test('with trustUserNames, a client with an empty user name is anonymous', async () => {
+  const anonymous = strict.replace('name: strict', 'allowAnonymous: true')
+  const trusting = strict.replace('name: strict', 'name: t, allowAnonymous: true, trustUserNames: true')
+  const { codeOf } = await nodeOf(filesOf(), `listeners: [${trusting}, ${anonymous}]`)
+  expect([await codeOf(0, as('', '')), await codeOf(1, as('', ''))]).toEqual([0, 0x86])
+})
+
+test('acceptDeniedWills accepts the client, and publishes only a will that is allowed', async () => {
+  const accepting = strict.replace('name: strict', 'acceptDeniedWills: true')
+  const { connect, codeOf } = await nodeOf(filesOf(), `listeners: [${strict}, ${open}, ${accepting}]`)
+  const withWill = (topic: string) => ({ ...as('ann', 'secret'), will: { topic, payload: Buffer.from('x') } })
+  expect(await codeOf(0, withWill('denied'))).toBe(0x87)
+  const watcher = await connect(1)
+  await watcher.subscribe('#')
+  for (const topic of ['denied', 'ann/will'])
+    await (await connect(2, withWill(topic))).send({ cmd: 'disconnect', reasonCode: 4 }).expectClosed()
+  expect(await watcher.expect('publish')).toMatchObject({ topic: 'ann/will' })
+  await watcher.expectQuiet()
+})
+
 type Node = Awaited<ReturnType<typeof nodeOf>>
 
 /** Leaves an offline session on the strict listener that has subscribed to everything. */

@@ -7,7 +7,7 @@ import { as, logInAt, mayPublish, nodeOf, passwordLine } from '../node/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { freePort, main, Program, run, startGodwit } from '../support/program.ts'
 
-const clients = [{}, as('ann', 'secret'), as('ann', 'wrong'), as('ann'), as('eve'), as('eve', 'any')]
+const clients = [{}, as('ann', 'secret'), as('ann', 'wrong'), as('ann'), as('eve'), as('eve', 'any'), as('', '')]
 const topics = ['anonymous', 'ann', 'by/ann', 'by/eve']
 
 /** For each client, the topics that it may publish to. */
@@ -44,7 +44,7 @@ test('listeners with their own settings admit and restrict clients as those of M
     auth: Object.keys(named).length > 0 ? { mosquitto: named } : {},
   }))
   const expected = await Promise.all(theirs.map(outcomesAt))
-  expect(expected[4]).toEqual(['anonymous', 'ann by/ann', 'ann by/ann', 'ann by/ann', 'by/eve', 'by/eve'])
+  expect(expected[4]).toEqual(['anonymous', 'ann by/ann', 'ann by/ann', 'ann by/ann', 'by/eve', 'by/eve', 'anonymous'])
   for (const [at, outcomes] of expected.entries()) {
     // A new node each time, because failed log-ins on one listener delay those on the others.
     const { ports, node } = await nodeOf(files, `listeners: ${JSON.stringify(listeners)}`)

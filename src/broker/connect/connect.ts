@@ -66,6 +66,8 @@ export class ConnectHandshake {
     if (packet.clientId === '' && client.listener.requireClientId)
       return client.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'this listener needs a client id'))
     if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
+    // For Mosquitto, an empty user name is none.
+    if (client.username === '' && client.listener.trustUserNames) client.username = undefined
     authentication.connect(client, packet, (authenticationData) => {
       if (client.listener.userNameAsClientId && !this.#useNameAsClientId(client)) return
       this.#authorizeWill(client, packet.will, (will) =>
@@ -96,7 +98,11 @@ export class ConnectHandshake {
     if (unsupported) return client.fail(unsupported)
     const { topicPrefix } = client
     const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
-    this.#parts.wills.authorize(client, prefixed, (denied) => (denied ? client.fail(denied) : then(prefixed)))
+    this.#parts.wills.authorize(client, prefixed, (denied) => {
+      const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
+      if (denied && !isTolerated) client.fail(denied)
+      else then(prefixed)
+    })
   }
 
   // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────

@@ -2,7 +2,7 @@ import { stringify } from 'yaml'
 import { isLoopback } from '../listener.ts'
 import type { Problem } from '../problem.ts'
 import { bridgeOf } from './bridge.ts'
-import { limitKeys, limitsOf } from './limits.ts'
+import { limitKeys, limitsOf, memoryOf } from './limits.ts'
 import { type ConfLine, readConf } from './lines.ts'
 import { ConfListener, listenerKeys } from './listener.ts'
 import { loggingOf, storageOf, userOf } from './process.ts'
@@ -13,6 +13,7 @@ const globalKeys = {
   mosquittoDb: 'persistence_location',
   durability: 'persistence',
   user: 'user',
+  memory: 'memory_limit',
   logTo: 'log_dest',
   logLevel: 'log_type',
   maxConnections: 'global_max_connections',
@@ -44,7 +45,11 @@ export class Conversion {
       user: userOf(global),
       ...loggingOf(global),
       maxConnections: global.get('global_max_connections')?.number() || undefined,
-      limits: limitsOf(global),
+      limits: limitsOf(
+        global,
+        kept.map(({ own }) => own),
+      ),
+      memory: memoryOf(global),
       // Mosquitto does not limit the connections from one address.
       rates: { connections: { perSecond: 1_000_000, beforeConnect: 1_000_000 } },
       bridges: this.#bridges(bridges, storage.data !== undefined),

@@ -1,4 +1,5 @@
 import type { Limits } from '../../services/limits.ts'
+import { minMemoryBytes } from '../memory.ts'
 import type { ConfLine } from './lines.ts'
 import type { Section } from './sections.ts'
 
@@ -28,8 +29,10 @@ const unlimited: Partial<Limits> = {
   sharePercent: 100,
 }
 
+const aliasOptions = ['max_topic_alias', 'max_topic_alias_broker']
+
 /** The `limits` section. @throws ConfigError */
-export function limitsOf(global: Section): Partial<Limits> {
+export function limitsOf(global: Section, listeners: readonly Section[]): Partial<Limits> {
   const limits = new Map<string, number>()
   for (const [option, [key, zero]] of limitKeys) {
     const line = global.get(option)
@@ -37,7 +40,15 @@ export function limitsOf(global: Section): Partial<Limits> {
     const value = (key === 'sessionExpirySeconds' ? secondsOf(line) : line.number()) || zero
     limits.set(key, Math.min(value, limits.get(key) ?? (zero || value)))
   }
+  const aliases = listeners.flatMap((own) => aliasOptions.flatMap((option) => own.get(option)?.number() ?? []))
+  if (aliases.length > 0) limits.set('topicAliases', Math.min(65_535, ...aliases))
   return { ...unlimited, ...Object.fromEntries(limits) }
+}
+
+/** The `memory` section. Mosquitto limits its data, and godwit the whole process. @throws ConfigError */
+export function memoryOf(global: Section): object | undefined {
+  const bytes = global.get('memory_limit')?.number()
+  return bytes ? { limitBytes: Math.min(minMemoryBytes + bytes, 2 ** 40) } : undefined
 }
 
 const day = 86_400

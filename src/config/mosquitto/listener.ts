@@ -115,6 +115,8 @@ export class ConfListener {
       ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
       ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
       ...(this.get('allow_zero_length_clientid')?.flag() === false && { requireClientId: true }),
+      ...(this.get('acl_file') && { acceptDeniedWills: true }),
+      ...(this.port === 0 && { socketMode: '770' }),
       retainAvailable: this.get('retain_available')?.flag(),
       maxQos: this.get('max_qos')?.number(),
       maxConnections: this.get('max_connections')?.number() || undefined,

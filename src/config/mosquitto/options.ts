@@ -30,6 +30,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['max_keepalive', 'converted', 'limits.keepAliveSeconds'],
     ['persistent_client_expiration', 'converted', 'limits.sessionExpirySeconds'],
     ['sys_interval', 'converted', 'limits.sysSeconds'],
+    ['memory_limit', 'converted', 'memory.limitBytes, with 128 MiB more for the program itself'],
     ['plugin_load plugin_opt_* auth_opt_*', 'converted', 'see plugin'],
     ['pid_file', 'ignored', 'godwit stays in the foreground and writes no such file'],
     [
@@ -43,7 +44,6 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
       'ignored',
       noSetting,
     ],
-    ['memory_limit', 'unsupported', 'memory.limitBytes applies, which limits the whole process', /^0$/],
     ['max_inflight_bytes', 'unsupported', 'limits.inflightMessages and limits.unsentBytes apply', /^0$/],
     ['queue_qos0_messages', 'unsupported', 'QoS 0 messages are not kept for offline clients', off],
     ['upgrade_outgoing_qos', 'unsupported', 'a message is never sent with a higher QoS than it has', off],
@@ -58,7 +58,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
   security: [
     ['allow_anonymous', 'converted', 'listeners[].allowAnonymous and trustUserNames'],
     ['password_file', 'converted', 'auth.mosquitto.password_file'],
-    ['acl_file', 'converted', 'auth.mosquitto.acl_file'],
+    ['acl_file', 'converted', 'auth.mosquitto.acl_file and listeners[].acceptDeniedWills'],
     [
       'plugin auth_plugin',
       'converted',
@@ -79,10 +79,10 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['use_username_as_clientid', 'converted', 'listeners[].userNameAsClientId'],
     ['websockets_origin', 'converted', 'listeners[].origins'],
     ['enable_proxy_protocol', 'converted', 'listeners[].proxy'],
+    ['max_topic_alias max_topic_alias_broker', 'converted', 'limits.topicAliases: the lowest one, for all listeners'],
     ['dhparamfile', 'ignored', noSetting],
     ['listener_auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
     ['http_dir', 'unsupported', 'listeners serve no files'],
-    ['max_topic_alias max_topic_alias_broker', 'unsupported', 'limits.topicAliases applies to all listeners'],
     ['disable_client_cert_date_checks', 'unsupported', 'expired certificates are refused', off],
     ['mount_point', 'restricts', 'only tenants can separate topics'],
     ['accept_protocol_versions', 'restricts', 'godwit accepts all versions of MQTT', /^(?=.*3)(?=.*4).*5/],

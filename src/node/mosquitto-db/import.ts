@@ -72,6 +72,7 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
     limits: config.limits,
     bridges: config.outputs?.filter(({ kind }) => kind === 'bridge') ?? [],
     separatesUsers: config.auth?.sameClientId === 'separate',
+    allowsAnonymous: config.listeners.some(({ allowAnonymous }) => allowAnonymous),
     wallMs: isClockSet(clock.wall()) ? clock.wall() : bytes.modifiedMs,
   })
   await writeAll(store, transfer.run())

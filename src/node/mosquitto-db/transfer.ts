@@ -19,6 +19,8 @@ export interface TransferSettings {
   readonly bridges: readonly BufferDefinition[]
   /** Each user has client ids of their own. */
   readonly separatesUsers: boolean
+  /** Some listener accepts clients without a log-in. */
+  readonly allowsAnonymous: boolean
   /** Unix time. */
   readonly wallMs: number
 }
@@ -35,6 +37,8 @@ export const remarks = {
 } as const
 
 const neverSeconds = 0xffff_ffff
+/** No listener has this name, so the session queues all its messages, and the rules apply when its client connects. */
+const unknownOwner = { username: undefined, authName: '(mosquitto.db)' } as const
 const offline = { will: undefined, willDueMs: Infinity, online: false } as const
 
 /** Writes the content of a mosquitto.db to an empty store. Each message is one record, however many queues have it. */
@@ -94,7 +98,7 @@ export class MosquittoTransfer {
 
   #addSession(session: MosquittoSession): void {
     const store = this.#store
-    const { limits, separatesUsers } = this.#settings
+    const { limits, separatesUsers, allowsAnonymous } = this.#settings
     const { clientId, record, subscriptions, sentTo } = session
     const { username, endsAtSeconds = 0, expirySeconds: given = neverSeconds } = record ?? {}
     const isUnlimited = given === neverSeconds
@@ -105,7 +109,9 @@ export class MosquittoTransfer {
     if (endDueMs <= this.#nowMs) return void this.counts.expiredSessions++
     const number = (session.number = store.newSessionNumber())
     const key = sessionKey(undefined, separatesUsers ? username : undefined, clientId)
-    store.session({ ...offline, number, clientId: key, epoch: 1, expirySeconds, username, endDueMs, sentTo })
+    // Mosquitto 2.0 can save an anonymous client with the user name of another one.
+    const owner = allowsAnonymous && !separatesUsers && username !== undefined ? unknownOwner : { username }
+    store.session({ ...offline, ...owner, number, clientId: key, epoch: 1, expirySeconds, endDueMs, sentTo })
     for (const [filter, grant] of subscriptions) store.subscribed(number, filter, packGrant(grant))
     this.counts.sessions++
     this.counts.subscriptions += subscriptions.size

@@ -70,6 +70,9 @@ test.each([
     'max_packet_size 900;message_size_limit 0;max_queued_messages 0;persistent_client_expiration 2d;max_qos 2',
     { limits: { packetBytes: 900, queueMessages: 1e9, sessionExpirySeconds: 172_800 } },
   ],
+  ['listener 0 @/s;acl_file @/acl', { listeners: [{ socketMode: '770', acceptDeniedWills: true }] }],
+  ['memory_limit 1000', { memory: { limitBytes: 2 ** 27 + 1000 } }],
+  ['listener 1;max_topic_alias 5;listener 2;max_topic_alias 0', { limits: { topicAliases: 0 } }],
   ['persistence true;persistence_location @/d;persistence_file a.db', { data: '/d/godwit', mosquittoDb: '/d/a.db' }],
   [
     'user ann;log_dest syslog;log_dest file @/a b;log_type error;log_type warning',

@@ -3,9 +3,11 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startNode } from '../../../src/node.ts'
 import { numbers, startSite, watch } from '../../outputs/bridge/kit.ts'
+import { AuthFiles } from '../../support/auth.ts'
 import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions } from '../../support/broker.ts'
 import { connectPacket, RawClient } from '../../support/raw.ts'
 import { bySize } from '../../support/size.ts'
+import { as, mayPublish, nodeOf, passwordLine } from '../kit.ts'
 import { DbWriter, layouts, State } from './kit.ts'
 
 const nowSeconds = Math.floor(Date.now() / 1000)
@@ -181,4 +183,40 @@ test('a damaged file is refused with what could be read, which is imported on re
 test('another file is refused, and an empty one is accepted', async () => {
   await expect(site(Buffer.from('listener 1883\n')).start()).rejects.toThrow('does not begin like a database')
   expect(warnings(await site(Buffer.alloc(0)).start())).toEqual([])
+})
+
+/** Mosquitto has saved both sessions with the name ann. */
+function twoSessions(allowAnonymous: boolean) {
+  const db = new DbWriter().message(1, 'ann/a', 'old').message(2, 'open/a', 'old')
+  for (const id of ['own', 'other'])
+    db.client(id, { user: 'ann' }).queued(id, 1, 1).queued(id, 2, 2).subscription(id, '#', 1)
+  const files = new AuthFiles()
+  files.write('pw', passwordLine('ann', 'secret') + passwordLine('bob', 'secret'))
+  files.write('acl', 'topic open/#\nuser ann\ntopic ann/#\n')
+  const listeners = [{ url: 'tcp://127.0.0.1:0', allowAnonymous }]
+  const auth = { mosquitto: { password_file: 'pw', acl_file: 'acl' } }
+  return nodeOf(
+    files,
+    `listeners: ${JSON.stringify(listeners)}\nauth: ${JSON.stringify(auth)}\nmosquittoDb: ${site(db).file}`,
+  )
+}
+
+test('with anonymous clients, each client resumes its session and gets what its rules allow', async () => {
+  const { connect, codeOf } = await twoSessions(true)
+  expect(await mayPublish(await connect(0, as('ann', 'secret')), 'ann/b')).toBe(true)
+  expect(await mayPublish(await connect(0), 'open/b')).toBe(true)
+  for (const [prefix, who] of Object.entries({
+    open: { clientId: 'other' },
+    ann: { clientId: 'own', ...as('ann', 'secret') },
+  })) {
+    const client = await connect(0, { ...who, clean: false })
+    for (const level of 'ab') expect(await client.expect('publish')).toMatchObject({ topic: `${prefix}/${level}` })
+    await client.expectQuiet()
+  }
+  expect(await codeOf(0, { clientId: 'own' })).toBe(0x85)
+})
+
+test('without anonymous clients, an imported session belongs to its user', async () => {
+  const { codeOf } = await twoSessions(false)
+  expect(await codeOf(0, { clientId: 'own', ...as('bob', 'secret') })).toBe(0x85)
 })
