@@ -1,7 +1,9 @@
 #!/usr/bin/env node
-import { setFlagsFromString } from 'node:v8'
-import { nodeVersionFault } from './cli/node-version.ts'
+// This file has no static imports, because they would load before the first handler exists.
+// SIGHUP would end the process while its modules load. The configuration is read after that, so it needs no reload.
+if (process.argv[2] === 'start') process.on('SIGHUP', () => {})
 
+const { nodeVersionFault } = await import('./cli/node-version.ts')
 const versionFault = nodeVersionFault(process.versions.node)
 if (versionFault !== undefined) {
   process.stderr.write(`error: ${versionFault}\n`)
@@ -15,9 +17,7 @@ if (process.pid === 1)
       if (process.listenerCount(signal) === 1) process.exit(code)
     })
 
-// SIGHUP would end the process while its modules load. The configuration is read after that, so it needs no reload.
-if (process.argv[2] === 'start') process.on('SIGHUP', () => {})
-
+const { setFlagsFromString } = await import('node:v8')
 // Keeps V8's young generation small: collections pause for 0.3 ms instead of 1.5 ms, which would show in the 99th percentile of
 // the latency, and it fits the CPU cache (10% more throughput). Must be set first, because V8 does not shrink it under load;
 // a start lets it grow temporarily while it reads its state.

@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Command } from 'commander'
+import { configNamesIn } from './config-option.ts'
 import { withFileFaults } from './errors.ts'
 import { CliError, Exit, note, usageError, type Io } from './io.ts'
 import { shellWord } from './terminal.ts'
@@ -75,7 +76,9 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
   const { user, passwordFile } = flags
   if (user === undefined && passwordFile !== undefined) throw usageError('--password-file needs --user')
   const [config, users] = [join(directory, 'godwit.yaml'), join(directory, 'users.yaml')]
-  const existing = [config, users].find((file) => existsSync(file))
+  const existing = [...configNamesIn(directory).map((name) => join(directory, name)), users].find((file) =>
+    existsSync(file),
+  )
   if (existing !== undefined) throw new CliError(Exit.refused, `${existing} exists already: name another directory`)
   const entry = user === undefined ? '' : await firstUser(user, flags, io)
   mkdirSync(directory, { recursive: true })

@@ -3,6 +3,7 @@ import { type Action, actions, checkTopic, compileRules, type Policy, type Rule,
 import { parsedText } from '../api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
+import type { Problem } from './problem.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
 
@@ -67,6 +68,17 @@ export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | u
     const place = { source, ...(line !== undefined && { line }), ...(column !== undefined && { column }) }
     return { effect, who: who as Who, actions, topics, place }
   })
+}
+
+/** In YAML, `- a, b` is one filter. It is valid, but a rule with it applies to neither topic. */
+export function ruleWarnings({ permissions = [] }: Pick<Config, 'permissions'>): Problem[] {
+  return permissions.flatMap(({ topics, place }, at) =>
+    topics.flatMap((filter, index) => {
+      if (!filter.includes(',')) return []
+      const message = 'this is one topic filter that contains a comma; for several, write each as its own list item'
+      return [{ source: 'permissions', ...place, key: `permissions.${at}.topics.${index}`, message }]
+    }),
+  )
 }
 
 /** The policies of a configuration; empty when everything is allowed. */

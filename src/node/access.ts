@@ -6,6 +6,7 @@ import type { Access } from '../broker/connect/authentication.ts'
 import type { IdentityReview } from '../access/identity.ts'
 import type { AuthConfig } from '../config/auth.ts'
 import type { AuditConfig, Config } from '../config/config.ts'
+import { ruleWarnings } from '../config/permissions.ts'
 import { firstProblems } from '../config/problem.ts'
 import type { Bytes, Host, Log, PasswordHasher } from '../host.ts'
 import { AuditFile } from '../platform/files/audit-file.ts'
@@ -101,8 +102,9 @@ export class NodeAccess {
     }
   }
 
-  #use({ auth, listenerAuth }: Config): void {
-    const warnings = [auth, ...(listenerAuth?.values() ?? [])].flatMap((one) => one?.warnings ?? [])
+  #use({ auth, listenerAuth, permissions }: Config): void {
+    const auths = [auth, ...(listenerAuth?.values() ?? [])]
+    const warnings = [...auths.flatMap((one) => one?.warnings ?? []), ...ruleWarnings({ permissions })]
     if (warnings.length > 0)
       this.#host.log.warn(
         { count: warnings.length, warnings: firstProblems(warnings) },

@@ -1,5 +1,5 @@
 // @run slow alone
-import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, copyFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { expect, onTestFinished, test } from 'vitest'
@@ -91,6 +91,45 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
   expect((await run('status --data state')).err).not.toContain('warning')
   expect((await run('config check other.yaml')).err).toBe('other.yaml is valid\n')
   expect((await run('config check -c godwit.yaml')).err).not.toContain('warning')
+})
+
+test.for(['godwit.yml', 'Godwit.YAML'])('%s counts as godwit.yaml', async (name) => {
+  await initialized()
+  renameSync('godwit.yaml', name)
+  expect((await run('users add lamp')).err).toContain(`using ./${name}\nlamp was added`)
+  expect((await run('init')).err).toContain(`${name} exists already`)
+  appendFileSync(name, 'limts: {}\n')
+  for (const line of ['start', 'config check']) expect((await run(line)).err).toContain('limts')
+  expect((await run('config check --log-level warn')).err).toContain(`to use it, add --config ${name}`)
+})
+
+test('of two local files, commands say which is used', async () => {
+  await initialized()
+  writeFileSync('godwit.yml', 'limts: {}\n')
+  const err = `${using}warning: ./godwit.yml is not used, because ./godwit.yaml exists\n./godwit.yaml is valid\n`
+  expect(await run('config check')).toMatchObject({ code: 0, err })
+})
+
+test('the check and the start warn about a comma in the topics of a rule', async () => {
+  await initialized()
+  const rule = '  - effect: deny\n    who: everybody\n    actions: [publish]\n    topics:\n      - secret/a, secret/b\n'
+  edit('godwit.yaml', /^permissions:.*\n/m, `$&${rule}`)
+  const warning = 'permissions.0.topics.0: this is one topic filter that contains a comma'
+  expect(await run('config check')).toMatchObject({ code: 0, err: expect.stringContaining(warning) as string })
+  const { broker } = await start()
+  await broker.err.until(warning)
+})
+
+test('the documented setup for systemd gives the file the data directory of the unit', async () => {
+  const read = (name: string): string => readFileSync(new URL(`../../${name}`, import.meta.url), 'utf8')
+  const data = /^ExecStart=.* --data (\S+)/m.exec(read('deploy/systemd/godwit.service'))![1]!
+  const script = /^sudo sed -i '(.*)' \/etc\/godwit\/godwit.yaml$/m.exec(read('docs/deployment.md'))![1]!
+  await initialized()
+  const { err } = await run('status -c godwit.yaml')
+  expect([err.includes('name that directory with --data'), err.includes('--config')]).toEqual([true, false])
+  expect((await new Program('sed', [script, 'godwit.yaml'], { cwd: process.cwd() }).ended()).out).toContain(
+    `\ndata: ${data}\n`,
+  )
 })
 
 test('each command that names a node or a configuration accepts -c', async () => {

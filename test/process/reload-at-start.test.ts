@@ -1,5 +1,5 @@
 // @run slow
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { open, rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -19,4 +19,11 @@ test('SIGHUP during the start reloads the configuration after it', async () => {
   await pipe.close()
   await readListeners(program)
   expect(await program.err.until('the configuration was reloaded')).toContain('"settings":["threads"]')
+})
+
+test('the handler of SIGHUP is installed before any module loads', () => {
+  const source = readFileSync(new URL('../../src/main.ts', import.meta.url), 'utf8')
+  const statements = source.split('\n').filter((line) => /^\w/.test(line))
+  expect(statements[0]).toContain("process.on('SIGHUP'")
+  expect(statements.filter((line) => line.startsWith('import '))).toEqual([])
 })

@@ -3,7 +3,7 @@ replicaCount: 3
 image:
   # Required: where you have pushed the image of deploy/Dockerfile.
   repository: ''
-  # Default: the appVersion of the chart.
+  # Default: the appVersion of the chart. Keep the quotes: without them, 1.0 is read as 1.
   tag: ''
   pullPolicy: IfNotPresent
 imagePullSecrets: []

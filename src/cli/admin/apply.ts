@@ -1,12 +1,11 @@
 import { hash } from 'node:crypto'
-import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { definitionSections, type FileChange, sectionsText } from '../../api/configuration.ts'
 import { api } from '../../api/index.ts'
 import type { ParsedFile } from '../../config/file.ts'
 import { ConfigError } from '../../config/problem.ts'
 import { readAdminUrl } from '../../platform/files/admin-files.ts'
-import { localFile } from '../config-option.ts'
+import { localFiles } from '../config-option.ts'
 import { defaultsFrom } from '../config/location.ts'
 import { dataDirectory } from '../flags.ts'
 import { CliError, note, type Io } from '../io.ts'
@@ -71,7 +70,7 @@ export async function applyChanges(changes: readonly FileChange[], flags: ApplyF
 
 /** Never the node of a context, which may be on another machine. A node with other files refuses the change. */
 function nodeOf(flags: ApplyFlags, env: Io['env']): AdminFlags & { readonly data: string } {
-  const config = flags.config ?? (env['GODWIT_CONFIG'] || (existsSync(localFile) ? localFile : undefined))
+  const config = flags.config ?? (env['GODWIT_CONFIG'] || localFiles()[0])
   const found = config === undefined ? undefined : defaultsFrom(config, flags, env)
   return { ...found, data: flags.data ?? found?.data ?? dataDirectory(undefined, env) }
 }

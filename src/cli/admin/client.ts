@@ -18,6 +18,7 @@ export interface AdminFlags extends CommonFlags {
   readonly admin?: string
   readonly tokenFile?: string
   readonly context?: string
+  readonly config?: string | undefined
 }
 
 /** A command that uses the admin API of a node. @param hasOwnC it gives `-c` another meaning */
@@ -72,8 +73,11 @@ export class AdminClient {
     const flags = withContext(given, env)
     const data = dataDirectory(flags.data, env)
     const tokenFile = flags.tokenFile ?? (env['GODWIT_ADMIN_TOKEN_FILE'] || tokenFileOf(data))
+    const hasConfig = Boolean(flags.config ?? env['GODWIT_CONFIG'])
     const url =
-      flags.admin === undefined ? await urlOfDataDirectory(data) : new URL(`http://${adminAddress(flags.admin)}`)
+      flags.admin === undefined
+        ? await urlOfDataDirectory(data, hasConfig)
+        : new URL(`http://${adminAddress(flags.admin)}`)
     try {
       return new AdminClient(url, readToken(tokenFile))
     } catch (error) {
@@ -155,15 +159,18 @@ function failureText(origin: string, { code, message }: Error & { code?: string 
   return `${origin}: ${message}`
 }
 
-async function urlOfDataDirectory(data: string): Promise<URL> {
+async function urlOfDataDirectory(data: string, hasConfig: boolean): Promise<URL> {
   const text = await readAdminUrl(data).catch((error: unknown) => {
     throw dataFault(data, error) ?? error
   })
   const url = text?.startsWith('http://') && URL.canParse(text) ? new URL(text) : undefined
+  const advice = hasConfig
+    ? 'if it was started with --data or GODWIT_DATA, name that directory with --data, or as data in the configuration'
+    : 'name its configuration with --config, its directory with --data, or its address with --admin'
   if (!url)
     throw new CliError(
       Exit.failure,
-      `no node with an admin listener runs on ${data}: name its configuration with --config, its directory with --data, or its address with --admin; one that was started with --admin off has none`,
+      `no node with an admin listener runs on ${data}: ${advice}; one that was started with --admin off has none`,
     )
   // A listener on all addresses also accepts connections on loopback.
   if (url.hostname === '0.0.0.0') url.hostname = '127.0.0.1'

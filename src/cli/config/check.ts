@@ -7,6 +7,7 @@ import { Conversion } from '../../config/mosquitto/conversion.ts'
 import { type ConfLine, results } from '../../config/mosquitto/lines.ts'
 import { outputWarnings } from '../../config/outputs.ts'
 import type { Flags } from '../../config/overrides.ts'
+import { ruleWarnings } from '../../config/permissions.ts'
 import { ConfigError, firstProblems, type Problem, problemText } from '../../config/problem.ts'
 import { readToken } from '../../platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../platform/identity/cluster-directory.ts'
@@ -52,7 +53,11 @@ interface Findings {
 export async function checkNamedFiles(config: Config): Promise<Findings> {
   const problems: Problem[] = []
   const auths = [config.auth, ...(config.listenerAuth?.values() ?? [])]
-  const warnings = [...(config.file?.converted?.notes ?? []), ...auths.flatMap((auth) => auth?.warnings ?? [])]
+  const warnings = [
+    ...(config.file?.converted?.notes ?? []),
+    ...auths.flatMap((auth) => auth?.warnings ?? []),
+    ...ruleWarnings(config),
+  ]
   const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))
   /** Flags and variables can also name most of these files. */
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {

@@ -6,7 +6,7 @@ import { type FileUser, openUsers, parseUsers, type UsersText } from '../../acce
 import { usersFileOf } from '../../config/auth.ts'
 import { ConfigError } from '../../config/problem.ts'
 import { changeOwned, OwnedFileError, readOwned } from '../../platform/files/owned-file.ts'
-import { localFile } from '../config-option.ts'
+import { localFiles } from '../config-option.ts'
 import { readConfigFile } from '../config/load.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
@@ -25,7 +25,8 @@ export function fileOf({ file, config }: FileFlags, { env }: Io): string {
 /** Whether this is the users file of the configuration in the working directory. */
 export function isLocalUsersFile(file: string): boolean {
   try {
-    return resolve(usersFileIn(localFile)) === resolve(file)
+    const [localFile] = localFiles()
+    return localFile !== undefined && resolve(usersFileIn(localFile)) === resolve(file)
   } catch {
     return false
   }

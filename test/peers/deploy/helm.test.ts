@@ -59,6 +59,20 @@ test.for([
   expect([code, err]).toEqual([1, expect.stringContaining(message)])
 })
 
+test.for([
+  ['mqtt', '20261226', 0, 'godwit:20261226"'],
+  ['mqtt', "'1.10'", 0, 'godwit:1.10"'],
+  ['mqtt', "''", 0, `godwit:${version}"`],
+  ['mqtt', '1.10', 1, 'write it in quotes'],
+  ['mqtt', '20261226104500123', 1, 'write it in quotes'],
+  ['1st', 'a', 1, 'the release name 1st must begin with a letter'],
+] as const)('the release %s with the tag %s', async ([release, tag, exit, text], context) => {
+  const values = join(temporary(), 'values.yaml')
+  writeFileSync(values, `image: { tag: ${tag} }`)
+  const { code, out, err } = await run(tool('helm', context), ['template', release, chart, ...required, '-f', values])
+  expect([code, out + err]).toEqual([exit, expect.stringContaining(text)])
+})
+
 test('scaling changes no pod, and a change of the configuration does', async (context) => {
   const helm = tool('helm', context)
   const values = join(temporary(), 'values.yaml')

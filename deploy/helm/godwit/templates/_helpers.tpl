@@ -1,5 +1,8 @@
 {{/* A StatefulSet cannot create pods if its name has more than 52 characters. */}}
 {{- define "godwit.name" -}}
+{{- if regexMatch "^[0-9]" .Release.Name -}}
+{{- fail (printf "the release name %s must begin with a letter, because the names of the Services begin with it" .Release.Name) -}}
+{{- end -}}
 {{- contains "godwit" .Release.Name | ternary .Release.Name (printf "%s-godwit" .Release.Name) | replace "." "-" | trunc 52 | trimSuffix "-" -}}
 {{- end }}
 
@@ -16,8 +19,20 @@ labels:
   app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/* Helm reads each number of a values file as a float, which loses the 0 of 1.10 and the last digits of long numbers. */}}
+{{- define "godwit.tag" -}}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{- if not (kindIs "float64" $tag) -}}
+{{- $tag -}}
+{{- else if and (eq $tag (floor $tag)) (lt $tag 1e15) -}}
+{{- int64 $tag -}}
+{{- else -}}
+{{- fail "image.tag is read as a number: write it in quotes" -}}
+{{- end -}}
+{{- end }}
+
 {{- define "godwit.container" -}}
-image: "{{ required "set image.repository to the image that you have built from deploy/Dockerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: "{{ required "set image.repository to the image that you have built from deploy/Dockerfile" .Values.image.repository }}:{{ include "godwit.tag" . }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 resources: {{- toYaml .Values.resources | nindent 2 }}
 securityContext:
