@@ -34,6 +34,15 @@ export function visible(text: string, most = 500): string {
   return start.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
+/** Only where the broker puts identifiers, as the rest of a reason may be the text of a client. */
+const identifier =
+  /(?<=^|(?:left|away|disconnected|refused|the message): |packet id \d+, )[a-z]+(?:[A-Z][a-z]*|-[a-z]+)+(?=: |$)/g
+
+/** Writes identifiers such as `administrativeAction` and `queue-full` as words, also within a reason. */
+export function words(text: string): string {
+  return text.replace(identifier, (name) => name.replace(/[A-Z]/g, ' $&').replaceAll('-', ' ').toLowerCase())
+}
+
 export function payloadText({
   payload,
   encoding,

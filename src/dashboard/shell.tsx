@@ -6,7 +6,8 @@ import type { Scope } from '../api/scopes.ts'
 import { call, loggedOut } from './api.ts'
 import { Actions } from './components/action.tsx'
 import { Empty, Problem } from './components/display.tsx'
-import { many } from './format.ts'
+import { Icon } from './components/icon.tsx'
+import { many, visible } from './format.ts'
 import { useLive } from './live.tsx'
 import { useLogin, useScope } from './login.tsx'
 import { Access } from './pages/access.tsx'
@@ -58,9 +59,11 @@ export function Shell(): VNode {
   const { page, query, hash } = useRoute()
   const { path, title, View, parent = path, scope = 'read' } = pages.find(({ path }) => path === page) ?? notFound
   const isAllowed = useScope(scope)
+  const section = parent === path ? undefined : pages.find(({ path }) => path === parent)
+  const name = visible((section && (query.name ?? query.id)) || title, 120)
   const heading = useRef<HTMLHeadingElement>(null)
   useLayoutEffect(() => {
-    document.title = `${title} · godwit`
+    document.title = `${name} · godwit`
     // The keyboard continues in the new page, not in the menu.
     heading.current!.focus()
     scrollTo(0, 0)
@@ -72,9 +75,17 @@ export function Shell(): VNode {
       </header>
       <main>
         <div class="title">
-          <h1 ref={heading} tabIndex={-1}>
-            {title}
-          </h1>
+          <div>
+            {section && (
+              <nav class="breadcrumb" aria-label="Breadcrumb">
+                <a href={linkTo(section.path)}>{section.title}</a>
+                <span aria-current="page">{title}</span>
+              </nav>
+            )}
+            <h1 ref={heading} tabIndex={-1}>
+              {name}
+            </h1>
+          </div>
           <Connection />
         </div>
         <Actions>
@@ -91,6 +102,7 @@ export function Shell(): VNode {
 
 function Sidebar({ current }: { current: string }): VNode {
   const [error, setError] = useState<string>()
+  const [isOpen, setOpen] = useState(false)
   const logOut = (): void =>
     void call(api.logIn.delete, {}).then(
       () => dispatchEvent(new Event(loggedOut)),
@@ -99,11 +111,15 @@ function Sidebar({ current }: { current: string }): VNode {
   return (
     <div class="sidebar">
       <div class="brand">godwit</div>
-      <nav>
+      <button class="menu" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        Menu
+      </button>
+      <nav aria-label="Pages" onClick={() => setOpen(false)}>
         {pages
           .filter(({ parent }) => parent === undefined)
           .map(({ path, title }) => (
             <a href={linkTo(path)} aria-current={path === current ? 'page' : undefined}>
+              <Icon page={path} />
               {title}
             </a>
           ))}

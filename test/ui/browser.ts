@@ -1,7 +1,9 @@
+import { join } from 'node:path'
 import axe from 'axe-core'
 import { type Browser, chromium, type Locator, type Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, onTestFinished, vi } from 'vitest'
-import { godwit } from '../support/program.ts'
+import { godwit, root } from '../support/program.ts'
+import { bySize } from '../support/size.ts'
 
 const flags = [
   '--no-sandbox',
@@ -15,6 +17,15 @@ const flags = [
 /** Longer than the longest pause between two requests of a page. */
 const timeout = Number(process.env.UI_TIMEOUT_MS ?? 90_000)
 export const wide = { width: 1280, height: 800 }
+const narrow = { width: 390, height: 800 }
+/** axe-core is slow, so it sees each theme and each width once. The last view is the one in which tests continue. */
+const views = [
+  ['dark', 'narrow', true],
+  ['light', 'narrow', false],
+  ['dark', 'wide', false],
+  ['light', 'wide', true],
+] as const
+const hasAllViews = bySize(false, false, true)
 
 let browser: Browser
 
@@ -76,11 +87,40 @@ export class Dashboard {
     }
   }
 
-  /** Clicks on a button, confirms its dialog, and waits for the outcome. */
-  async act(within: Locator, name: string, outcome: string, fields: Record<string, string> = {}): Promise<void> {
+  /** Clicks on a button, confirms its dialog, and waits for the outcome. Closes the dialog if it shows an error. */
+  async act(
+    within: Locator,
+    name: string,
+    outcome: string | RegExp,
+    fields: Record<string, string> = {},
+    confirm = name,
+  ): Promise<void> {
+    const dialog = this.page.locator('dialog')
     await press(within, name)
-    await submit(this.page.getByRole('dialog'), name, fields)
-    await shows(this.page.getByRole('status'), outcome)
+    await submit(dialog, confirm, fields)
+    await dialog.locator('button[aria-busy=true]').waitFor({ state: 'detached' })
+    await shows(this.page.locator('[role=status], dialog [aria-live]'), outcome)
+    if (await dialog.getByRole('alert').isVisible()) await press(dialog, 'Cancel')
+  }
+
+  /** Waits for the text, checks accessibility and width, and writes a screenshot of each view. */
+  async inspect(name: string, text: string | RegExp): Promise<void> {
+    const { page } = this
+    await shows(this.main, text)
+    await shows(page.locator('[aria-busy=true]'), /^$/)
+    for (const [colorScheme, width, runsAxe] of views) {
+      if (!runsAxe && !hasAllViews) continue
+      const view = `${name}-${colorScheme}-${width}`
+      await page.emulateMedia({ colorScheme })
+      await page.setViewportSize({ wide, narrow }[width])
+      await page.screenshot({
+        path: join(root, 'test/ui/screenshots', `${view}.png`),
+        fullPage: true,
+        caret: 'initial',
+      })
+      expect.soft(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), view).toBe(0)
+      if (runsAxe) expect.soft(await this.violations(), view).toEqual([])
+    }
   }
 
   /** Expands a level of the topic tree, and waits for a child, as new rows move the buttons below them. */
@@ -106,7 +146,11 @@ export function press(within: Locator, name: string): Promise<void> {
 
 /** @param fields values by label */
 export async function submit(within: Locator, button: string, fields: Record<string, string>): Promise<void> {
-  for (const [label, value] of Object.entries(fields)) await within.getByLabel(label, { exact: true }).fill(value)
+  for (const [label, value] of Object.entries(fields)) {
+    const field = within.getByLabel(label, { exact: true })
+    const isSelect = await field.evaluate((element: { tagName: string }) => element.tagName === 'SELECT')
+    await (isSelect ? field.selectOption(value) : field.fill(value))
+  }
   await press(within, button)
 }
 

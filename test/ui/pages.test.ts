@@ -43,7 +43,7 @@ test('overview and clients: figures, alarms, pages, sort, search, disconnect, de
   await ui.follow('Clients')
   await submit(ui.card('Sessions'), 'Search', { 'Client id': 'tw*' })
   await ui.follow('twin')
-  await shows(ui.card('Takeovers and other events'), 'taken-over twin')
+  await shows(ui.card('Takeovers and other events'), 'taken over twin')
 })
 
 test('topics and diagnostics: tree, subscribers, trace, slow subscribers and events', async () => {

@@ -1,30 +1,40 @@
-import { createContext, type VNode } from 'preact'
+import { type ComponentChildren, createContext, type VNode } from 'preact'
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { Scope } from '../../api/scopes.ts'
 import { visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { refresh } from '../polling.ts'
 import { type Parent, Problem } from './display.tsx'
-import { Form, type Values } from './form.tsx'
+import { type Values, valuesOf } from './form.tsx'
+import { toast, Toasts } from './toast.tsx'
 
 /** The children are fields of the dialog. */
 interface ActionProps extends Parent {
   readonly label: string
   readonly question: string
   readonly scope?: Scope
-  /** @returns what was done */
-  readonly run: (values: Values) => Promise<string>
+  /** It destroys something. */
+  readonly danger?: boolean
+  /** The main action of its page. */
+  readonly primary?: boolean
+  /** The button that confirms. Default: `label`. */
+  readonly submit?: string
+  /** What the action would do. It is shown at once, unless fields are required. */
+  readonly preview?: (values: Values) => Promise<ComponentChildren>
+  /** @returns what was done: a text for a toast, or an element that stays in the dialog */
+  readonly run: (values: Values) => Promise<string | VNode>
 }
 
 const Confirm = createContext<((action: ActionProps) => void) | undefined>(undefined)
 
 /** A button that changes something after a confirmation. */
 export function Action(action: ActionProps): VNode {
-  const { label, scope = 'operate' } = action
+  const { label, scope = 'operate', primary, danger } = action
   const confirm = useContext(Confirm)!
   const isAllowed = useScope(scope)
   return (
     <button
+      class={primary ? 'primary' : danger ? 'danger' : undefined}
       disabled={!isAllowed}
       title={isAllowed ? undefined : `Needs the scope ${scope}`}
       onClick={() => confirm(action)}
@@ -37,57 +47,92 @@ export function Action(action: ActionProps): VNode {
 /** Shows the dialogs and results of actions. They are kept here, as the row of a button can disappear at any time. */
 export function Actions({ children }: Parent): VNode {
   const [action, setAction] = useState<ActionProps>()
-  const [{ text, error }, setOutcome] = useState<{ text?: string; error?: string }>({})
-  const start = ({ label, run }: ActionProps, values: Values): void => {
-    setOutcome({ text: `${label} is in progress…` })
-    void run(values)
-      .then(
-        (text) => setOutcome({ text }),
-        ({ message }: Error) => setOutcome({ error: message }),
-      )
-      .then(refresh)
-  }
   return (
     <Confirm.Provider value={setAction}>
       {children}
-      {action && (
-        <Dialog action={action} onConfirm={(values) => start(action, values)} onClose={() => setAction(undefined)} />
-      )}
-      <div class="outcome" role="status">
-        {text && <p class="notice">{visible(text)}</p>}
-        <Problem text={error} />
-        {(text ?? error) && <button onClick={() => setOutcome({})}>Dismiss</button>}
-      </div>
+      {action && <Dialog action={action} onClose={() => setAction(undefined)} />}
+      <Toasts />
     </Confirm.Provider>
   )
 }
 
-function Dialog({
-  action,
-  onConfirm,
-  onClose,
-}: {
-  action: ActionProps
-  onConfirm: (values: Values) => void
-  onClose: () => void
-}): VNode {
+interface Progress {
+  readonly isBusy?: boolean
+  readonly error?: string
+  readonly preview?: ComponentChildren
+  readonly result?: VNode
+}
+
+/** Stays open until the action has succeeded, so that the input can be corrected. */
+function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void }): VNode {
+  const { label, question, submit = label, children } = action
   const dialog = useRef<HTMLDialogElement>(null)
-  useLayoutEffect(() => dialog.current!.showModal(), [action])
-  const close = (): void => dialog.current!.close()
-  const confirm = (values: Values): void => {
-    onConfirm(values)
-    close()
+  const form = useRef<HTMLFormElement>(null)
+  const [{ isBusy, error, preview, result }, setProgress] = useState<Progress>({})
+  // An answer of a preview is discarded when the input has changed meanwhile.
+  const latest = useRef(0)
+  const close = (): void => dialog.current?.close()
+  const showPreview = async (): Promise<void> => {
+    if (!form.current!.reportValidity()) return
+    const turn = ++latest.current
+    const shown = await action.preview!(valuesOf(form.current!)).then(
+      (preview) => ({ preview }),
+      ({ message }: Error) => ({ error: message }),
+    )
+    if (turn === latest.current) setProgress(shown)
   }
+  const forgetPreview = (): void => {
+    latest.current++
+    if (preview) setProgress({})
+  }
+  const confirm = async (event: SubmitEvent): Promise<void> => {
+    event.preventDefault()
+    if (isBusy) return
+    latest.current++
+    setProgress({ isBusy: true, preview })
+    try {
+      const outcome = await action.run(valuesOf(form.current!))
+      if (typeof outcome === 'string') {
+        close()
+        toast(outcome)
+      } else if (dialog.current?.open) setProgress({ result: outcome })
+      else toast(`${label} has succeeded. Its result is not shown, as the dialog was closed.`, 'warn')
+    } catch (fault) {
+      if (dialog.current?.open) setProgress({ error: (fault as Error).message })
+      else toast((fault as Error).message, 'bad')
+    }
+    refresh()
+  }
+  useLayoutEffect(() => {
+    dialog.current!.showModal()
+    if (action.preview && !form.current!.querySelector('[required]')) void showPreview()
+  }, [action])
   return (
-    <dialog ref={dialog} aria-label={action.label} onClose={onClose}>
-      <h2>{action.label}</h2>
-      <p>{visible(action.question)}</p>
-      <Form submit={action.label} run={confirm}>
-        {action.children}
-        <button type="button" onClick={close}>
-          Cancel
-        </button>
-      </Form>
+    <dialog ref={dialog} aria-label={label} onClose={onClose}>
+      <h2>{label}</h2>
+      {!result && <p>{visible(question)}</p>}
+      <form ref={form} onSubmit={(event) => void confirm(event)} onInput={forgetPreview}>
+        {!result && children}
+        <div aria-live="polite">
+          {result ?? (typeof preview === 'string' ? <p class="notice warn">{visible(preview)}</p> : preview)}
+          <Problem text={error} />
+        </div>
+        <div class="buttons">
+          {!result && action.preview && children && (
+            <button type="button" disabled={isBusy} onClick={() => void showPreview()}>
+              Preview
+            </button>
+          )}
+          <button type="button" onClick={close}>
+            {isBusy || result ? 'Close' : 'Cancel'}
+          </button>
+          {!result && (
+            <button class={action.danger ? 'primary danger' : 'primary'} aria-busy={isBusy}>
+              {submit}
+            </button>
+          )}
+        </div>
+      </form>
     </dialog>
   )
 }

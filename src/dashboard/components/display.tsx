@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { number, visible } from '../format.ts'
+import { number, visible, words } from '../format.ts'
 import type { Polled } from '../polling.ts'
 import { linkTo } from '../router.ts'
 
@@ -13,6 +13,11 @@ export function shown(value: ComponentChildren): ComponentChildren {
   if (typeof value === 'boolean') return value ? 'yes' : 'no'
   if (typeof value === 'number') return number(value)
   return typeof value === 'string' ? visible(value) : value
+}
+
+/** A broker without a cluster has no node name that is worth showing. */
+export function isOnlyNode(label: string, value: ComponentChildren): boolean {
+  return label === 'Node' && value === 'alone'
 }
 
 export function Card({ title, actions, children }: Parent & { title: string; actions?: ComponentChildren }): VNode {
@@ -30,12 +35,14 @@ export function Card({ title, actions, children }: Parent & { title: string; act
 export function Facts({ of, large }: { of: Readonly<Record<string, ComponentChildren>>; large?: boolean }): VNode {
   return (
     <dl class={large ? 'figures' : 'facts'}>
-      {Object.entries(of).map(([name, value]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>{shown(value)}</dd>
-        </div>
-      ))}
+      {Object.entries(of)
+        .filter(([name, value]) => !isOnlyNode(name, value))
+        .map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{shown(value)}</dd>
+          </div>
+        ))}
     </dl>
   )
 }
@@ -48,15 +55,29 @@ const tones = {
 
 export function Badge({ state }: { state: string }): VNode {
   const [tone = ''] = Object.entries(tones).find(([, states]) => states.includes(state)) ?? []
-  return <span class={`badge ${tone}`}>{state}</span>
+  return <span class={`badge ${tone}`}>{words(state)}</span>
 }
 
 export function Code({ text }: { text: string | undefined }): VNode {
   return <code>{shown(text)}</code>
 }
 
+const destination = /^(?:\$share\/[^/]+\/)?\$(queue|stream|output)\/([\w.@-]+)$/
+
+/** Queues, streams and outputs appear in lists of clients, and have pages of their own. */
 export function ClientLink({ client, tenant, user }: { client: string; tenant?: string; user?: string }): VNode {
-  return client === '' ? <>–</> : <a href={linkTo('client', { id: client, tenant, user })}>{visible(client, 120)}</a>
+  const [, kind, name] = destination.exec(client) ?? []
+  const href = kind ? linkTo(kind, { name }) : linkTo('client', { id: client, tenant, user })
+  return client === '' ? <>–</> : <a href={href}>{visible(client, 120)}</a>
+}
+
+export function TopicLink({ topic, tenant }: { topic: string | undefined; tenant?: string }): VNode {
+  if (!topic) return <>–</>
+  return (
+    <a href={linkTo('topic', { name: tenant === undefined ? topic : `$tenant/${tenant}/${topic}` })}>
+      <Code text={topic} />
+    </a>
+  )
 }
 
 export function Problem({ text }: { text: string | undefined }): VNode | null {

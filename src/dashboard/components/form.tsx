@@ -1,10 +1,14 @@
-import type { ComponentChildren, InputHTMLAttributes, VNode } from 'preact'
+import type { ComponentChildren, InputHTMLAttributes, TextareaHTMLAttributes, VNode } from 'preact'
 import { useId, useState } from 'preact/hooks'
 import { visible } from '../format.ts'
 import { type Parent, Problem } from './display.tsx'
 
 /** The fields of a form that are not empty, by name. */
 export type Values = Readonly<Record<string, string | undefined>>
+
+export function valuesOf(form: HTMLFormElement): Values {
+  return Object.fromEntries([...new FormData(form)].filter(([, value]) => value !== '')) as Values
+}
 
 interface FormProps extends Parent {
   readonly submit: string
@@ -19,10 +23,10 @@ export function Form({ submit, run, children }: FormProps): VNode {
   const send = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault()
     if (isBusy) return
-    const fields = [...new FormData(event.target as HTMLFormElement)].filter(([, value]) => value !== '')
+    const values = valuesOf(event.target as HTMLFormElement)
     setState({ isBusy: true })
     try {
-      setState({ result: (await run(Object.fromEntries(fields) as Values)) ?? undefined })
+      setState({ result: (await run(values)) ?? undefined })
     } catch (fault) {
       setState({ error: (fault as Error).message })
     }
@@ -41,31 +45,60 @@ export function Form({ submit, run, children }: FormProps): VNode {
   )
 }
 
-export function Field({ label, ...input }: { label: string } & InputHTMLAttributes<HTMLInputElement>): VNode {
+const verbatim = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const
+
+interface Labelled {
+  readonly label: string
+  /** Shown below the field. */
+  readonly hint?: string
+}
+
+export function Field({ label, hint, ...input }: Labelled & InputHTMLAttributes<HTMLInputElement>): VNode {
+  const id = useId()
   return (
-    <label class={input.type === 'checkbox' ? 'check' : 'field grow'}>
-      {label}
-      <input autocomplete="off" autocapitalize="off" spellcheck={false} {...input} />
-    </label>
+    <div class={input.type === 'checkbox' ? 'check' : 'field grow'}>
+      <label for={id}>{label}</label>
+      <input id={id} aria-describedby={hint && `${id}-hint`} {...verbatim} {...input} />
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  )
+}
+
+export function TextArea({ label, hint, ...input }: Labelled & TextareaHTMLAttributes<HTMLTextAreaElement>): VNode {
+  const id = useId()
+  return (
+    <div class="field full">
+      <label for={id}>{label}</label>
+      <textarea id={id} aria-describedby={hint && `${id}-hint`} rows={4} {...verbatim} {...input} />
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
   )
 }
 
 interface SelectProps {
   readonly label: string
   readonly name: string
-  /** The first one is the default. An empty one is shown as "all". */
+  /** An empty one is shown as "all". */
   readonly options: readonly string[]
+  /** Default: the first option. */
+  readonly defaultValue?: string
+  /** Texts to show instead of options. */
+  readonly labels?: Readonly<Record<string, string>>
 }
 
-export function Select({ label, name, options }: SelectProps): VNode {
+export function Select({ label, name, options, defaultValue, labels }: SelectProps): VNode {
   const id = useId()
+  // As a property, `selected` would undo the choice of the user at each render.
+  const preset = (element: HTMLOptionElement | null): void => {
+    if (element && !element.defaultSelected) element.defaultSelected = true
+  }
   return (
     <div class="field">
       <label for={id}>{label}</label>
       <select id={id} name={name}>
         {options.map((option) => (
-          <option key={option} value={option}>
-            {option || 'all'}
+          <option key={option} value={option} ref={option === defaultValue ? preset : undefined}>
+            {labels?.[option] ?? (option || 'all')}
           </option>
         ))}
       </select>

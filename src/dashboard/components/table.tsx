@@ -1,14 +1,17 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
+import { call } from '../api.ts'
 import { number } from '../format.ts'
-import { useAnswer } from '../polling.ts'
-import { Empty, Loaded, shown } from './display.tsx'
+import { usePolling } from '../polling.ts'
+import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
 
 export interface Column<Row> {
   readonly head: string
   readonly cell: (row: Row) => ComponentChildren
   readonly right?: boolean
+  /** Left out on narrow screens. */
+  readonly wide?: boolean
   /** The value of `sort` in the admin API. */
   readonly sort?: string
 }
@@ -24,28 +27,36 @@ interface TableProps<Row> {
   readonly children: ComponentChildren
   /** Required for rows with buttons: the focus must stay with its row when the list changes. */
   readonly rowKey?: (row: Row) => string
+  readonly rowClass?: (row: Row) => string | undefined
   readonly order?: Order
   readonly onOrder?: (order: Order) => void
 }
 
+/** On a narrow screen, the cells of a table with more columns are shown in several lines. */
+const mostNarrowColumns = 4
+
 export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): VNode {
-  const { rows, columns, children, rowKey, ...sorting } = props
+  const { rows, children, rowKey, rowClass, order, onOrder } = props
   if (rows.length === 0) return <Empty>{children}</Empty>
+  const columns = props.columns.filter(({ head, cell }, at) => at === 0 || !isOnlyNode(head, cell(rows[0]!)))
+  const isStacked = columns.filter(({ wide }) => !wide).length > mostNarrowColumns
   return (
     <div class="scroll" tabIndex={0}>
-      <table>
+      <table class={isStacked ? 'stacked' : undefined}>
         <thead>
           <tr>
             {columns.map((column) => (
-              <Head column={column} {...sorting} />
+              <Head column={column} order={order} onOrder={onOrder} />
             ))}
           </tr>
         </thead>
         <tbody>
           {rows.map((row) => (
-            <tr key={rowKey?.(row)}>
-              {columns.map(({ cell, right }) => (
-                <td class={right ? 'right' : ''}>{shown(cell(row))}</td>
+            <tr key={rowKey?.(row)} class={rowClass?.(row)}>
+              {columns.map((column) => (
+                <td class={classOf(column)} data-label={column.head}>
+                  {shown(column.cell(row))}
+                </td>
               ))}
             </tr>
           ))}
@@ -53,6 +64,10 @@ export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): V
       </table>
     </div>
   )
+}
+
+function classOf({ right, wide }: Column<never>): string {
+  return `${right ? 'right' : ''} ${wide ? 'wide' : ''}`
 }
 
 function Head<Row>({
@@ -66,7 +81,7 @@ function Head<Row>({
   // Numbers start with the largest.
   const descending = isSorted ? !order.descending : right
   return (
-    <th scope="col" class={right ? 'right' : ''} aria-sort={isSorted ? direction : undefined}>
+    <th scope="col" class={classOf(column)} aria-sort={isSorted ? direction : undefined}>
       {sort === undefined ? head : <button onClick={() => onOrder?.({ sort, descending })}>{head}</button>}
     </th>
   )
@@ -83,19 +98,33 @@ interface Page<Row> {
 interface ListProps<Input, Row> extends TableProps<NoInfer<Row>> {
   readonly route: ApiRoute<Input, Page<Row>>
   readonly query?: NoInfer<Input>
+  /** A parameter of the route that sorts the list for people. */
+  readonly prefer?: 'natural' | 'newest'
 }
 
 const limit = 25
 
 /** A list of the admin API, one page at a time. */
-export function PagedTable<Input extends object, Row>({ route, query, ...table }: ListProps<Input, Row>): VNode {
+export function PagedTable<Input extends object, Row>({
+  route,
+  query,
+  prefer,
+  ...table
+}: ListProps<Input, Row>): VNode {
   const list = JSON.stringify([route.path, query, table.order])
   const [position, setPosition] = useState({ list, cursors: [] as readonly Cursor[] })
   const cursors = position.list === list ? position.cursors : []
   const cursor = cursors.at(-1)
   // The queue of a session is read with POST, and has positions instead of cursors.
   const start = route.method === 'POST' ? { from: cursor } : { cursor }
-  const page = useAnswer(route, { ...query!, ...table.order, limit, ...start })
+  const input = { ...query!, ...table.order, limit, ...start }
+  const page = usePolling(JSON.stringify([route.path, input]), () =>
+    call(route, { ...input, ...(prefer && { [prefer]: true }) }).catch((error: Error) => {
+      // Nodes of earlier releases refuse the parameter.
+      if (prefer && error.message.includes(prefer)) return call(route, input)
+      throw error
+    }),
+  )
   const { next, total } = page.data ?? {}
   return (
     <>
