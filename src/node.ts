@@ -1,6 +1,7 @@
 import { ConnectionRates } from './access/connection-rates.ts'
 import type { Hooks } from './access/hooks.ts'
 import { inSlices } from './access/steps.ts'
+import type { StoredAccess } from './access/stored-access.ts'
 import { singleNodeControl } from './admin/single-node-control.ts'
 import { Alarms } from './admin/alarms/alarms.ts'
 import { AdminApi } from './admin/api.ts'
@@ -19,10 +20,13 @@ import type { LogComponent } from './api/log-level.ts'
 import type { Refusals } from './api/stats.ts'
 import { Broker } from './broker/broker.ts'
 import { DurabilityRules, type DurabilityPolicy } from './services/durability.ts'
+import { Collections } from './services/collections.ts'
 import type { Observer } from './services/observer.ts'
 import { type ReloadEffects, reloadEffects } from './broker/reload-effects.ts'
 import { alone } from './cluster/alone.ts'
+import { CollectionSync } from './cluster/collections/sync.ts'
 import type { AdminConfig } from './config/admin.ts'
+import { logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import { hostPortText } from './config/host-port.ts'
 import type { DiskError, Host, Log } from './host.ts'
@@ -34,6 +38,7 @@ import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
 import { policySetOf } from './node/policy-set.ts'
 import { type OpenStore, openStore } from './node/store.ts'
+import { NodeStoredAccess } from './node/stored-access.ts'
 import type { OpenTracing } from './node/tracing.ts'
 import { type LoadedOutput, loadOutputs } from './outputs/definition.ts'
 import { Outputs } from './outputs/outputs.ts'
@@ -66,6 +71,8 @@ export interface NodeOptions {
 export interface RunningNode {
   readonly listeners: readonly { readonly url: string }[]
   readonly broker: Broker
+  /** The users and rules that can be changed while the node runs. */
+  readonly stored: StoredAccess
   /** URL of the admin listener, if there is one. */
   readonly admin: string | undefined
   /** Creates a link for one log-in with the scope admin; undefined without an admin listener. */
@@ -136,6 +143,8 @@ interface NodeParts extends OpenStore {
   /** A stand-in runs for a failed node, inside the process of another one. */
   readonly role: 'node' | 'stand-in'
   readonly access: NodeAccess
+  readonly hasher: OpenHasher
+  readonly collections: Collections
   readonly tracing: OpenTracing | undefined
   readonly outputs: readonly LoadedOutput[]
 }
@@ -169,9 +178,22 @@ async function openParts(
       const host = hostOf('cluster')
       cluster = await openCluster(config.cluster, { host, data, store, topics, recovered: { sessions }, standIn })
     }
-    const access = new NodeAccess(config, hostOf('access'), hasher, data)
+    const collections = new Collections(store, hostOf('access').clock)
+    const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'))
     const role = standIn ? 'stand-in' : 'node'
-    const parts: NodeParts = { ...opened, topics, entryPages, data, cluster, role, access, tracing, outputs }
+    const parts: NodeParts = {
+      ...opened,
+      topics,
+      entryPages,
+      data,
+      cluster,
+      role,
+      access,
+      hasher,
+      collections,
+      tracing,
+      outputs,
+    }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
   } catch (error) {
     await tracing?.close()
@@ -198,6 +220,8 @@ class BrokerNode implements RunningNode {
   readonly #pending: PendingConnections
   readonly #clientListeners: ClientListeners
   readonly #outputs: Outputs
+  readonly #stored: NodeStoredAccess
+  readonly #sync: CollectionSync | undefined
   readonly #alarms: Alarms
   readonly #delays: LoopDelays
   #admin: OpenAdmin | undefined
@@ -230,8 +254,10 @@ class BrokerNode implements RunningNode {
       maxSockets: maxSockets(),
     }))
     const telemetry = parts.tracing?.tracing
-    const policySet = policySetOf(config, hooks)
-    this.#accessInUse = accessInUse(config, policySet.policies)
+    const { collections } = parts
+    const stored = (this.#stored = new NodeStoredAccess(this, collections, config, hostOf('access'), parts.hasher))
+    const policySet = policySetOf(config, hooks, stored.view)
+    this.#accessInUse = accessInUse(config, policySet.policies, stored)
     const broker = (this.broker = new Broker({
       ...{ host, limits, hooks, version, heapBytes, telemetry },
       observer: telemetry?.observe(observer) ?? observer,
@@ -246,6 +272,7 @@ class BrokerNode implements RunningNode {
       cluster: parts.cluster?.node ?? alone,
       access: parts.access.access,
       policySet,
+      collections,
       connectionsRefused: () => Object.values(pending.refused).reduce((sum, count) => sum + count, 0),
     }))
     const { storeStats: store, replication: replica } = parts
@@ -253,12 +280,17 @@ class BrokerNode implements RunningNode {
     this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster: parts.cluster?.node })
     this.#delays = new LoopDelays(clock)
     outputs.configure(parts.outputs)
+    this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node.channel, clock)
     broker.restore(parts.recovered)
     this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending, config })
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log
     this.configuration =
       configuration && new Reloads(this, configuration, config, this.#adminLog, parts.access.access.audit)
+  }
+
+  get stored(): StoredAccess {
+    return this.#stored
   }
 
   get admin(): string | undefined {
@@ -295,6 +327,7 @@ class BrokerNode implements RunningNode {
     const { listeners, admin } = this.#config
     try {
       await this.#parts.cluster?.start()
+      await this.#catchUp()
       await this.#clientListeners.open(listeners)
       this.listeners = this.#clientListeners.urls.map((url) => ({ url }))
       if (admin) this.#admin = await openAdminListener(admin, this.#adminOptions())
@@ -323,6 +356,14 @@ class BrokerNode implements RunningNode {
       void this.#clientListeners.close()
       this.#clientListeners.disconnectAll()
     })
+  }
+
+  /** Clients must not be judged by the users, rules and bans that this node had before its start. */
+  async #catchUp(): Promise<void> {
+    const sync = this.#parts.role === 'node' && this.#sync
+    if (sync && !(await new Promise<boolean>((resolve) => sync.whenCaughtUp(resolve))))
+      this.#host.log.warn({}, 'a node does not send its users, rules and bans; clients are accepted without them')
+    this.#stored.configure(this.#config)
   }
 
   #adminOptions(): Omit<AdminOptions, keyof AdminConfig> {
@@ -417,18 +458,22 @@ class BrokerNode implements RunningNode {
     })
     afterSettings?.()
     const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
-    const policySet = policySetOf(next, this.#hooks)
+    this.#stored.configure(next)
+    const policySet = policySetOf(next, this.#hooks, this.#stored.view)
     broker.replacePermissions(policySet)
-    this.#accessInUse = accessInUse(next, policySet.policies)
+    this.#accessInUse = accessInUse(next, policySet.policies, this.#stored)
     disconnect()
   }
 
   /** What a reload of this configuration would do to clients. */
-  effectsOf(next: Config): Promise<ReloadEffects> {
+  effectsOf(next: Config, stored = this.#stored.view): Promise<ReloadEffects> {
     const { auth, listenerAuth, tenants } = next
-    const policySet = policySetOf(next, this.#hooks)
-    const judge = this.#parts.access.judge(next)
-    const methodsOf = (name: string | undefined) => (name === undefined ? auth : listenerAuth?.get(name))?.order
+    const policySet = policySetOf(next, this.#hooks, stored)
+    const judge = this.#parts.access.judge(next, stored.users)
+    const methodsOf = (name: string | undefined) => {
+      const own = name === undefined ? auth : listenerAuth?.get(name)
+      return own && logInMethodsOf(own)
+    }
     const access = { methodsOf, listeners: this.#clientListeners.nextRules(next), judge, policySet, tenants }
     return inSlices(reloadEffects(this.broker.parts, access), this.#host.clock)
   }
@@ -459,6 +504,7 @@ class BrokerNode implements RunningNode {
     await this.#clientListeners.empty(1000)
     this.broker.settle()
     await this.#parts.replication?.stopStandIns()
+    this.#sync?.stop()
     await cluster?.close()
     this.broker.stop()
     await this.#clientListeners.stopThreads()

@@ -15,8 +15,14 @@ export interface Affiliation {
   readonly groups?: readonly string[]
 }
 
+/** What a log-in keeps of its user. */
+export interface UserTraits extends Affiliation {
+  /** Only for stored users: the hash or verifier that accepts the client. */
+  readonly storedSecret?: string
+}
+
 /** An authenticated client. */
-export interface Identity extends Affiliation {
+export interface Identity extends UserTraits {
   readonly user: string
   /** The authenticator that has accepted the client. */
   readonly source: CredentialSource
@@ -34,9 +40,11 @@ export interface Identity extends Affiliation {
  */
 export type IdentityReview = (identity: Identity, authName?: string) => Identity | undefined
 
-/** The identity of a user in a file. */
-export function userIdentity(user: string, { tenant, groups }: Affiliation, source: CredentialSource): Identity {
-  return { user, source, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
+/** The identity of a user in a file or in the store. */
+export function userIdentity(user: string, traits: UserTraits, source: CredentialSource): Identity {
+  const { tenant, groups, storedSecret } = traits
+  const affiliation = { ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
+  return { user, source, ...affiliation, ...(storedSecret !== undefined && { storedSecret }) }
 }
 
 /** The credentials of a client. */

@@ -6,8 +6,8 @@ import {
   type Credentials,
   type CredentialSource,
   type Decoys,
-  type Affiliation,
   type PasswordTurn,
+  type UserTraits,
 } from './identity.ts'
 import { ShardedMap } from './sharded-map.ts'
 import { newDecoy, type PasswordHash } from './password-hash.ts'
@@ -78,7 +78,7 @@ export class PasswordCheck {
 }
 
 /** A user of a password file. */
-export interface PasswordUser extends Affiliation {
+export interface PasswordUser extends UserTraits {
   readonly password: PasswordHash
 }
 
@@ -121,11 +121,13 @@ function withPassword(user: TableUser | undefined): PasswordUser | undefined {
   return user?.password && (user as PasswordUser)
 }
 
+type PasswordSource = Pick<PasswordTable, 'size' | 'get' | 'at'>
+
 /** Authenticates clients by user name and password. */
 export class PasswordAuthenticator implements Authenticator, Decoys {
   readonly source: CredentialSource
   readonly decoys: Decoys = this
-  readonly #table: PasswordTable
+  readonly #table: PasswordSource
   readonly #passwords: PasswordCheck
   readonly #onVerified: (username: string, hash: PasswordHash, password: Bytes) => void
 
@@ -135,7 +137,7 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
    */
   constructor(
     source: CredentialSource,
-    table: PasswordTable,
+    table: PasswordSource,
     passwords: PasswordCheck,
     onVerified: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
   ) {

@@ -153,9 +153,12 @@ export class RuleSearch<T, Root extends RuleBranch<T> = RuleBranch<T>> {
       const level = at + ahead < fixed ? levels[at + ahead]! : open ? '+' : undefined
       return level === '+' ? !(at + ahead === 0 && startsWithWildcard && word.startsWith('$')) : word === level
     }
-    branch.eachWord((word, below) => {
-      if (matches(word)) this.#overlap(below, at + 1, requested, subject, found, at === 0 && word === '' ? 2 : at + 1)
-    })
+    const visit = (word: string, below: RuleBranch<T> | undefined): void => {
+      if (below && matches(word))
+        this.#overlap(below, at + 1, requested, subject, found, at === 0 && word === '' ? 2 : at + 1)
+    }
+    if (at < fixed && levels[at] !== '+') visit(levels[at]!, branch.below(levels[at]!))
+    else branch.eachWord(visit)
     for (const { level: placeholder, denies, below } of branch.placeholders ?? []) {
       const filled = filledLevel(placeholder, at, subject, denies)
       const words = filled === undefined ? undefined : levelsOf(filled)
@@ -170,14 +173,27 @@ export class RuleTree<T> extends RuleSearch<T, Branch<T>> {
     super(new Branch<T>())
   }
 
-  add({ levels, placeholders, denies }: Pattern, item: T): void {
+  add(pattern: Pattern, item: T): void {
+    const branch = this.#branchOf(pattern)
+    if (pattern.levels.at(-1) === '#') branch.opens = joined(branch.opens, item)
+    else branch.ends = joined(branch.ends, item)
+  }
+
+  /** Its branches stay. */
+  remove(pattern: Pattern, item: T): void {
+    const branch = this.#branchOf(pattern)
+    branch.opens = branch.opens?.filter((other) => other !== item)
+    branch.ends = branch.ends?.filter((other) => other !== item)
+  }
+
+  #branchOf({ levels, placeholders, denies }: Pattern): Branch<T> {
     let branch = this.root
     for (const [at, level] of levels.entries()) {
-      if (level === '#') return void (branch.opens = joined(branch.opens, item))
+      if (level === '#') break
       if (level === '+') branch = branch.any ??= new Branch<T>()
       else branch = placeholders.includes(at) ? branch.ensurePlaceholderChild(level, denies) : branch.ensureChild(level)
     }
-    branch.ends = joined(branch.ends, item)
+    return branch
   }
 }
 

@@ -229,7 +229,7 @@ function isAnonymous({ user }: Subject): boolean {
   return user === undefined || user === ''
 }
 
-function statementOf(rule: Rule): Statement {
+export function statementOf(rule: Rule): Statement {
   return {
     allows: rule.effect === 'allow',
     actions: rule.actions.reduce((bits, action) => bits | Act[action], 0),

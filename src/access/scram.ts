@@ -1,6 +1,6 @@
 import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../host.ts'
 import { attempt } from '../platform/attempt.ts'
-import { isName, userIdentity, type Denial, type Identity, type Affiliation } from './identity.ts'
+import { isName, userIdentity, type Denial, type Identity, type UserTraits } from './identity.ts'
 
 // The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677). The server never receives the password, and a stolen
 // verifier cannot be used to log in.
@@ -21,7 +21,7 @@ export interface ScramVerifier {
   readonly serverKey: Bytes
 }
 
-export interface ScramUser extends Affiliation {
+export interface ScramUser extends UserTraits {
   readonly scram: ScramVerifier
 }
 
@@ -86,11 +86,19 @@ export class ScramUsers {
   readonly #digests: DigestFunctions
   readonly #decoyKey: Bytes
   readonly #decoyIterations: number
+  readonly #stored: ((name: string) => ScramUser | undefined) | undefined
 
   /**
    * @param decoyKey a secret that is equal on all nodes and after restarts, or the salts of unknown users would change
+   * @param stored finds further users
    */
-  constructor(users: ReadonlyMap<string, ScramUser>, digests: DigestFunctions, decoyKey: Bytes) {
+  constructor(
+    users: ReadonlyMap<string, ScramUser>,
+    digests: DigestFunctions,
+    decoyKey: Bytes,
+    stored?: (name: string) => ScramUser | undefined,
+  ) {
+    this.#stored = stored
     this.#users = users
     this.#digests = digests
     this.#decoyKey = decoyKey
@@ -98,7 +106,7 @@ export class ScramUsers {
   }
 
   get(name: string): ScramUser | undefined {
-    return this.#users.get(name)
+    return this.#users.get(name) ?? this.#stored?.(name)
   }
 
   decoy(name: string): ScramVerifier {
@@ -162,7 +170,7 @@ export class ScramExchange {
     const signature = this.#digests.hmacSha256(verifier.serverKey, signed)
     const known = this.#users.get(user)
     if (!known) return { denied: 'unknown user' }
-    if (!isCorrect || known.scram !== verifier) return { denied: 'wrong password' }
+    if (!isCorrect || verifierText(known.scram) !== verifierText(verifier)) return { denied: 'wrong password' }
     return { identity: userIdentity(user, known, 'scram'), data: Buffer.from(`v=${base64(signature)}`) }
   }
 }

@@ -501,6 +501,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.parts.permissions.reload(policySet, this.sessions.values())
   }
 
+  /** The users or rules behind the current policies have changed. */
+  renewPermissions(): void {
+    this.replacePermissions(this.parts.permissions.policySet)
+    this.consuming.reviewPermissions()
+  }
+
   /**
    * Applies new log-in sources.
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again

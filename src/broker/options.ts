@@ -8,6 +8,7 @@ import type { Definitions } from '../destinations/definition.ts'
 import type { Store } from '../store/port.ts'
 import type { Access } from './connect/authentication.ts'
 import type { Cluster } from '../services/cluster-port.ts'
+import type { Collections } from '../services/collections.ts'
 import type { PolicySet } from '../services/access/authorization.ts'
 import type { Limits } from '../services/limits.ts'
 import type { Observer } from '../services/observer.ts'
@@ -29,6 +30,8 @@ export interface BrokerCoreOptions {
   readonly topics?: TopicTable
   /** Shared with the store, so that queue entries that it has read are not in memory twice. Default: new pages. */
   readonly entryPages?: QueueEntryPages
+  /** Default: those in `store`, which are not copied to other nodes. */
+  readonly collections?: Collections
   readonly cluster: Cluster
   /** Default: clients need not log in. */
   readonly access?: Access

@@ -19,6 +19,7 @@ import { ClientAudit } from '../services/access/audit.ts'
 import type { Access } from './connect/authentication.ts'
 import { openToAll, SessionPermissions } from '../services/access/authorization.ts'
 import type { Client } from '../services/client.ts'
+import { Collections } from '../services/collections.ts'
 import { heldMemory } from './monitoring/stats.ts'
 import { DurabilityRules, type DurabilityPolicy } from '../services/durability.ts'
 import { EventLog } from '../services/monitoring/events.ts'
@@ -139,6 +140,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     retained,
     topics,
     tenants,
+    collections: options.collections ?? new Collections(store, clock),
     ledger,
     events,
     activity: new TopicActivity(),

@@ -1,9 +1,11 @@
 import type { CredentialSource, Identity, IdentityReview } from '../access/identity.ts'
 import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
+import type { AccessEffects } from '../access/stored-access.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../publish/admission/permission-checks.ts'
@@ -27,14 +29,7 @@ export interface NextAccess {
 }
 
 /** What a reload would do to clients. */
-export interface ReloadEffects {
-  /** Connected clients that would be disconnected. */
-  readonly disconnected: number
-  /** Some of their client ids. */
-  readonly clients: readonly string[]
-  /** Subscriptions that are allowed now and would not be. */
-  readonly subscriptions: number
-}
+export type ReloadEffects = AccessEffects
 
 const maxListedClients = 20
 
@@ -53,14 +48,17 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
     holderOf: (client): Holder | undefined => identities.get(client) ?? parts.identities.holderOf(client),
   })
   let subscriptions = 0
+  const restricted: string[] = []
   for (const session of parts.sessions.values()) {
     if (++steps % itemsPerStep === 0) yield
     // The cluster's own sessions begin with a zero character.
     if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Client)) continue
-    subscriptions += refusedSubscriptions(session, permissions)
+    const refused = refusedSubscriptions(session, permissions)
+    subscriptions += refused
+    if (refused > 0 && restricted.length < maxListedClients) restricted.push(clientIdOf(session.clientId))
   }
   const clients = [...toDisconnect].slice(0, maxListedClients).map(({ clientId }) => clientId)
-  return { disconnected: toDisconnect.size, clients, subscriptions }
+  return { disconnected: toDisconnect.size, clients, subscriptions, restricted }
 }
 
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */

@@ -99,13 +99,18 @@ export const authSchema = object(
         `Order in which the configured methods check a client. Default: ${authOrder.map((step) => `\`${step}\``).join(', ')}.`,
       ),
     users: fileName.optional().describe('Users file, which `godwit users` edits.'),
+    stored: flag
+      .optional()
+      .describe(
+        'Log-in for users that are added at run time. Default: true with `users` or `mosquitto.password_file`, otherwise false.',
+      ),
     mosquitto: mosquitto.optional().describe('Existing files of Mosquitto.'),
     jwt: jwt.optional().describe('Log-in with a signed token (JWT) as password.'),
     certificate: certificate
       .optional()
       .describe('Log-in with a client certificate. Needs a listener with `requestCert`.'),
     scram: flag.optional().meta({
-      description: 'Log-in by SCRAM-SHA-256 (MQTT 5) for users who have a verifier in the users file.',
+      description: 'Log-in by SCRAM-SHA-256 (MQTT 5) for users who have a verifier.',
       default: false,
     }),
     http: http.optional().describe('Log-in that an HTTP service decides.'),

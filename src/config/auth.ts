@@ -22,6 +22,8 @@ export interface AuthConfig {
   /** Log-in methods in order. */
   readonly order: readonly AuthStep[]
   readonly users: { readonly file: string; readonly users: ReadonlyMap<string, FileUser> } | undefined
+  /** Users in the store can log in. */
+  readonly stored: boolean
   /** Users of Mosquitto's password_file, which is read-only. */
   readonly mosquitto: ReadonlyMap<string, PasswordUser> | undefined
   /** Mosquitto's acl_file. */
@@ -63,7 +65,7 @@ export function* authOf(
   const auth = file?.values.auth
   if (!file || !auth) return undefined
   const reader = new SecretReader(file, ['auth'], readFile, readPieces, problems)
-  if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId'))
+  if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId' || (key === 'stored' && !auth.stored)))
     reader.wrong([], 'must configure how clients log in, or be left out')
   return yield* openAuth(auth, asksForCertificates, reader)
 }
@@ -88,7 +90,10 @@ export function* listenerAuthOf(
     if (byName.has(name))
       problems.push({ ...where(), message: `another listener is also named ${name}: give each its own name` })
     const reader = new SecretReader(file, ['listeners', at, 'auth'], readFile, readPieces, problems)
-    byName.set(name, yield* openAuth({ ...auth, sameClientId: 'refuse' }, tls?.requestCert === true, reader))
+    byName.set(
+      name,
+      yield* openAuth({ ...auth, stored: false, sameClientId: 'refuse' }, tls?.requestCert === true, reader),
+    )
   }
   return byName
 }
@@ -99,10 +104,12 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     reader.wrong(['mosquitto'], 'must name a password_file or an acl_file')
   if (certificate && !asksForCertificates)
     reader.wrong(['certificate'], 'no listener asks for certificates: tls: { …, ca: FILE, requestCert: true }')
-  if (scram && users === undefined) reader.wrong(['scram'], 'its verifiers are in a users file: name one with users')
+  if (scram && users === undefined && !auth.stored)
+    reader.wrong(['scram'], 'its verifiers are in a users file: name one with users')
   return {
     order: orderOf(auth, reader),
     users: users === undefined ? undefined : yield* reader.users(users),
+    stored: auth.stored ?? (users ?? mosquitto?.password_file) !== undefined,
     mosquitto: mosquitto?.password_file === undefined ? undefined : yield* reader.mosquitto(mosquitto.password_file),
     acl: mosquitto?.acl_file === undefined ? undefined : yield* reader.acl(mosquitto.acl_file),
     jwt: jwt && jwtOf(jwt, reader),
@@ -112,6 +119,11 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     sameClientId: auth.sameClientId,
     warnings: reader.warnings,
   }
+}
+
+/** The log-in methods. Stored users count as `users`. */
+export function logInMethodsOf({ order, stored, mosquitto }: AuthConfig): readonly AuthStep[] {
+  return stored && !mosquitto && !order.includes('users') ? ['users', ...order] : order
 }
 
 /** Path of the users file in a configuration. The file may not exist yet. */

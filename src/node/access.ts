@@ -1,10 +1,11 @@
 import { Audit } from '../access/audit.ts'
 import { PasswordCheck } from '../access/passwords.ts'
 import type { Policy } from '../access/rules.ts'
+import type { StoredAccess, StoredUser } from '../access/stored-access.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
 import type { Access } from '../broker/connect/authentication.ts'
 import type { IdentityReview } from '../access/identity.ts'
-import type { AuthConfig } from '../config/auth.ts'
+import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { AuditConfig, Config } from '../config/config.ts'
 import { ruleWarnings } from '../config/permissions.ts'
 import { firstProblems } from '../config/problem.ts'
@@ -13,8 +14,10 @@ import { AuditFile } from '../platform/files/audit-file.ts'
 import { openDecoyKey } from '../platform/passwords/decoy-key.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import { timeText } from '../platform/host.ts'
+import type { Collection } from '../services/collections.ts'
 import { type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { reviewOf } from './review.ts'
+import { reviewStored, type UserLookup } from './stored-users.ts'
 
 /** Hashes passwords on threads that `close` ends. */
 export interface OpenHasher extends PasswordHasher {
@@ -42,12 +45,19 @@ export class NodeAccess {
   #logIns: LogIns | undefined
 
   /** @param data the data directory, for secrets that must survive a restart. @throws AuditError, ClusterIdentityError */
-  constructor(config: Config, host: Host, hasher: OpenHasher, data: string | undefined) {
+  constructor(
+    config: Config,
+    host: Host,
+    hasher: OpenHasher,
+    data: string | undefined,
+    storedUsers: Collection<StoredUser>,
+  ) {
     this.#hasher = hasher
     let key: Bytes | undefined
     this.#host = {
       ...host,
       hasher,
+      storedUsers,
       rehashed: new Map(),
       check: new PasswordCheck(hasher, digests, host.random),
       // Created on first use: only SCRAM needs it.
@@ -62,14 +72,17 @@ export class NodeAccess {
   }
 
   /** Gives the identity that a connected client would have with another configuration, see `reviewOf`. */
-  judge(next: Config): IdentityReview {
+  judge(next: Config, stored: UserLookup = this.#host.storedUsers!): IdentityReview {
     const { rehashed } = this.#host
     const reviews = new Map<string | undefined, IdentityReview>([
       [undefined, reviewOf(this.#auth, next.auth, rehashed)],
     ])
     for (const [name, auth] of next.listenerAuth ?? [])
       reviews.set(name, reviewOf(this.#listenerAuth?.get(name), auth, rehashed))
-    return (identity, authName) => reviews.get(authName)?.(identity)
+    return (identity, authName) =>
+      identity.storedSecret !== undefined && next.auth
+        ? reviewStored(next.auth, stored, identity)
+        : reviews.get(authName)?.(identity)
   }
 
   /** Applies the new log-in sources. @returns gives the current identity of a connected client, see `reviewOf` */
@@ -120,9 +133,20 @@ export class NodeAccess {
 }
 
 /** @param policies the compiled rules of the configuration */
-export function accessInUse({ auth, permissions }: Config, policies: readonly Policy[]): AccessInUse {
+export function accessInUse(
+  { auth, permissions }: Config,
+  policies: readonly Policy[],
+  stored: StoredAccess,
+): AccessInUse {
   const numbered = permissions?.length ?? 0
-  return { methods: auth?.order ?? [], users: auth?.users?.users, mosquitto: auth?.mosquitto, policies, numbered }
+  return {
+    methods: auth ? logInMethodsOf(auth) : [],
+    users: auth?.users?.users,
+    mosquitto: auth?.mosquitto,
+    policies,
+    numbered,
+    stored,
+  }
 }
 
 /** @param data the data directory, if there is one. @throws AuditError */

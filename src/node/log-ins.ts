@@ -7,14 +7,17 @@ import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../acc
 import { Rehashing } from '../access/rehashing.ts'
 import { ScramExchange, ScramUsers } from '../access/scram.ts'
 import { inSlices } from '../access/steps.ts'
-import { type FileUser, withHashes } from '../access/users-file.ts'
+import type { StoredUser } from '../access/stored-access.ts'
+import { withHashes } from '../access/users-file.ts'
 import type { AuthStep } from '../config/auth-schema.ts'
-import type { AuthConfig } from '../config/auth.ts'
+import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { Bytes, Host, PasswordHasher } from '../host.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import { dateOf } from '../platform/host.ts'
 import { HttpClient } from '../platform/http/client.ts'
 import { changeOwned } from '../platform/files/owned-file.ts'
+import type { Collection } from '../services/collections.ts'
+import { scramUserOf, storedAuthenticator, storedUserOf } from './stored-users.ts'
 
 /** What log-ins keep across a reload of the configuration. */
 export interface LogInHost extends Host {
@@ -24,6 +27,7 @@ export interface LogInHost extends Host {
   readonly decoyKey: Bytes
   /** Hashes that have replaced weak ones: new → old. */
   readonly rehashed: Map<string, string>
+  readonly storedUsers?: Collection<StoredUser>
 }
 
 export interface LogIns {
@@ -48,13 +52,15 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }
   const nonce = (): string => Buffer.from(random.bytes(18)).toString('base64')
-  const scramUsers = auth.scram && auth.users ? scramOf(auth.users.users, host.decoyKey) : undefined
+  const scramUsers = auth.scram ? scramOf(auth, host) : undefined
+  const authenticators = auth.order.map((step) => factories[step]())
+  if (auth.stored && host.storedUsers) {
+    const afterFiles = Math.max(auth.order.indexOf('users'), auth.order.indexOf('mosquitto')) + 1
+    authenticators.splice(afterFiles, 0, storedAuthenticator(auth, host.storedUsers, host.check))
+  }
   return {
-    chain: new Chain(
-      auth.order.map((step) => factories[step]()),
-      host.check,
-    ),
-    methods: auth.order,
+    chain: new Chain(authenticators, host.check),
+    methods: logInMethodsOf(auth),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
     close: () => client?.close(),
@@ -73,7 +79,9 @@ function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInH
   return new PasswordAuthenticator('users', table, host.check, (...logIn) => void rehashing.verified(...logIn))
 }
 
-function scramOf(users: ReadonlyMap<string, FileUser>, decoyKey: Bytes): ScramUsers {
-  const known = [...users].flatMap(([name, { scram, ...rest }]) => (scram ? [[name, { ...rest, scram }] as const] : []))
-  return new ScramUsers(new Map(known), digests, decoyKey)
+function scramOf(auth: AuthConfig, { decoyKey, storedUsers }: LogInHost): ScramUsers {
+  const known = [...(auth.users?.users ?? [])].flatMap(([name, { scram, ...rest }]) =>
+    scram ? [[name, { ...rest, scram }] as const] : [],
+  )
+  return new ScramUsers(new Map(known), digests, decoyKey, (name) => scramUserOf(storedUserOf(auth, storedUsers, name)))
 }

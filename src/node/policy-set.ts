@@ -1,28 +1,39 @@
 import type { Hooks } from '../access/hooks.ts'
+import type { Policy } from '../access/rules.ts'
 import type { PolicySet } from '../services/access/authorization.ts'
 import type { Config } from '../config/config.ts'
 import { policiesOf } from '../config/permissions.ts'
+import { storedUserOf, type UserLookup } from './stored-users.ts'
+
+/** The users and rules in the store. */
+export interface StoredView {
+  readonly users: UserLookup
+  readonly policies: readonly Policy[]
+}
 
 /** The permissions of a configuration, and its users. */
-export function policySetOf(config: Config, hooks: Hooks): PolicySet {
+export function policySetOf(config: Config, hooks: Hooks, stored?: StoredView): PolicySet {
   const { permissions, listenerAuth, listeners } = config
-  const general = setOf(config, hooks)
+  const general = setOf(config, hooks, stored)
   if (!listenerAuth) return general
-  const own = [...listenerAuth].map(([name, auth]) => [name, setOf({ permissions, auth }, hooks)] as const)
+  const own = [...listenerAuth].map(([name, auth]) => [name, setOf({ permissions, auth }, hooks, stored)] as const)
   return { ...general, byListener: new Map(own), isUnused: listeners.every(({ authName }) => authName !== undefined) }
 }
 
-function setOf(config: Pick<Config, 'permissions' | 'auth'>, hooks: Hooks): PolicySet {
+function setOf(config: Pick<Config, 'permissions' | 'auth'>, hooks: Hooks, stored: StoredView | undefined): PolicySet {
   const { auth } = config
-  const policies = policiesOf(config)
+  const configured = policiesOf(config)
+  // Without rules everything is allowed, and a stored rule must not end that for all other clients.
+  const policies = configured.length > 0 && stored ? [...configured, ...stored.policies] : configured
+  const userOf = (name: string) => auth?.users?.users.get(name) ?? storedUserOf(auth, stored?.users, name)
   return {
     policies,
     lists(user, tenant) {
-      const known = auth?.users?.users.get(user)
+      const known = userOf(user)
       return known ? known.tenant === tenant : auth?.mosquitto?.has(user) === true
     },
     named(user) {
-      const known = auth?.users?.users.get(user)
+      const known = userOf(user)
       if (known) return { user, ...(known.groups && { groups: known.groups }) }
       if (auth?.mosquitto?.has(user)) return { user }
       // The permissions may come from a token or an HTTP answer, which are not stored. Without log-ins the name was not verified.

@@ -10,6 +10,7 @@ export const ChannelKind = {
   presence: 5,
   moves: 6,
   transfers: 7,
+  collections: 8,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

@@ -16,6 +16,7 @@ import type { ClientAudit } from './access/audit.ts'
 import type { SessionPermissions } from './access/authorization.ts'
 import type { Client } from './client.ts'
 import type { Cluster } from './cluster-port.ts'
+import type { Collections } from './collections.ts'
 import type { DurabilityPolicy } from './durability.ts'
 import type { EventLog } from './monitoring/events.ts'
 import type { HookRunner } from './access/hook-runner.ts'
@@ -49,6 +50,7 @@ export interface BrokerServices {
   readonly retained: RetainedStore
   readonly topics: TopicTable
   readonly tenants: Tenants
+  readonly collections: Collections
   readonly ledger: Ledger
   readonly events: EventLog
   readonly packetTrace: Tracing

@@ -398,7 +398,7 @@ export class DiskStore implements Store {
       this.#messageRows.push([table, key])
       return this.#openMessage
     }
-    table.dirty.add(key)
+    table.dirty.set(key, true)
     table.writeRow(this.log.begin(RecordType.row), key)
     return this.log.end(syncs)
   }

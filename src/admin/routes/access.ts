@@ -1,6 +1,7 @@
 import type { z } from 'zod'
 import { actionsOf, type Policy, type Statement, whoText } from '../../access/rules.ts'
 import { type SliceClock, Slices } from '../../access/steps.ts'
+import type { StoredAccess } from '../../access/stored-access.ts'
 import { type ListedUser, userSummary } from '../../access/user-summary.ts'
 import {
   accessContract,
@@ -21,6 +22,7 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly policies: readonly Policy[]
   /** Rules of the configuration file. Those of an acl_file follow. */
   readonly numbered: number
+  readonly stored: StoredAccess
 }
 
 /** Users and permissions, in the order of their files. */

@@ -17,7 +17,7 @@ import {
 } from './frames.ts'
 import type { RetainedCounts, RetainedOptions } from './options.ts'
 import type { DurabilityBarrier } from '../handover/durability-barrier.ts'
-import type { HybridClock } from './hybrid-clock.ts'
+import type { HybridClock } from '../../services/hybrid-clock.ts'
 import { FrameType } from '../transport/wire.ts'
 
 /** Limits for buckets whose comparison is under way, and for their topics. */

@@ -12,7 +12,7 @@ import { RetainedCounts, type RetainedOptions } from './options.ts'
 import { TombstoneCollector } from './tombstone-gc.ts'
 import { isOfNode } from '../forwarding/subscriptions.ts'
 import { DurabilityBarrier } from '../handover/durability-barrier.ts'
-import { maxAheadMs, HybridClock } from './hybrid-clock.ts'
+import { maxAheadMs, HybridClock } from '../../services/hybrid-clock.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
 const tickMs = 1000

@@ -120,15 +120,24 @@ export class ConsumerRegistry {
 
   tick(): void {
     for (const replay of this.#replays) if (replay.tick()) this.#replays.delete(replay)
-    const { rulesVersion } = this.#parts.sessions
     for (const [client, feeds] of this.#clients) {
       feeds.wake()
       for (const feed of feeds.feeds.values()) feed.refresh()
-      if (feeds.rulesVersion === rulesVersion) continue
-      if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
-        feeds.rulesVersion = rulesVersion
-      else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+      this.#review(client, feeds)
     }
+  }
+
+  /** After a change of the rules, consumers get nothing until this call or the next tick. */
+  reviewPermissions(): void {
+    for (const [client, feeds] of this.#clients) this.#review(client, feeds)
+  }
+
+  #review(client: Client, feeds: ClientFeeds): void {
+    const { rulesVersion } = this.#parts.sessions
+    if (feeds.rulesVersion === rulesVersion) return
+    if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
+      feeds.rulesVersion = rulesVersion
+    else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
   }
 
   /** On the node of the destination. @throws MqttError */

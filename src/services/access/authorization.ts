@@ -14,7 +14,7 @@ export interface PolicySet {
   readonly policies: readonly Policy[]
   /** Whose permissions a user has who is not connected; undefined: they may depend on the next log-in. */
   named(user: string): Holder | undefined
-  /** Whether a users or password file has this user, with this tenant. Default: there are no such files. */
+  /** Whether a file or the store has this user, with this tenant. Default: no. */
   lists?(user: string, tenant: string | undefined): boolean
   /** What replaces this set for some listeners, by their `authName`. */
   readonly byListener?: ReadonlyMap<string, PolicySet>
@@ -61,6 +61,10 @@ export class SessionPermissions {
   constructor(policySet: PolicySet, identities: Pick<ClientIdentities, 'holderOf'>) {
     this.#use(undefined, policySet)
     this.#identities = identities
+  }
+
+  get policySet(): PolicySet {
+    return this.#rules.get(undefined)!.policySet
   }
 
   /** Undefined: everything. */

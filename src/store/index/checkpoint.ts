@@ -60,7 +60,7 @@ export class Checkpoint {
   #sessions: TrackedSession[] = []
   #topics: string[] = []
   /** The keys that were dirty at the start. */
-  readonly #rows = new Map<StoredTable, Set<string>>()
+  readonly #rows = new Map<StoredTable, StoredTable['dirty']>()
   /** Lsn of the mark that the last frame waits for; 0: it does not wait. */
   #mark: Lsn = 0
 
@@ -82,10 +82,7 @@ export class Checkpoint {
     this.#topicsLeft = dirtySessions.dirtyTopics
     dirtySessions.dirty = []
     dirtySessions.dirtyTopics = new Set()
-    for (const table of tables.byNumber.values()) {
-      this.#rows.set(table, table.dirty)
-      table.dirty = new Set()
-    }
+    for (const table of tables.byNumber.values()) this.#rows.set(table, table.takeDirty())
     try {
       this.#work = index.begin() ? this.#encodeAll() : this.#encodeChanges()
     } catch (error) {
@@ -159,7 +156,7 @@ export class Checkpoint {
     for (const tracked of this.#sessionsLeft) dirtySessions.dirty.push(tracked)
     for (const topic of this.#topics) dirtySessions.dirtyTopics.add(topic)
     for (const topic of this.#topicsLeft) dirtySessions.dirtyTopics.add(topic)
-    for (const [table, keys] of this.#rows) for (const key of keys) table.dirty.add(key)
+    for (const [table, dirty] of this.#rows) for (const key of dirty.keys()) table.dirty.set(key, true)
     this.#reset()
     this.#context.checkpointRefused(error)
   }
@@ -188,7 +185,7 @@ export class Checkpoint {
       this.#encodeRetained(topic)
       yield
     }
-    for (const [table, keys] of this.#rows) yield* this.#encodeRows(table, keys, keys.size)
+    for (const [table, dirty] of this.#rows) yield* this.#encodeRows(table, dirty.keys())
   }
 
   /**
@@ -206,13 +203,12 @@ export class Checkpoint {
       this.#encodeRetained(topic)
       yield
     }
-    for (const table of this.#rows.keys()) yield* this.#encodeRows(table, table.keys(), table.size)
+    for (const table of this.#rows.keys()) yield* this.#encodeRows(table, table.presentKeys())
   }
 
-  /** Ends after `count` rows, because a table may grow faster than it is encoded. Later rows are in the log. */
-  *#encodeRows(table: StoredTable, keys: Iterable<string>, count: number): Generator<void, void, void> {
+  /** Rows that are added meanwhile are in the log. */
+  *#encodeRows(table: StoredTable, keys: Iterable<string>): Generator<void, void, void> {
     for (const key of keys) {
-      if (count-- === 0) return
       this.#frame.row(table, key)
       yield
     }

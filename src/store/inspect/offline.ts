@@ -15,6 +15,7 @@ import { RecordReplay, type SessionBuilder } from '../recovery/replay-records.ts
 import { logFolder, Segments } from '../wal/segments.ts'
 import { MessagePacker } from '../records/packed-message.ts'
 import type { TableName } from '../tables/names.ts'
+import type { StoredTable } from '../tables/tables.ts'
 import type { DiskStoreOptions } from '../disk-options.ts'
 
 /** Damaged or missing data. */
@@ -54,7 +55,7 @@ export interface OfflineStore {
   readonly sessions: ReadonlyMap<number, OfflineSession>
   readonly retained: ReadonlyMap<string, Message>
   /** The rows of each table by their keys. The values are encoded. */
-  readonly tables: ReadonlyMap<TableName, ReadonlyMap<string, unknown>>
+  readonly tables: ReadonlyMap<TableName, Pick<StoredTable, 'size' | 'keys' | 'get'>>
   /** Number of records in the index, or of LMDB entries. */
   readonly indexEntries: number
   /** The index contains all changes before it. */

@@ -5,6 +5,11 @@ export const numberCodec: Codec<number> = {
   read: (reader) => reader.f64(),
 }
 
+export const textCodec: Codec<string> = {
+  write: (writer, value) => writer.text(value),
+  read: (reader) => reader.text(),
+}
+
 /** For values that change rarely. Later releases can add optional fields. */
 export function jsonCodec<T>(): Codec<T> {
   return {

@@ -56,7 +56,14 @@ export const tableNumbers = {
   /** What bridges have subscribed to and copied, and their incoming QoS 2 messages that wait for PUBREL. */
   'bridge-filters': 54,
   'bridge-packet-ids': 55,
+  /** Users, rules and bans that are changed at run time. */
+  'stored-users': 80,
+  'stored-rules': 81,
+  bans: 85,
 } as const
+
+/** Each is a `LargeTable`. Their positions in this list are on the wire. */
+export const largeTables = ['stored-users', 'stored-rules', 'bans'] as const
 
 export type TableName = keyof typeof tableNumbers
 

@@ -21,3 +21,9 @@ export interface Table<T> extends Iterable<[key: string, value: T]> {
   /** @returns 0 if there was no such row */
   delete(key: string): Lsn
 }
+
+/** A table for millions of rows, which are in the order of their buckets. */
+export interface LargeTable<T> extends Table<T> {
+  /** The rows whose keys have this result of `bucketOf`. */
+  bucket(number: number): Iterable<[key: string, value: T]>
+}

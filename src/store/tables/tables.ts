@@ -1,6 +1,7 @@
 import type { Lsn } from '../port.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../records/codec.ts'
-import { type TableName, tableNames, tableNumbers } from './names.ts'
+import { BucketMap } from './bucket-map.ts'
+import { largeTables, type TableName, tableNames, tableNumbers } from './names.ts'
 import type { Codec, Table } from './table.ts'
 
 // A row has the same form in the log and in the index:
@@ -13,10 +14,12 @@ const encoded: Codec<string> = {
   read: (reader) => reader.buffer.toString('latin1', reader.at, (reader.at = reader.end)),
 }
 
+type RowMap<V> = Map<string, V> | BucketMap<V>
+
 export class StoredTable implements Table<unknown> {
-  readonly rows = new Map<string, unknown>()
+  readonly rows: RowMap<unknown>
   /** Keys that have changed since the last checkpoint began. */
-  dirty = new Set<string>()
+  dirty: RowMap<true>
   #codec: Codec<unknown> = encoded
   readonly #tables: Tables
 
@@ -25,6 +28,8 @@ export class StoredTable implements Table<unknown> {
     tables: Tables,
   ) {
     this.#tables = tables
+    this.rows = this.#newMap()
+    this.dirty = this.#newMap()
   }
 
   get size(): number {
@@ -56,12 +61,33 @@ export class StoredTable implements Table<unknown> {
     return this.rows.delete(key) ? this.#tables.record(this, key) : 0
   }
 
+  /** Only for `largeTables`. */
+  bucket(number: number): Iterable<[string, unknown]> {
+    return (this.rows as BucketMap<unknown>).bucket(number)
+  }
+
+  /** Returns `dirty`, and begins a new one. */
+  takeDirty(): RowMap<true> {
+    const { dirty } = this
+    this.dirty = this.#newMap()
+    return dirty
+  }
+
+  /** Includes all keys that exist now and stay, and ends even if the table grows faster than it is read. */
+  *presentKeys(): Generator<string, void, void> {
+    let left = this.rows instanceof Map ? this.size : Infinity
+    for (const key of this.rows.keys()) {
+      if (left-- === 0) return
+      yield key
+    }
+  }
+
   /** Decodes the recovered rows, at the first call. @throws CorruptRecordError */
   open(codec: Codec<unknown>): void {
     if (this.#codec !== encoded) return
     this.#codec = codec
     const reader = new RecordReader()
-    for (const [key, value] of this.rows) {
+    for (const [key, value] of this.rows.entries()) {
       const bytes = Buffer.from(value as string, 'latin1')
       this.rows.set(key, codec.read(reader.over(bytes, 0, bytes.length)))
     }
@@ -74,6 +100,10 @@ export class StoredTable implements Table<unknown> {
     writer.text(key)
     writer.u8(exists ? 1 : 0)
     if (exists) this.#codec.write(writer, this.rows.get(key))
+  }
+
+  #newMap<V>(): RowMap<V> {
+    return largeTables.some((name) => name === this.name) ? new BucketMap() : new Map()
   }
 }
 
@@ -102,7 +132,7 @@ export class Tables {
     if (table === undefined) throw new CorruptRecordError(`table ${number} is not known`)
     if (value === undefined) table.rows.delete(key)
     else table.rows.set(key, value)
-    if (!isIndexed) table.dirty.add(key)
+    if (!isIndexed) table.dirty.set(key, true)
   }
 }
 

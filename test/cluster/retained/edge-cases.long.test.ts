@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { RetainedReplication } from '../../../src/cluster/retained/replication.ts'
-import { HybridClock } from '../../../src/cluster/retained/hybrid-clock.ts'
+import { HybridClock } from '../../../src/services/hybrid-clock.ts'
 import { FrameType, WireError } from '../../../src/cluster/transport/wire.ts'
 import { Message } from '../../../src/mqtt/message.ts'
 import { isNewer, type Stamp } from '../../../src/mqtt/stamp.ts'

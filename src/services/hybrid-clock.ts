@@ -1,5 +1,5 @@
-import type { Clock } from '../../host.ts'
-import { isNewer, type Stamp } from '../../mqtt/stamp.ts'
+import type { Clock } from '../host.ts'
+import { isNewer, type Stamp } from '../mqtt/stamp.ts'
 
 /** Stamps that are further ahead of our clock are rejected: they would override all changes until that time is reached. */
 export const maxAheadMs = 60_000

@@ -1,0 +1,299 @@
+import type { Clock } from '../../host.ts'
+import { type Channel, ChannelKind, type OpenChannel } from '../../services/channel.ts'
+import type { CollectionCopier, Collections } from '../../services/collections.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { bucketCount } from '../../store/tables/bucket-map.ts'
+import { CollectionDigest } from './digest.ts'
+
+// A node pushes its own changes at once. Whatever a node has missed, it pulls, from one node at a time:
+//
+//   push   changes ─▶                      ◀─ applied
+//   pull   ◀─ root       for a new link, and when it has changed. If it differs from the own one:
+//          askSums ─▶                      ◀─ sums, of each bucket
+//          askRows ─▶    some buckets that differ, with the hashes of the own rows in them
+//                                          ◀─ rows that have other hashes, answered
+
+const Frame = { root: 0, askSums: 1, sums: 2, askRows: 3, rows: 4, answered: 5, changes: 6, applied: 7 } as const
+
+const tickMs = 250
+const confirmTicks = 4
+/** A node that does not answer for this long is given up. */
+const silentTicks = 40
+const rowsPerRequest = 1024
+const frameChars = 32 * 1024
+/** A node with more unconfirmed frames gets no changes, and pulls them later. */
+const maxUnconfirmed = 128
+
+type CollectionRow = readonly [collection: number, key: string, row: string]
+
+interface SyncPeer {
+  /** Undefined: it has sent none, as earlier releases do. */
+  root?: number
+  sentRoot?: number
+  /** Its root has arrived since the last pull began. */
+  isDue: boolean
+  /** This node has all rows that the other one had when the link came up. */
+  isMerged: boolean
+  /** Frames with changes. */
+  sent: number
+  applied: number
+}
+
+interface RunningPull {
+  readonly node: string
+  /** The buckets to ask for, with their rows on both nodes. Undefined: the sums have not arrived. */
+  buckets: (readonly [bucket: number, rows: number])[] | undefined
+}
+
+/** Keeps the collections of all nodes equal. */
+export class CollectionSync implements CollectionCopier {
+  readonly stop: () => void
+  readonly #collections: Collections
+  readonly #clock: Clock
+  readonly #channel: Channel
+  readonly #digest = new CollectionDigest()
+  readonly #peers = new Map<string, SyncPeer>()
+  readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
+  #unsent: CollectionRow[] = []
+  #pull: RunningPull | undefined = undefined
+  #ticks = 0
+  /** When a pull has last made progress. */
+  #progressTick = 0
+
+  /** Call it before the cluster is restored. */
+  constructor(collections: Collections, open: OpenChannel, clock: Clock) {
+    this.#collections = collections
+    this.#clock = clock
+    for (const [at, { rows }] of collections.all.entries())
+      for (const [key, row] of rows) this.#digest.replace(at, key, undefined, row)
+    collections.copier = this
+    this.#channel = open(ChannelKind.collections, {
+      frame: (from, reader) => this.#receive(from, reader),
+      linked: (node) => {
+        this.#unlink(node)
+        this.#peers.set(node, { isDue: false, isMerged: false, sent: 0, applied: 0 })
+        this.#sendRoots()
+      },
+      unlinked: (node) => this.#unlink(node),
+    })
+    this.stop = clock.every(tickMs, () => this.#tick())
+  }
+
+  /** Calls `then` when this node has the rows of all reachable nodes, or with false if one of them does not answer. */
+  whenCaughtUp(then: (isComplete: boolean) => void): void {
+    const since = this.#ticks
+    const isComplete = (): boolean => {
+      const capable = new Set(this.#channel.nodes())
+      return [...this.#peers].every(
+        ([node, { isMerged, root }]) => isMerged || (root === undefined && !capable.has(node)),
+      )
+    }
+    const isSilent = (): boolean => this.#ticks - Math.max(since, this.#progressTick) >= silentTicks
+    this.#wait(
+      () => isComplete() || isSilent(),
+      () => then(isComplete()),
+    )
+  }
+
+  changed(collection: number, key: string, before: string | undefined, row: string | undefined, isOwn: boolean): void {
+    this.#digest.replace(collection, key, before, row)
+    if (isOwn && this.#unsent.push([collection, key, row!]) === 1) this.#clock.endOfTurn(() => this.#push())
+  }
+
+  whenApplied(then: () => void): void {
+    this.#push()
+    const untilTick = this.#ticks + confirmTicks
+    const wanted = [...this.#peers].map(([node, peer]) => ({ node, peer, frames: peer.sent }))
+    this.#wait(
+      () =>
+        this.#ticks >= untilTick ||
+        wanted.every(({ node, peer, frames }) => peer.applied >= frames || this.#peers.get(node) !== peer),
+      then,
+    )
+  }
+
+  #wait(isOver: () => boolean, then: () => void): void {
+    if (isOver()) then()
+    else this.#waiting.add({ isOver, then })
+  }
+
+  #release(): void {
+    for (const waiter of this.#waiting) if (waiter.isOver() && this.#waiting.delete(waiter)) waiter.then()
+  }
+
+  #tick(): void {
+    this.#ticks++
+    this.#release()
+    if (this.#pull && this.#ticks - this.#progressTick > silentTicks) {
+      this.#peers.get(this.#pull.node)!.isDue = true
+      this.#pull = undefined
+    }
+    // First the changes, so that a root does not differ only because they are on their way.
+    this.#push()
+    this.#sendRoots()
+    this.#beginPull()
+  }
+
+  #unlink(node: string): void {
+    this.#peers.delete(node)
+    if (this.#pull?.node === node) this.#pull = undefined
+  }
+
+  #push(): void {
+    const frames = [...inFrames(this.#unsent)]
+    this.#unsent = []
+    for (const [node, peer] of this.#peers)
+      for (const rows of frames) {
+        if (peer.root === undefined || peer.sent - peer.applied >= maxUnconfirmed) break
+        this.#send(node, Frame.changes, (writer) => writeRows(writer, rows))
+        peer.sent++
+      }
+  }
+
+  #sendRoots(): void {
+    const { root } = this.#digest
+    for (const [node, peer] of this.#peers) {
+      if (peer.sentRoot !== root) this.#send(node, Frame.root, (writer) => writer.f64(root))
+      peer.sentRoot = root
+    }
+  }
+
+  #beginPull(): void {
+    for (const [node, peer] of this.#peers) {
+      if (peer.root === this.#digest.root) Object.assign(peer, { isDue: false, isMerged: true })
+      if (!peer.isDue || this.#pull) continue
+      peer.isDue = false
+      this.#pull = { node, buckets: undefined }
+      this.#progressTick = this.#ticks
+      this.#send(node, Frame.askSums)
+      // To the end, so that the nodes take turns.
+      this.#peers.delete(node)
+      this.#peers.set(node, peer)
+    }
+  }
+
+  #receive(from: string, reader: RecordReader): void {
+    const peer = this.#peers.get(from)
+    if (peer === undefined) return
+    const pull = this.#pull?.node === from ? this.#pull : undefined
+    switch (reader.u8()) {
+      case Frame.root:
+        peer.root = reader.f64()
+        peer.isDue = true
+        if (!peer.isMerged) this.#beginPull()
+        break
+      case Frame.askSums:
+        return this.#sendSums(from)
+      case Frame.sums:
+        if (pull) this.#compare(pull, reader)
+        break
+      case Frame.askRows:
+        return this.#answer(from, reader)
+      case Frame.rows:
+        return this.#merge(reader)
+      case Frame.answered:
+        if (pull?.buckets) this.#askRows(pull.node, pull.buckets)
+        break
+      case Frame.changes:
+        this.#merge(reader)
+        return this.#send(from, Frame.applied)
+      case Frame.applied:
+        peer.applied++
+    }
+    this.#release()
+  }
+
+  #sendSums(node: string): void {
+    const { buckets } = this.#digest
+    this.#send(node, Frame.sums, (writer) => {
+      writer.varint(buckets.size)
+      for (const [bucket, { sum, rows }] of buckets) {
+        writer.varint(bucket)
+        writer.f64(sum)
+        writer.varint(rows)
+      }
+    })
+  }
+
+  #compare(pull: RunningPull, reader: RecordReader): void {
+    const theirs = reader.list(() => [reader.varint(), reader.f64(), reader.varint()] as const)
+    pull.buckets = []
+    for (const [bucket, sum, rows] of theirs) {
+      const own = this.#digest.buckets.get(bucket)
+      // A later release may have more collections.
+      const isKnown = bucket < this.#collections.all.length * bucketCount
+      if (isKnown && rows > 0 && sum !== own?.sum) pull.buckets.push([bucket, rows + (own?.rows ?? 0)])
+    }
+    this.#askRows(pull.node, pull.buckets)
+  }
+
+  #askRows(node: string, left: NonNullable<RunningPull['buckets']>): void {
+    this.#progressTick = this.#ticks
+    const buckets: number[] = []
+    for (let rows = 0; rows < rowsPerRequest && left.length > 0; rows += left.pop()![1]) buckets.push(left.at(-1)![0])
+    if (buckets.length === 0) {
+      const peer = this.#peers.get(node)!
+      peer.isMerged = true
+      this.#pull = undefined
+      if ([...this.#peers.values()].some(({ isDue, isMerged }) => isDue && !isMerged)) this.#beginPull()
+      return
+    }
+    this.#send(node, Frame.askRows, (writer) => {
+      writer.varint(buckets.length)
+      for (const bucket of buckets) {
+        const rows = this.#rowsOf(bucket)
+        writer.varint(bucket)
+        writer.varint(rows.length)
+        for (const [, key, row] of rows) writer.f64(this.#digest.hashOf(key, row))
+      }
+    })
+  }
+
+  #answer(node: string, reader: RecordReader): void {
+    const missing = reader.list(() => {
+      const rows = this.#rowsOf(reader.varint())
+      const known = new Set(reader.list(() => reader.f64()))
+      return known.size === 0 ? rows : rows.filter(([, key, row]) => !known.has(this.#digest.hashOf(key, row)))
+    })
+    for (const rows of inFrames(missing.flat())) this.#send(node, Frame.rows, (writer) => writeRows(writer, rows))
+    this.#send(node, Frame.answered)
+  }
+
+  #rowsOf(bucket: number): CollectionRow[] {
+    const collection = Math.floor(bucket / bucketCount)
+    const rows = this.#collections.all[collection]?.rows.bucket(bucket % bucketCount) ?? []
+    return Array.from(rows, ([key, row]) => [collection, key, row])
+  }
+
+  #merge(reader: RecordReader): void {
+    for (const [collection, key, row] of reader.list(() => [reader.u8(), reader.text(), reader.text()] as const))
+      this.#collections.all[collection]?.merge(key, row)
+  }
+
+  #send(node: string, type: number, write?: (writer: RecordWriter) => void): void {
+    this.#channel.send(node, (writer) => {
+      writer.u8(type)
+      write?.(writer)
+    })
+  }
+}
+
+function* inFrames(rows: readonly CollectionRow[]): Generator<readonly CollectionRow[], void, void> {
+  let [start, chars] = [0, 0]
+  for (const [at, [, key, row]] of rows.entries()) {
+    chars += key.length + row.length
+    if (chars < frameChars && at < rows.length - 1) continue
+    yield rows.slice(start, at + 1)
+    start = at + 1
+    chars = 0
+  }
+}
+
+function writeRows(writer: RecordWriter, rows: readonly CollectionRow[]): void {
+  writer.varint(rows.length)
+  for (const [collection, key, row] of rows) {
+    writer.u8(collection)
+    writer.text(key)
+    writer.text(row)
+  }
+}

@@ -1,0 +1,197 @@
+import { type Identity, isName } from '../access/identity.ts'
+import { hashPassword, parseHash } from '../access/password-hash.ts'
+import { makeVerifier, parseVerifier } from '../access/scram.ts'
+import { Slices } from '../access/steps.ts'
+import {
+  AccessChangeError,
+  type AccessChanges,
+  type AccessEffects,
+  type StoredAccess,
+  type StoredRule,
+  type StoredUser,
+} from '../access/stored-access.ts'
+import { StoredRuleIndex } from '../access/stored-rules.ts'
+import type { Broker } from '../broker/broker.ts'
+import type { Config } from '../config/config.ts'
+import { permissionsSchema } from '../config/permissions.ts'
+import type { Host, PasswordHasher } from '../host.ts'
+import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { digests } from '../platform/passwords/digests.ts'
+import type { Collection, Collections } from '../services/collections.ts'
+import { whyFull } from '../store/port.ts'
+import type { StoredView } from './policy-set.ts'
+import { isInFile, reviewStored } from './stored-users.ts'
+
+/** Of a user or rule as JSON. */
+const maxChars = 65_536
+const nameRule = '1 to 256 characters without control characters'
+
+/** The node, as far as changes of its stored users and rules need it. */
+interface AccessNode {
+  readonly broker: Broker
+  effectsOf(config: Config, stored: StoredView): Promise<AccessEffects>
+}
+
+/** Checks and writes changes, and applies those of all nodes to the clients of this one. */
+export class NodeStoredAccess implements StoredAccess {
+  readonly users: Collection<StoredUser>
+  readonly rules: Collection<StoredRule>
+  /** Always shows the current entries. */
+  readonly view: StoredView
+  readonly #collections: Collections
+  readonly #index: StoredRuleIndex
+  readonly #node: AccessNode
+  readonly #host: Host & { readonly hasher: PasswordHasher }
+  #config: Config
+  /** Users that were replaced or deleted in this turn. Undefined: no client is affected by a change. */
+  #changed: Set<string> | undefined = undefined
+
+  constructor(node: AccessNode, collections: Collections, config: Config, host: Host, hasher: PasswordHasher) {
+    this.#node = node
+    this.#collections = collections
+    this.#config = config
+    this.#host = { ...host, hasher }
+    this.users = collections.of('stored-users')
+    this.rules = collections.of('stored-rules')
+    this.#index = new StoredRuleIndex(this.rules)
+    this.view = { users: this.users, policies: [this.#index.policy] }
+    // No client has logged in as a user that is new.
+    this.users.onChange((name, _user, before) => before && this.#applyLater().add(name))
+    this.rules.onChange((id, rule, before) => {
+      this.#index.replace(id, rule, before)
+      this.#applyLater()
+    })
+  }
+
+  /** Call it after the start and after each reload. */
+  configure(config: Config): void {
+    this.#config = config
+    for (const kind of ['users', 'rules'] as const) {
+      const why = this[kind].size > 0 ? this.unused(kind) : undefined
+      if (why !== undefined)
+        this.#host.log.warn({ [kind]: this[kind].size, why }, 'stored users or rules have no effect on this node')
+    }
+  }
+
+  unused(kind: 'users' | 'rules'): string | undefined {
+    const { auth, permissions, listeners, listenerAuth } = this.#config
+    if (kind === 'rules')
+      return permissions || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
+        ? undefined
+        : 'the configuration has no rules, so every client may do everything: add "permissions" with a rule for the clients that you have now'
+    if (!auth)
+      return 'clients need no log-in: set "auth: { stored: true }" in the configuration. Then every client must log in'
+    if (!auth.stored) return 'stored users cannot log in: set "auth.stored: true" in the configuration'
+    return listeners.length > 0 && listeners.every(({ authName }) => authName !== undefined)
+      ? 'each listener has its own "auth", and stored users can log in only on listeners without one'
+      : undefined
+  }
+
+  userFault(name: string, user: StoredUser | undefined): string | undefined {
+    if (!isName(name)) return `name: must be ${nameRule}`
+    if (this.#isReadOnly(name, user)) return `name: "${name}" is a user of a file, and can be changed only there`
+    if (!user) return undefined
+    const { password, scram, tenant, groups } = user
+    if (password === undefined && scram === undefined) return 'password: is missing'
+    const [hash, verifier] = [
+      password === undefined || parseHash(password),
+      scram === undefined || parseVerifier(scram),
+    ]
+    if (typeof hash === 'string') return `password: ${hash}`
+    if (typeof verifier === 'string') return `scram: ${verifier}`
+    if (groups && !groups.every(isName)) return `groups: each must be ${nameRule}`
+    if (groups && JSON.stringify(groups).length > maxChars) return `groups: have more than ${maxChars} characters`
+    if (tenant === undefined) return undefined
+    if (!isTenantName(tenant)) return `tenant: must be ${tenantNameRule}`
+    const { named, others } = this.#config.tenants
+    return named.has(tenant) || others ? undefined : `tenant: "${tenant}" is not in "tenants" of the configuration`
+  }
+
+  async secretsOf(password: string): Promise<Pick<StoredUser, 'password' | 'scram'>> {
+    const { hasher, random } = this.#host
+    const hash = await hashPassword(hasher, random, Buffer.from(password))
+    const scram = this.#config.auth?.scram ? await makeVerifier(hasher, digests, random, password) : undefined
+    return { password: hash, ...(scram !== undefined && { scram }) }
+  }
+
+  async change(changes: AccessChanges): Promise<void> {
+    const { users = [], rules = [] } = changes
+    const slices = new Slices(this.#host.clock)
+    await this.#check(changes, slices)
+    const { store, memory } = this.#node.broker.parts
+    if ((store.full || memory.refusesNew) && [...users, ...rules].some(([, value]) => value))
+      throw new AccessChangeError('full', store.full ? whyFull(store) : 'the memory limit is reached')
+    await write(this.users, users, slices)
+    await write(this.rules, rules, slices)
+    this.#apply()
+    await this.#collections.confirmed()
+  }
+
+  async preview(changes: AccessChanges): Promise<AccessEffects> {
+    await this.#check(changes, new Slices(this.#host.clock))
+    const changed = new Map(changes.users)
+    const users = { get: (name: string) => (changed.has(name) ? changed.get(name) : this.users.get(name)) }
+    return this.#node.effectsOf(this.#config, { users, policies: this.#index.after(changes.rules ?? []) })
+  }
+
+  async #check({ users = [], rules = [] }: AccessChanges, slices: Slices): Promise<void> {
+    for (const [kind, entries] of [['users', users] as const, ['rules', rules] as const]) {
+      const why = entries.some(([, value]) => value) ? this.unused(kind) : undefined
+      if (why !== undefined) throw new AccessChangeError('conflict', why)
+    }
+    for (const [name, user] of users) {
+      const fault = this.userFault(name, user)
+      if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)
+      if (slices.isOver()) await slices.next()
+    }
+    for (const [id, rule] of rules) {
+      const fault = isName(id) ? rule && ruleFault(rule) : `id: must be ${nameRule}`
+      if (fault !== undefined) throw new AccessChangeError('invalid', fault)
+      if (slices.isOver()) await slices.next()
+    }
+  }
+
+  /** A stored user that a file hides can still be deleted. */
+  #isReadOnly(name: string, user: StoredUser | undefined): boolean {
+    return isInFile(this.#config.auth, name) && (user !== undefined || !this.users.has(name))
+  }
+
+  #applyLater(): Set<string> {
+    if (!this.#changed) this.#host.clock.endOfTurn(() => this.#apply())
+    return (this.#changed ??= new Set())
+  }
+
+  /** As a reload does it. */
+  #apply(): void {
+    const changed = this.#changed
+    if (!changed) return
+    this.#changed = undefined
+    const { broker } = this.#node
+    const { auth } = this.#config
+    const judge = (identity: Identity): Identity | undefined =>
+      auth && identity.storedSecret !== undefined && changed.has(identity.user)
+        ? reviewStored(auth, this.users, identity)
+        : identity
+    const disconnect = changed.size > 0 ? broker.reviewLogIns(judge) : undefined
+    broker.renewPermissions()
+    disconnect?.()
+  }
+}
+
+async function write<T extends object>(
+  collection: Collection<T>,
+  changes: readonly (readonly [key: string, value: T | undefined])[],
+  slices: Slices,
+): Promise<void> {
+  for (const [key, value] of changes) {
+    if (value) collection.set(key, value)
+    else collection.delete(key)
+    if (slices.isOver()) await slices.next()
+  }
+}
+
+function ruleFault(rule: StoredRule): string | undefined {
+  if (JSON.stringify(rule).length > maxChars) return `the rule has more than ${maxChars} characters`
+  const [issue] = permissionsSchema.element.safeParse(rule).error?.issues ?? []
+  return issue && `${issue.path.join('.')}: ${issue.message}`
+}

@@ -1,0 +1,69 @@
+import type { Authenticator, Identity } from '../access/identity.ts'
+import { parseHash } from '../access/password-hash.ts'
+import { PasswordAuthenticator, type PasswordCheck, type PasswordUser } from '../access/passwords.ts'
+import { parseVerifier, type ScramUser } from '../access/scram.ts'
+import type { StoredUser } from '../access/stored-access.ts'
+import type { AuthConfig } from '../config/auth.ts'
+import type { Collection } from '../services/collections.ts'
+
+export type UserLookup = Pick<Collection<StoredUser>, 'get'>
+
+export function isInFile(auth: AuthConfig | undefined, name: string): boolean {
+  return auth?.users?.users.has(name) === true || auth?.mosquitto?.has(name) === true
+}
+
+/** A stored user who can log in with this configuration. A user of a file hides a stored one with the same name. */
+export function storedUserOf(
+  auth: AuthConfig | undefined,
+  users: UserLookup | undefined,
+  name: string,
+): StoredUser | undefined {
+  return auth?.stored && !isInFile(auth, name) ? users?.get(name) : undefined
+}
+
+/** The current identity of a client that has logged in as a stored user; undefined: it must log in again. */
+export function reviewStored(auth: AuthConfig, users: UserLookup, identity: Identity): Identity | undefined {
+  const user = storedUserOf(auth, users, identity.user)
+  const isScram = identity.source === 'scram'
+  if (!user || user.tenant !== identity.tenant || (isScram && !auth.scram)) return undefined
+  return (isScram ? user.scram : user.password) === identity.storedSecret
+    ? { ...identity, groups: user.groups ?? [] }
+    : undefined
+}
+
+export function storedAuthenticator(
+  auth: AuthConfig,
+  users: Collection<StoredUser>,
+  check: PasswordCheck,
+): Authenticator {
+  const table = {
+    get size() {
+      return users.size
+    },
+    get: (name: string) => passwordUserOf(storedUserOf(auth, users, name)),
+    at: (index: number) => passwordUserOf(users.sample(index)),
+  }
+  const passwords = new PasswordAuthenticator('users', table, check)
+  return {
+    source: 'users',
+    decoys: passwords,
+    async authenticate(credentials) {
+      const result = await passwords.authenticate(credentials)
+      if (result === 'not-mine' || 'denied' in result) return result
+      const identity = reviewStored(auth, users, result.identity)
+      return identity ? { identity } : { denied: 'the user was changed during the log-in', busy: true }
+    },
+  }
+}
+
+function passwordUserOf(user: StoredUser | undefined): PasswordUser | undefined {
+  if (user?.password === undefined) return undefined
+  const password = parseHash(user.password)
+  return typeof password === 'string' ? undefined : { ...user, password, storedSecret: user.password }
+}
+
+export function scramUserOf(user: StoredUser | undefined): ScramUser | undefined {
+  if (user?.scram === undefined) return undefined
+  const scram = parseVerifier(user.scram)
+  return typeof scram === 'string' ? undefined : { ...user, scram, storedSecret: user.scram }
+}

@@ -1,0 +1,53 @@
+export const bucketCount = 4096
+
+/** Nodes compare their buckets, so this function must never change. */
+export function bucketOf(key: string): number {
+  let hash = 0x811c9dc5
+  for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key.charCodeAt(at), 0x01000193)
+  return (hash ^ (hash >>> 16)) & (bucketCount - 1)
+}
+
+/** A map for millions of keys. V8 copies a `Map` when it grows, which would stop the broker for 0.2 s. */
+export class BucketMap<V> {
+  readonly #buckets = new Map<number, Map<string, V>>()
+  #size = 0
+
+  get size(): number {
+    return this.#size
+  }
+
+  get(key: string): V | undefined {
+    return this.#buckets.get(bucketOf(key))?.get(key)
+  }
+
+  has(key: string): boolean {
+    return this.#buckets.get(bucketOf(key))?.has(key) === true
+  }
+
+  set(key: string, value: V): void {
+    const number = bucketOf(key)
+    let bucket = this.#buckets.get(number)
+    if (bucket === undefined) this.#buckets.set(number, (bucket = new Map<string, V>()))
+    if (!bucket.has(key)) this.#size++
+    bucket.set(key, value)
+  }
+
+  delete(key: string): boolean {
+    const had = this.#buckets.get(bucketOf(key))?.delete(key) === true
+    if (had) this.#size--
+    return had
+  }
+
+  bucket(number: number): Iterable<[string, V]> {
+    return this.#buckets.get(number) ?? []
+  }
+
+  /** Ends even if keys are added all the time. A key may have been deleted when it is yielded. */
+  *keys(): Generator<string, void, void> {
+    for (const bucket of this.#buckets.values()) yield* [...bucket.keys()]
+  }
+
+  *entries(): Generator<[string, V], void, void> {
+    for (const bucket of this.#buckets.values()) yield* bucket
+  }
+}
