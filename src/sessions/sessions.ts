@@ -68,7 +68,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** The session whose messages are being reported as lost, after it was removed. */
   #ending: Session | undefined = undefined
   rulesVersion = 1
-  seconds = 0
+  seconds: number
   /** Sessions with a connection. */
   online = 0
   /** Of the sessions of clients. The subscription tree also has those of queues and streams, and lacks their consumers. */
@@ -91,6 +91,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.sessionQuota = this.quotas.create('limits.sessionBytes', () => limits.sessionBytes)
     this.queueQuota = this.quotas.create('limits.queueBytesTotal', () => limits.queueBytesTotal)
     this.now = () => clock.now()
+    this.seconds = Math.floor(clock.now() / 1000)
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.#wheel = wheel
     this.backpressure = new Backpressure(wheel, this.now)

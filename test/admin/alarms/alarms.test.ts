@@ -105,6 +105,8 @@ describe('dropped messages', () => {
 describe('stalled consumers', () => {
   test('subscribers that acknowledge nothing, in a bounded list, but not a consumer within its ackSeconds', async () => {
     const pass = useClock()
+    // A broker may start in a process that has run for a long time.
+    pass(100)
     const broker = await startBroker({ config: destinations({ '$queue/slow': { filter: 'a', ackSeconds: 600 } }) })
     const worker = await subscribed(broker, 'worker', '$queue/slow')
     const clients = []
