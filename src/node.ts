@@ -341,7 +341,10 @@ class BrokerNode implements RunningNode {
     }
     this.#alarms.start()
     // Only the admin API reads them.
-    if (this.#api) this.#delays.start()
+    if (this.#api) {
+      this.#delays.start()
+      this.#dashboard?.history.start()
+    }
     const { replication, cluster } = this.#parts
     replication?.start(cluster, this.#host, (config, standIn) =>
       startStandIn(config, standIn, this.#host.log, this.#hooks),
@@ -392,7 +395,15 @@ class BrokerNode implements RunningNode {
     })
     const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
     const watched = { measured: this.#measured(), alarms: this.#alarms, replica: this.#parts.replication }
-    const shared = { broker, control, refusals, version, outputs: this.#outputs, ...watched }
+    const shared = {
+      broker,
+      control,
+      refusals,
+      version,
+      outputs: this.#outputs,
+      sockets: this.#clientListeners,
+      ...watched,
+    }
     const listeners = (): readonly string[] => this.#clientListeners.urls
     const publicUrl = this.#config.admin?.publicUrl
     const dashboard = (this.#dashboard ??= createDashboard({
@@ -400,6 +411,7 @@ class BrokerNode implements RunningNode {
       nodes,
       listeners,
       publicUrl,
+      delays: this.#delays,
       api: () => this.api,
     }))
     return {
@@ -407,7 +419,7 @@ class BrokerNode implements RunningNode {
       dashboard,
       routes: adminRoutes({
         ...shared,
-        ...{ configuration: this.configuration, logLevels: this.#logs, sockets: this.#clientListeners },
+        ...{ configuration: this.configuration, logLevels: this.#logs },
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),
       nodes,
@@ -417,7 +429,7 @@ class BrokerNode implements RunningNode {
   }
 
   #measured(): MetricSources {
-    const { cluster, storeStats } = this.#parts
+    const { cluster, storeStats, volumeBytes } = this.#parts
     return {
       process: () => ({ ...processUsage(), ...this.#delays.read() }),
       certificates: () => [
@@ -425,6 +437,7 @@ class BrokerNode implements RunningNode {
         ...(cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
       ],
       store: storeStats,
+      volumeBytes,
       handovers: cluster && (() => cluster.node.handover.counts),
     }
   }
@@ -499,6 +512,7 @@ class BrokerNode implements RunningNode {
     this.#outputs.stop()
     this.#alarms.stop()
     this.#delays.stop()
+    this.#dashboard?.history.stop()
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)

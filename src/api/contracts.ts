@@ -6,6 +6,7 @@ export { deadLetterContract as deadLetters, delayedContract as delayed } from '.
 export { diagnosticsContract as diagnostics } from './diagnostics.ts'
 export { eventContract as events } from './events.ts'
 export { healthContract as health } from './health.ts'
+export { historyContract as history } from './history.ts'
 export { liveContract as live } from './dashboard.ts'
 export { logInContract as logIn } from './dashboard.ts'
 export { messageContract as messages } from './messages.ts'

@@ -67,6 +67,11 @@ const liveSample = nodeOverview.extend({
     .object({ perSecond: z.number(), meanMs: z.number(), p99Ms: z.number().describe('Upper bound of its bucket.') })
     .optional()
     .describe('Absent if nothing is stored.'),
+  disk: z
+    .object({ freeBytes: z.number(), totalBytes: z.number().optional() })
+    .optional()
+    .describe('The volume of the data directory. Absent if nothing is stored, and for nodes of earlier releases.'),
+  unmatchedSys: int.optional().describe('The part of `messages.unmatched` that the broker has published to `$SYS`.'),
   eventLoop: z.object({ utilization: z.number(), delayP99Ms: z.number(), delayMaxMs: z.number() }),
   links: z.array(link),
 })

@@ -49,6 +49,7 @@ export const paths = {
   delayed: { list: get('/v1/delayed'), delete: remove('/v1/delayed/:id'), deleteAll: post('/v1/delayed/delete') },
   events: { list: get('/v1/events') },
   stats: { tenants: get('/v1/tenants'), refusals: get('/v1/refusals') },
+  history: { read: get('/v1/history'), nodes: get('/v1/history/nodes') },
   live: { feed: get('/v1/live'), sample: get('/v1/live/sample') },
   logIn: {
     create: post('/v1/login'),

@@ -474,7 +474,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#presence.tick(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
+    const { unmatched } = this.ledger
     this.#sys.publish(this.stats())
+    this.ledger.unmatchedSys += this.ledger.unmatched - unmatched
   }
 
   // ── reload of the configuration ────────────────────────────────────────────────────────────────────────────────

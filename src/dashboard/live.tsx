@@ -6,15 +6,13 @@ import { belowPage, call } from './api.ts'
 import type { Parent } from './components/display.tsx'
 
 interface Live {
-  /** One per second, the oldest first. */
-  readonly samples: readonly LiveEvent[]
+  /** The latest one. */
+  readonly sample?: LiveEvent
   readonly isLost: boolean
 }
 
-const mostSamples = 300
-const longestGapMs = 30_000
 const retryMs = 3000
-const initial: Live = { samples: [], isLost: false }
+const initial: Live = { isLost: false }
 const Current = createContext(initial)
 
 export function useLive(): Live {
@@ -36,10 +34,10 @@ export function LiveStats({ children }: Parent): VNode {
       if (document.hidden) return
       source = new EventSource(belowPage(api.live.feed.path))
       source.onmessage = ({ data }: MessageEvent<string>) =>
-        setLive(({ samples }) => ({ samples: appended(samples, JSON.parse(data) as LiveEvent), isLost: false }))
+        setLive({ sample: JSON.parse(data) as LiveEvent, isLost: false })
       source.onerror = () => {
         close()
-        setLive(({ samples }) => ({ samples, isLost: true }))
+        setLive(({ sample }) => ({ sample, isLost: true }))
         // An EventSource does not report the status, so this request finds out whether the log-in has ended.
         call(api.logIn.show, {}).catch(() => {})
         timer = window.setTimeout(open, retryMs)
@@ -53,10 +51,4 @@ export function LiveStats({ children }: Parent): VNode {
     }
   }, [])
   return <Current.Provider value={live}>{children}</Current.Provider>
-}
-
-/** Starts again after a gap, as a line across it would show values that nobody has measured. */
-function appended(samples: readonly LiveEvent[], sample: LiveEvent): LiveEvent[] {
-  const gapMs = Date.parse(sample.at) - Date.parse((samples.at(-1) ?? sample).at)
-  return gapMs < 0 || gapMs > longestGapMs ? [sample] : [...samples, sample].slice(-mostSamples)
 }

@@ -135,10 +135,10 @@ function Sidebar({ current }: { current: string }): VNode {
 
 function Connection(): VNode {
   const { node } = useLogin()
-  const { isLost, samples } = useLive()
-  const isCluster = samples.at(-1)?.nodes.some(({ links }) => links.length > 0)
+  const { isLost, sample } = useLive()
+  const isCluster = sample?.nodes.some(({ links }) => links.length > 0)
   const live = isCluster ? `Live · node ${node}` : 'Live'
-  const alarms = alarmsOf(samples.at(-1) ?? { nodes: [] })
+  const alarms = alarmsOf(sample ?? { nodes: [] })
   return (
     <>
       {alarms.length > 0 && (

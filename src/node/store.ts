@@ -9,6 +9,7 @@ import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { StoreStats } from '../store/disk-options.ts'
 import type { Recovered, Store } from '../store/port.ts'
 import type { StandIn } from './cluster.ts'
+import { attempt } from '../platform/attempt.ts'
 import type { Replication } from './replication.ts'
 
 export interface OpenStore {
@@ -17,6 +18,8 @@ export interface OpenStore {
   readonly failed: Promise<DiskError>
   /** Undefined: nothing is stored. */
   readonly storeStats: (() => StoreStats) | undefined
+  /** Infinity: it is not known. */
+  readonly volumeBytes?: () => number
   readonly replication?: Replication | undefined
   readonly closeStore: () => Promise<void>
   /** Makes `closeStore` empty a data directory that was empty, so that the next start imports `mosquittoDb` again. */
@@ -91,6 +94,7 @@ export async function openStore(
       replication,
       failed: new Promise((resolve) => store.onFailure(resolve)),
       storeStats: () => store.stats,
+      volumeBytes: () => attempt(() => disk.volumeBytes?.()) ?? Infinity,
       closeStore: () => store.close().finally(close),
       discardImport: () => void (isDiscarded = true),
     }

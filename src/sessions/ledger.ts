@@ -45,6 +45,8 @@ const problemsByReason = new Map<number, MessageProblem>([
 export class Ledger {
   /** Published messages without a subscriber. */
   unmatched = 0
+  /** Those of `unmatched` that the broker has published to its `$SYS` topics. */
+  unmatchedSys = 0
   /** Published messages with at least one subscriber. */
   matched = 0
   /** Published messages that were refused. */

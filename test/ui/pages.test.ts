@@ -14,8 +14,8 @@ async function start() {
 
 test('overview and clients: figures, alarms, pages, sort, search, disconnect, details and why', async () => {
   const { ui, url } = await start()
-  await shows(ui.main, /Connected clients 3 .*Dropped: queue-full 1 /)
-  await shows(ui.card('Active alarms'), /dropped for client billing \(queue-full\) What to do: .* 1 new dead letter/)
+  await shows(ui.main, /Connected clients 3 .*Dropped: queue full 1 /)
+  await shows(ui.card('Active alarms'), /dropped for client billing \(queue full\) What to do: .* 1 new dead letter/)
   for (let count = 0; count < 4; count++) await device(url, 'twin')
   await shows(ui.card('Active alarms'), 'twin was taken over')
 

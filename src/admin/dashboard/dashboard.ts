@@ -1,6 +1,9 @@
 import { api } from '../../api/index.ts'
 import { readPageFiles } from '../../platform/http/page-files.ts'
 import type { OtherNodes } from '../across-nodes.ts'
+import { createHistory } from '../history/history.ts'
+import type { HistoryRecorder } from '../history/recorder.ts'
+import type { LoopDelays } from '../metrics/loop-delays.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 import { type Api, localCalls } from '../requests.ts'
 import { DashboardFiles } from './files.ts'
@@ -13,6 +16,7 @@ interface DashboardNode extends ScrapedNode {
   readonly version: string
   readonly nodes: OtherNodes
   readonly api: Api
+  readonly delays: LoopDelays
   /** URLs of the listeners for MQTT clients. */
   readonly listeners: () => readonly string[]
   /** The address of the dashboard behind a proxy. */
@@ -26,6 +30,7 @@ export interface Dashboard extends Pick<DashboardNode, 'listeners'> {
   readonly logIns: DashboardLogIns
   readonly sampler: LiveSampler
   readonly feed: LiveFeed
+  readonly history: HistoryRecorder
   readonly close: () => void
 }
 
@@ -43,6 +48,7 @@ export function createDashboard(node: DashboardNode): Dashboard {
   })
   return {
     ...{ listeners, publicUrl, sampler, feed },
+    history: createHistory(node, node.delays),
     files: new DashboardFiles(readPageFiles, listeners),
     logIns: new DashboardLogIns(host),
     close() {

@@ -6,7 +6,7 @@ import { durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 import { overviewOf } from '../status.ts'
 
-type Commits = Pick<DurationHistogram, 'counts' | 'sumSeconds'>
+export type Commits = Pick<DurationHistogram, 'counts' | 'sumSeconds'>
 
 interface Totals {
   readonly traffic: TrafficTotals
@@ -54,17 +54,18 @@ export class LiveSampler {
 
   #totals(): Totals {
     const { broker, measured } = this.#node
-    const latency = measured.store?.().commitLatency
     return {
       traffic: broker.rates.totals(),
       process: this.#meter.read(),
-      commits: latency && { counts: [...latency.counts], sumSeconds: latency.sumSeconds },
+      commits: commitsOf(measured),
       forwarded: new Map((broker.forwardedFrom ??= new Map<string, number>())),
     }
   }
 
   #sample(before: Totals, now: Totals): LiveSample {
-    const { broker, control } = this.#node
+    const { broker, control, measured } = this.#node
+    const freeBytes = measured.store?.().freeBytes ?? Infinity
+    const totalBytes = measured.volumeBytes?.() ?? Infinity
     const { state, nodes } = control.status()
     const { activeSeconds, delayP99Seconds, delayMaxSeconds, residentBytes } = now.process
     // The first sample has the message rates of the last minute, and 0 for the other rates.
@@ -74,6 +75,10 @@ export class LiveSampler {
       ...(before !== now && { rates: ratesBetween(before.traffic, now.traffic) }),
       ...{ state, residentBytes, connections: broker.connections, queuedBytes: broker.sessions.queued.bytes },
       ...(now.commits && { commits: commitsBetween(before.commits!, now.commits, seconds) }),
+      ...(freeBytes < Infinity && {
+        disk: { freeBytes: Math.max(0, freeBytes), ...(totalBytes < Infinity && { totalBytes }) },
+      }),
+      unmatchedSys: broker.ledger.unmatchedSys,
       eventLoop: {
         utilization: Math.min(1, (activeSeconds - before.process.activeSeconds) / seconds),
         delayP99Ms: delayP99Seconds * 1000,
@@ -87,7 +92,12 @@ export class LiveSampler {
   }
 }
 
-function commitsBetween(before: Commits, now: Commits, seconds: number): LiveSample['commits'] {
+export function commitsOf({ store }: ScrapedNode['measured']): Commits | undefined {
+  const latency = store?.().commitLatency
+  return latency && { counts: [...latency.counts], sumSeconds: latency.sumSeconds }
+}
+
+export function commitsBetween(before: Commits, now: Commits, seconds: number): LiveSample['commits'] {
   let total = 0
   const cumulative = now.counts.map((count, bucket) => (total += count - before.counts[bucket]!))
   if (total === 0) return { perSecond: 0, meanMs: 0, p99Ms: 0 }

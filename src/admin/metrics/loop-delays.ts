@@ -14,6 +14,7 @@ export class LoopDelays {
   readonly #clock: Pick<Clock, 'now' | 'every'>
   readonly #delaysMs = new Float64Array(windowMs / periodMs)
   #next = 0
+  #maxMs = 0
   #dueMs = Infinity
   #stopTimer = (): void => {}
 
@@ -40,10 +41,18 @@ export class LoopDelays {
     }
   }
 
+  /** The longest delay since the last call. Only the history calls it. */
+  takeMaxMs(): number {
+    const maxMs = this.#maxMs
+    this.#maxMs = 0
+    return maxMs
+  }
+
   #measure(): void {
     const nowMs = this.#clock.now()
     const { length } = this.#delaysMs
     const lateMs = Math.max(0, nowMs - this.#dueMs)
+    this.#maxMs = Math.max(this.#maxMs, lateMs)
     const periods = Math.min(length, 1 + Math.floor(lateMs / periodMs))
     for (let period = 0; period < periods; period++) {
       this.#delaysMs[this.#next] = lateMs - period * periodMs

@@ -21,6 +21,8 @@ export interface MetricSources {
   readonly certificates: () => NodeStats['certificates']
   /** Undefined: nothing is stored. */
   readonly store: (() => StoreStats) | undefined
+  /** The size of the volume of the data directory. */
+  readonly volumeBytes?: (() => number) | undefined
   /** Undefined: the node has no cluster. */
   readonly handovers: (() => ClusterStats['handovers']) | undefined
 }

@@ -4,6 +4,7 @@ import { subscriptionContract } from '../../api/subscriptions.ts'
 import { topicContract } from '../../api/topics.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
+import { historyRoutes } from '../history/history.ts'
 import type { LogLevels } from '../log-levels.ts'
 import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../openapi.ts'
@@ -81,6 +82,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
       },
     }),
     ...accessRoutes(node.access, broker.parts.clock),
+    ...historyRoutes(node.dashboard.history, broker.parts.clock),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock: broker.parts.clock, name: node.name, version }),
   ]

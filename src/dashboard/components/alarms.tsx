@@ -1,33 +1,60 @@
 import type { VNode } from 'preact'
 import type { NodeAlarm } from '../../api/alarm-kinds.ts'
-import { time, visible } from '../format.ts'
-import { Card, ClientLink } from './display.tsx'
+import { time, visible, words } from '../format.ts'
+import { linkTo } from '../router.ts'
+import { Card } from './display.tsx'
+
+type Link = readonly [text: string, target: string]
+
+const nodes: Link = ['Nodes', linkTo('cluster')]
+const diagnostics: Link = ['Events and slow subscribers', linkTo('diagnostics')]
+const queues: Link = ['All queues and streams', linkTo('queues')]
+
+/** The page about a kind of alarm, besides those of its names. */
+const pagesOfKinds: Readonly<Record<string, Link>> = {
+  ...{ disk: nodes, memory: nodes, replica: nodes, 'disk-filling': queues, overtaken: queues },
+  'dead-letters': ['Dead letters', linkTo('queues')],
+  limit: ['Limits', linkTo('configuration')],
+}
 
 /** @param showsNodes says on which node each alarm is */
 export function AlarmList({ alarms, showsNodes }: { alarms: readonly NodeAlarm[]; showsNodes: boolean }): VNode {
   return (
     <Card title="Active alarms">
-      <div class="alarms" tabIndex={0}>
-        {alarms.map(({ alarm, severity, node, text, names, remedy, since }) => (
-          <div class={`notice ${severity === 'critical' ? 'bad' : 'warn'}`}>
-            <p>
-              <b>{visible(text)}</b>
-            </p>
-            {remedy !== undefined && <p>What to do: {visible(remedy)}</p>}
-            <p>
-              {severity} · <code>{visible(alarm)}</code>
-              {showsNodes && ` · on node ${visible(node)}`}
-              {since !== undefined && ` · since ${time(since)}`}
-              {names?.client !== undefined && (
-                <>
-                  {' · '}
-                  <ClientLink client={names.client} {...(names.tenant !== undefined && { tenant: names.tenant })} />
-                </>
-              )}
-            </p>
-          </div>
-        ))}
+      <div class="alarm-list" tabIndex={0}>
+        {alarms.map((alarm) => {
+          const { severity, node, text, reason, remedy, since } = alarm
+          return (
+            <div class="alarm">
+              <span class={`badge ${severity === 'critical' ? 'bad' : 'warn'}`}>{severity}</span>
+              <div>
+                <b>{visible(reason === undefined ? text : text.replace(`(${reason})`, () => `(${words(reason)})`))}</b>
+                {remedy !== undefined && <p>What to do: {visible(remedy)}</p>}
+                <p>
+                  {causesOf(alarm).map(([name, target]) => (
+                    <a href={target}>{visible(name, 120)}</a>
+                  ))}
+                  {since !== undefined && ` since ${time(since)}`}
+                  {showsNodes && ` on node ${visible(node)}`}
+                </p>
+              </div>
+            </div>
+          )
+        })}
       </div>
     </Card>
   )
+}
+
+function causesOf({ alarm, names = {} }: NodeAlarm): Link[] {
+  const { client, tenant, output, node, source = output && `$output/${output}` } = names
+  const [, kind, name] = /^\$(queue|stream|output)\/(.+)/.exec(source ?? '') ?? []
+  const links: Link[] = []
+  if (client) links.push([`Client ${client}`, linkTo('client', { id: client, tenant })])
+  // A source without a node has no page.
+  if (kind && alarm !== 'no-node')
+    links.push([`${kind[0]!.toUpperCase()}${kind.slice(1)} ${name}`, linkTo(kind, { name })])
+  if (node) links.push([`Node ${node}`, nodes[1]])
+  const page = alarm === 'no-node' ? queues : pagesOfKinds[alarm]
+  return page ? [...links, page] : links.length > 0 ? links : [diagnostics]
 }

@@ -6,27 +6,17 @@ import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
+import { Nodes } from '../components/nodes.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, duration, many, sum } from '../format.ts'
+import { bytes, many, sum } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 
 const nodeColumns: Column<LiveNode>[] = [
-  { head: 'Node', cell: (row) => row.node },
-  { head: 'State', cell: (row) => <Badge state={row.state} /> },
-  { head: 'Version', cell: (row) => row.version },
-  { head: 'Uptime', cell: (row) => duration(row.uptimeSeconds), right: true },
-  { head: 'Clients', cell: (row) => row.clients, right: true },
   { head: 'Sessions', cell: (row) => row.sessions, right: true },
   { head: 'In / s', cell: (row) => row.rates.messagesIn, right: true },
   { head: 'Out / s', cell: (row) => row.rates.messagesOut, right: true },
   { head: 'Event loop', cell: (row) => `${Math.round(row.eventLoop.utilization * 100)} %`, right: true },
-  { head: 'Memory', cell: (row) => bytes(row.residentBytes), right: true },
-  {
-    head: 'Action',
-    cell: ({ node, links }) => (links.some(({ up }) => up) ? <Drain node={node} /> : undefined),
-    right: true,
-  },
 ]
 
 const linkColumns: Column<LiveLink & { from: string }>[] = [
@@ -45,23 +35,31 @@ const replicaColumns: Column<ReplicaReport & { node: string }>[] = [
   { head: 'Last fault', cell: (row) => row.lastFault },
   { head: 'Commits', cell: (row) => row.commits, right: true },
   { head: 'Lag', cell: (row) => bytes(row.missingBytes), right: true },
+  { head: 'Action', cell: ({ node }) => <Rebuild node={node} />, right: true },
 ]
 
 export function Cluster(): VNode {
   return (
     <>
-      <Loaded from={{ data: useLive().samples.at(-1) }}>
-        {({ nodes }) => (
+      <Loaded from={{ data: useLive().sample }}>
+        {(sample) => (
           <>
-            <Card title="Nodes">
-              <Table columns={nodeColumns} rows={nodes} rowKey={(row) => row.node}>
-                No node answers.
-              </Table>
-            </Card>
+            <Nodes
+              sample={sample}
+              more={nodeColumns}
+              action={({ node, state, live }) =>
+                state === 'dead' ? (
+                  <Evict node={node} />
+                ) : live?.links.some(({ up }) => up) ? (
+                  <Drain node={node} />
+                ) : undefined
+              }
+            />
             <Card title="Links">
               <Table
                 columns={linkColumns}
-                rows={nodes.flatMap(({ node, links }) => links.map((link) => ({ ...link, from: node })))}
+                rowClass={({ up, state }) => (up || state === 'left' ? undefined : 'bad')}
+                rows={sample.nodes.flatMap(({ node, links }) => links.map((link) => ({ ...link, from: node })))}
               >
                 There are no other nodes. To create a cluster, see <code>godwit cluster init --help</code>.
               </Table>
@@ -83,6 +81,22 @@ export function Cluster(): VNode {
       </Card>
     </>
   )
+}
+
+function Evict({ node }: { node: string }): VNode {
+  const run = async (): Promise<string> => {
+    const { lost } = await call(api.cluster.evict, { node })
+    return `Node ${node} was evicted, and ${many(lost.messages, 'message')} for it dropped on this node.`
+  }
+  const question = `Remove node ${node} from the cluster for good? Its sessions and the messages that wait for them are lost.`
+  return <Action label="Evict" scope="admin" danger question={question} run={run} />
+}
+
+function Rebuild({ node }: { node: string }): VNode {
+  const run = (): Promise<string> =>
+    call(api.replica.rebuild, { node }).then(() => `Node ${node} has begun to copy its store.`)
+  const question = `Copy the whole store of node ${node} to the database again?`
+  return <Action label="Rebuild" scope="admin" question={question} run={run} />
 }
 
 function Drain({ node }: { node: string }): VNode {

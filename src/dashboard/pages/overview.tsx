@@ -3,26 +3,38 @@ import { alarmsOf } from '../../api/alarm-kinds.ts'
 import type { LiveEvent, LiveNode } from '../../api/dashboard.ts'
 import type { NodeAccount } from '../../api/status.ts'
 import { AlarmList } from '../components/alarms.tsx'
-import { Chart } from '../components/chart.tsx'
 import { Card, Facts, Loaded } from '../components/display.tsx'
+import { History, type Panel } from '../components/history.tsx'
+import { listenerColumn, Nodes } from '../components/nodes.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { number, sum } from '../format.ts'
+import { bytes, number, sum, words } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { linkTo } from '../router.ts'
+import '../styles/overview.css'
 
-type Figure = (node: LiveNode) => number
-type Nodes = { nodes: readonly LiveNode[] }
+type OfNodes = { nodes: readonly LiveNode[] }
 type Outcome = readonly [name: string, count: number]
 
+const panels: readonly Panel[] = [
+  ['Messages / s', { in: 'messagesIn', out: 'messagesOut' }],
+  ['Drops / s', { 'dropped copies': 'dropped', 'refused messages': 'refused' }],
+  ['Connections', { clients: 'clients', sessions: 'sessions' }],
+  ['Traffic / s', { in: 'bytesIn', out: 'bytesOut' }, bytes],
+  ['Queue depth', { messages: 'queued' }],
+  ['Commit latency, ms', { mean: 'commitMeanMs', p99: 'commitP99Ms' }],
+  ['Event loop delay, ms', { max: 'delayMaxMs' }],
+  ['Memory', { resident: 'residentBytes' }, bytes],
+]
+
 export function Overview(): VNode {
-  const { samples } = useLive()
   return (
-    <Loaded from={{ data: samples.at(-1) }}>
+    <Loaded from={{ data: useLive().sample }}>
       {(sample) => (
         <>
           <Alarms sample={sample} />
           <Totals nodes={sample.nodes} />
-          <Charts samples={samples} />
+          <Nodes sample={sample} more={[listenerColumn]} />
+          <History panels={panels} />
           <Accounting nodes={sample.nodes} />
         </>
       )}
@@ -47,7 +59,7 @@ function Alarms({ sample }: { sample: LiveEvent }): VNode {
   )
 }
 
-function Totals({ nodes }: Nodes): VNode {
+function Totals({ nodes }: OfNodes): VNode {
   const totals = {
     'Connected clients': sum(nodes, (node) => node.clients),
     Subscriptions: sum(nodes, (node) => node.subscriptions),
@@ -59,52 +71,24 @@ function Totals({ nodes }: Nodes): VNode {
   return <Facts large of={totals} />
 }
 
-function Charts({ samples }: { samples: readonly LiveEvent[] }): VNode {
-  const seconds = samples.map(({ at }) => Date.parse(at) / 1000)
-  const total = (figure: Figure): number[] => samples.map(({ nodes }) => sum(nodes, figure))
-  const worst = (figure: Figure): number[] => samples.map(({ nodes }) => Math.max(0, ...nodes.map(figure)))
-  const charts = {
-    'Messages / s': { in: total(({ rates }) => rates.messagesIn), out: total(({ rates }) => rates.messagesOut) },
-    'Traffic, KiB / s': {
-      in: total(({ rates }) => rates.bytesIn / 1024),
-      out: total(({ rates }) => rates.bytesOut / 1024),
-    },
-    Connections: { clients: total((node) => node.clients), sessions: total((node) => node.sessions) },
-    'Queue depth': { messages: total((node) => node.messages.queued) },
-    'Commit latency, ms': {
-      mean: worst(({ commits }) => commits?.meanMs ?? 0),
-      p99: worst(({ commits }) => commits?.p99Ms ?? 0),
-    },
-    'Event loop delay, ms': {
-      p99: worst(({ eventLoop }) => eventLoop.delayP99Ms),
-      max: worst(({ eventLoop }) => eventLoop.delayMaxMs),
-    },
-  }
-  return (
-    <div class="charts">
-      {Object.entries(charts).map(([title, series]) => (
-        <Chart key={title} title={title} seconds={seconds} series={series} />
-      ))}
-    </div>
-  )
-}
-
-function Accounting({ nodes }: Nodes): VNode {
+function Accounting({ nodes }: OfNodes): VNode {
   const total = (name: Exclude<keyof LiveNode['messages'], 'dropped'>): number =>
     sum(nodes, ({ messages }) => messages[name])
+  // The statistics that the broker publishes for nobody are no traffic.
+  const unread = sum(nodes, (node) => node.unmatchedSys ?? 0)
   const reasons = new Set(nodes.flatMap(({ messages }) => Object.keys(messages.dropped)))
   const dropped = [...reasons].map((reason): Outcome => [
-    `Dropped: ${reason}`,
+    `Dropped: ${words(reason)}`,
     sum(nodes, ({ messages }) => messages.dropped[reason as keyof NodeAccount['dropped']] ?? 0),
   ])
   return (
     <div class="columns">
       <Outcomes
         title="Published messages"
-        total={total('published')}
+        total={total('published') - unread}
         rows={[
           ['With a subscriber', total('matched')],
-          ['Without a subscriber', total('unmatched')],
+          ['Without a subscriber', total('unmatched') - unread],
           ['Refused', total('refused')],
         ]}
       />
@@ -128,7 +112,7 @@ function Outcomes({ title, total, rows }: { title: string; total: number; rows: 
     { head: 'Share', cell: ([, count]) => `${number((100 * count) / total)} %`, right: true },
   ]
   return (
-    <Card title={title} actions={<span class="legend">{number(total)} since the start</span>}>
+    <Card title={title} actions={<span class="total">{number(total)} since the start</span>}>
       <Table columns={columns} rows={total === 0 ? [] : rows}>
         None yet.
       </Table>

@@ -1,0 +1,73 @@
+import { historyContract, type HistorySeries } from '../../api/history.ts'
+import { api } from '../../api/index.ts'
+import { bufferAddress, outputOfAddress } from '../../destinations/address.ts'
+import type { Clock } from '../../host.ts'
+import type { LoopDelays } from '../metrics/loop-delays.ts'
+import type { ScrapedNode } from '../metrics/scrape.ts'
+import { malformed } from '../problem.ts'
+import { bind, type Route } from '../route.ts'
+import { destinationSubject, type FigureKinds, kindsOf, nodeSubject, outputSubject } from './figures.ts'
+import { HistoryRecorder } from './recorder.ts'
+import { fineSeconds } from './timeline.ts'
+
+const steps = [1, 2, 5, 10, 30, 60, 120]
+const usualPoints = 720
+const maxPoints = 1000
+
+export function createHistory(node: ScrapedNode, delays: LoopDelays): HistoryRecorder {
+  const { broker, outputs } = node
+  const { hosted } = broker.destinations
+  return new HistoryRecorder({
+    clock: broker.parts.clock,
+    node: nodeSubject(node, delays),
+    *sources() {
+      for (const name of outputs.hosted.keys()) yield bufferAddress(name)
+      yield* hosted.keys()
+    },
+    subjectOf(source) {
+      const name = outputOfAddress(source)
+      const output = name === undefined ? undefined : outputs.hosted.get(name)
+      const destination = name === undefined ? hosted.get(source) : undefined
+      return output ? outputSubject(output) : destination && destinationSubject(destination)
+    },
+  })
+}
+
+/** Nodes are asked by age, so their clocks need not agree. Only the node that got the request uses its wall clock. */
+export function historyRoutes(recorder: Pick<HistoryRecorder, 'read'>, clock: Pick<Clock, 'wall'>): readonly Route[] {
+  return bind(historyContract, {
+    async read({ query: { source, seconds, until }, call }) {
+      const nowMs = Math.floor(clock.wall())
+      // Each node has recorded this second, whenever its timer runs.
+      const latest = Math.floor(nowMs / 1000) - 1
+      const from = Math.min(latest, (until ?? latest) - seconds)
+      const end = Math.min(latest, until ?? latest)
+      const least = Math.max(seconds / usualPoints, latest - from > fineSeconds ? 60 : 1)
+      const stepSeconds = steps.find((step) => step >= least)!
+      // With the same steps in each answer, a chart keeps its shape while it moves.
+      const start = Math.floor(from / stepSeconds) * stepSeconds
+      const range = { source, ageMs: nowMs - start * 1000, seconds: end - start, stepSeconds }
+      const { nodes, unreachable } = await call(api.history.nodes, range)
+      const series = merged(nodes, kindsOf(source), Math.ceil(range.seconds / stepSeconds))
+      return { start, end, stepSeconds, series, ...(unreachable && { unreachable }) }
+    },
+    nodes({ query }) {
+      if (query.seconds > maxPoints * query.stepSeconds) throw malformed(`seconds: must be at most ${maxPoints} steps`)
+      return { series: recorder.read(query) }
+    },
+  })
+}
+
+function merged(nodes: readonly { series: HistorySeries }[], kinds: FigureKinds, length: number): HistorySeries {
+  const valueOf = (name: string, point: number): number | null => {
+    let total: number | null = null
+    for (const { series } of nodes) {
+      const value = series[name]?.[point] ?? null
+      if (value !== null) total = kinds[name] === 'peak' ? Math.max(total ?? 0, value) : (total ?? 0) + value
+    }
+    return total === null ? null : Math.round(total * 1000) / 1000
+  }
+  return Object.fromEntries(
+    Object.keys(kinds).map((name) => [name, Array.from({ length }, (_, at) => valueOf(name, at))]),
+  )
+}

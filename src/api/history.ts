@@ -1,0 +1,48 @@
+import { z } from 'zod'
+import { int } from './fields.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+const whole = (min: number, max: number) => z.coerce.number().int().min(min).max(max)
+const source = z
+  .string()
+  .regex(/^\$(queue|stream|output)\/./, 'must be $queue/NAME, $stream/NAME or $output/NAME')
+  .optional()
+  .describe('`$queue/NAME`, `$stream/NAME` or `$output/NAME`. Default: the figures of the nodes.')
+const series = z
+  .record(z.string(), z.array(z.number().nullable()))
+  .describe('For each figure, a value for each step. Null: nothing was recorded. Counters are given per second.')
+
+export const historyContract = contractOf(paths.history, () => ({
+  read: {
+    summary: 'Figures of the last day for charts, combined over all nodes',
+    scope: 'read',
+    query: z.object({
+      source,
+      seconds: whole(1, 86_400).default(300).describe('The length of the range.'),
+      until: whole(0, 1e11).optional().describe('Unix time of its end. Default: now.'),
+    }),
+    answer: z.object({
+      start: int.describe('Unix time at which the first step begins.'),
+      end: int.describe('Unix time at which the last step ends, which can be shorter.'),
+      stepSeconds: int,
+      series,
+      unreachable: z.array(z.string()).optional().describe('Nodes that did not answer, or have an earlier release.'),
+    }),
+  },
+  nodes: {
+    summary: 'The recorded figures of each node, by their age',
+    scope: 'read',
+    nodes: 'all',
+    query: z.object({
+      source,
+      ageMs: whole(0, 1e15).default(60_000).describe('The age of the beginning of the range.'),
+      seconds: whole(0, 90_000).default(60).describe('Its length: at most 1,000 steps.'),
+      stepSeconds: whole(1, 3600).default(1),
+    }),
+    answer: z.object({ series }),
+  },
+}))
+
+export type HistorySeries = z.output<typeof series>
+export type HistoryRange = Infer<typeof historyContract.nodes.query>

@@ -1,0 +1,82 @@
+import type { ComponentChildren, VNode } from 'preact'
+import type { LiveEvent, LiveNode } from '../../api/dashboard.ts'
+import { naturalOrder } from '../../api/natural-order.ts'
+import { bytes, duration } from '../format.ts'
+import '../styles/overview.css'
+import { Badge, Card, Code } from './display.tsx'
+import { type Column, Table } from './table.tsx'
+
+interface NodeRow {
+  readonly node: string
+  readonly state: string
+  /** Absent if it does not answer. */
+  readonly live?: LiveNode
+}
+
+export const listenerColumn: Column<LiveNode> = {
+  head: 'Listeners',
+  cell: ({ listeners }) =>
+    listeners?.map(({ url }) => (
+      <div>
+        <Code text={url} />
+      </div>
+    )),
+}
+
+const shared: Column<LiveNode>[] = [
+  { head: 'Version', cell: (row) => row.version },
+  { head: 'Uptime', cell: (row) => duration(row.uptimeSeconds), right: true },
+  { head: 'Clients', cell: (row) => row.clients, right: true },
+  { head: 'Memory', cell: (row) => bytes(row.residentBytes), right: true },
+  { head: 'Disk', cell: ({ disk }) => disk && <Disk {...disk} /> },
+]
+
+interface NodesProps {
+  readonly sample: LiveEvent
+  /** Columns after the common ones. */
+  readonly more: readonly Column<LiveNode>[]
+  readonly action?: (row: NodeRow) => ComponentChildren
+}
+
+/** All nodes of the cluster. One that does not answer is a red row. */
+export function Nodes({ sample, more, action }: NodesProps): VNode {
+  const { nodes, unreachable = [] } = sample
+  const isDead = (name: string): boolean =>
+    nodes.some(({ links }) => links.some(({ node, state }) => node === name && state === 'dead'))
+  const rows: NodeRow[] = [
+    ...nodes.map((live) => ({ node: live.node, state: live.state, live })),
+    ...unreachable.map((node) => ({ node, state: isDead(node) ? 'dead' : 'unreachable' })),
+  ]
+  const columns: Column<NodeRow>[] = [
+    { head: 'Node', cell: ({ node }) => (rows.length === 1 && node === 'alone' ? 'single node' : node) },
+    { head: 'State', cell: (row) => <Badge state={row.state} /> },
+    ...[...shared, ...more].map((column) => ({ ...column, cell: ({ live }: NodeRow) => live && column.cell(live) })),
+    ...(action ? [{ head: 'Action', cell: action, right: true }] : []),
+  ]
+  return (
+    <Card title="Nodes">
+      <Table
+        columns={columns}
+        rows={rows.sort((a, b) => naturalOrder(a.node, b.node))}
+        rowKey={(row) => row.node}
+        rowClass={({ live }) => (live ? undefined : 'bad')}
+      >
+        No node answers.
+      </Table>
+    </Card>
+  )
+}
+
+function Disk({ freeBytes, totalBytes }: NonNullable<LiveNode['disk']>): VNode {
+  const used = 1 - freeBytes / (totalBytes ?? Infinity)
+  return (
+    <span class="disk">
+      {totalBytes !== undefined && (
+        <span class="meter">
+          <i style={{ width: `${100 * used}%`, background: used > 0.9 ? '#d64b3f' : undefined }} />
+        </span>
+      )}
+      {bytes(freeBytes)} free{totalBytes !== undefined && ` of ${bytes(totalBytes)}`}
+    </span>
+  )
+}
