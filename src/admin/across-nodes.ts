@@ -80,7 +80,8 @@ export class AcrossNodes {
     if (route.nodes === 'all')
       return { nodes: answered.map(({ node, value }) => ({ node, ...(value as object) })), ...missing }
     const pages = answered.map(({ node, value }) => (node === self ? (value as Page<unknown>) : parsePage(value)))
-    return { ...mergePages(pages, (input.query as unknown as PageRequest).limit), ...missing }
+    const { limit, natural } = input.query as unknown as PageRequest
+    return { ...mergePages(pages, limit, natural), ...missing }
   }
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {

@@ -2,7 +2,7 @@ import type { AppliedChanges, FileChange, ReloadReport, Setting } from '../api/c
 
 /** The configuration of a running node. */
 export interface ConfigurationControl {
-  settings(): readonly Setting[]
+  settings(withDescriptions?: boolean): readonly Setting[]
   /**
    * Reads the configuration again.
    * @param dryRun compares it with the current one, and changes nothing

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { type SliceClock, Slices } from '../access/steps.ts'
+import { naturalOrder } from '../api/natural-order.ts'
 import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from '../api/pages.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { AdminProblem } from './problem.ts'
@@ -68,6 +69,7 @@ class PageSelection<Source> {
   readonly #request: PageRequest
   readonly #order: PageOrder<Source>
   readonly #sign: 1 | -1
+  readonly #compare: Compare
   readonly #blocks: Iterator<number, void>
   #total = 0
   /** Invariant: it is sorted and cut to `limit` when it has `2 * limit` entries. */
@@ -81,6 +83,7 @@ class PageSelection<Source> {
     this.#request = request
     this.#order = order
     this.#sign = order.descending ? -1 : 1
+    this.#compare = comparisonOf(request.natural)
     this.#blocks = scattered(this.#items.length / blockLength)
   }
 
@@ -90,7 +93,8 @@ class PageSelection<Source> {
     if (block.done) return false
     const start = block.value * blockLength
     const end = Math.min(start + blockLength, this.#items.length)
-    const { value, id, descending = false, where } = this.#order
+    const { value, id, where } = this.#order
+    const [sign, compare] = [this.#sign, this.#compare]
     const { cursor } = this.#request
     for (let at = start; at < end; at++) {
       const item = this.#items[at]!
@@ -99,13 +103,10 @@ class PageSelection<Source> {
       const found = value(item)
       // Most items end here, without an allocation.
       const worst = this.#worst
-      if (worst !== undefined) {
-        if (descending ? found < worst : found > worst) continue
-        if (found === worst && (descending ? id(item) < this.#worstId : id(item) > this.#worstId)) continue
-      }
-      if (cursor !== undefined && (descending ? found > cursor[0] : found < cursor[0])) continue
+      if (worst !== undefined && sign * (compare(found, worst) || compare(id(item), this.#worstId)) > 0) continue
+      if (cursor !== undefined && sign * compare(found, cursor[0]) < 0) continue
       const key = [found, id(item)] as const
-      if (cursor !== undefined && this.#sign * compareKeys(key, cursor) <= 0) continue
+      if (cursor !== undefined && sign * compareKeys(key, cursor, compare) <= 0) continue
       this.#best.push({ key, item })
       if (this.#best.length >= 2 * this.#request.limit) this.#cut()
     }
@@ -125,7 +126,7 @@ class PageSelection<Source> {
 
   #cut(): void {
     const { limit } = this.#request
-    this.#best = this.#best.sort((a, b) => this.#sign * compareKeys(a.key, b.key)).slice(0, limit)
+    this.#best = this.#best.sort((a, b) => this.#sign * compareKeys(a.key, b.key, this.#compare)).slice(0, limit)
     if (this.#best.length === limit) [this.#worst, this.#worstId] = this.#best[limit - 1]!.key
   }
 }
@@ -137,6 +138,7 @@ class PageSelection<Source> {
 export function mergePages(
   pages: readonly Page<unknown>[],
   limit: number,
+  natural?: boolean,
 ): { items: unknown[]; total: number; next?: string } {
   const sign = pages[0]?.descending ? -1 : 1
   const byId = new Map<string, { readonly item: unknown; readonly key: SortKey }>()
@@ -150,7 +152,8 @@ export function mergePages(
       if (!known || isLater(item, known.item)) byId.set(key[1], { item, key })
     }
   }
-  const shown = [...byId.values()].sort((a, b) => sign * compareKeys(a.key, b.key)).slice(0, limit)
+  const compare = comparisonOf(natural)
+  const shown = [...byId.values()].sort((a, b) => sign * compareKeys(a.key, b.key, compare)).slice(0, limit)
   // A full page may be the last one. Then the next page is empty.
   const last = shown.length === limit ? shown.at(-1)!.key : undefined
   return { items: shown.map(({ item }) => item), total, ...(last && { next: cursorOf(last) }) }
@@ -168,9 +171,18 @@ function isLater(a: unknown, b: unknown): boolean {
   return (one.since ?? '') > (other.since ?? '')
 }
 
-function compareKeys([a, aId]: SortKey, [b, bId]: SortKey): number {
-  if (a !== b) return a < b ? -1 : 1
-  return aId < bId ? -1 : aId > bId ? 1 : 0
+export type Compare = (a: SortKey[0], b: SortKey[0]) => number
+
+const plainly: Compare = (a, b) => (a === b ? 0 : a < b ? -1 : 1)
+const naturally: Compare = (a, b) =>
+  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : plainly(a, b)
+
+export function comparisonOf(natural: boolean | undefined): Compare {
+  return natural ? naturally : plainly
+}
+
+function compareKeys([a, aId]: SortKey, [b, bId]: SortKey, compare: Compare): number {
+  return compare(a, b) || compare(aId, bId)
 }
 
 /** The page of another node, as it came over the link. @throws AdminProblem */

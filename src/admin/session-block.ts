@@ -1,4 +1,5 @@
 import type { Session } from '../sessions/session.ts'
+import type { Compare } from './pages.ts'
 
 /** One field of all sessions. It may only depend on what `Sessions.onChange` reports. */
 export interface SessionColumn<Value> {
@@ -54,8 +55,8 @@ export class SessionBlock {
   }
 
   /** Adds, updates or removes a row. */
-  set(position: string, session: Session | undefined): void {
-    const row = countBelow(this.positions, position)
+  set(position: string, session: Session | undefined, compare: Compare): void {
+    const row = countBelow(this.positions, position, compare)
     const known = this.positions[row] === position ? 1 : 0
     if (session === undefined) {
       for (const values of [this.positions, this.sessions, ...this.#columns.values()]) values.splice(row, known)
@@ -76,11 +77,11 @@ export class SessionBlock {
 }
 
 /** The number of sorted texts that are before this one. */
-export function countBelow(sorted: readonly string[], text: string): number {
+export function countBelow(sorted: readonly string[], text: string, compare: Compare): number {
   let low = 0
   for (let high = sorted.length; low < high;) {
     const middle = (low + high) >> 1
-    if (sorted[middle]! < text) low = middle + 1
+    if (compare(sorted[middle]!, text) < 0) low = middle + 1
     else high = middle
   }
   return low

@@ -4,7 +4,7 @@ import type { BrokerParts } from '../broker/parts.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Timed } from '../sessions/wheel.ts'
-import { scattered, shortKey } from './pages.ts'
+import { type Compare, comparisonOf, scattered, shortKey } from './pages.ts'
 import { countBelow, type BlockExpression, SessionBlock } from './session-block.ts'
 
 export interface SessionQuery {
@@ -34,6 +34,7 @@ type Parts = Pick<BrokerParts, 'sessions' | 'clock' | 'wheel'>
 export class SessionIndex {
   readonly #parts: Parts
   readonly #blockRows: number
+  readonly #compare: Compare
   readonly #blocks: SessionBlock[] = []
   /** The highest position that belongs in each block but the last. */
   readonly #bounds: string[] = []
@@ -41,7 +42,8 @@ export class SessionIndex {
   readonly #timer: Timed = { dueMs: Infinity, tick: -1, due: () => void this.#run(this.#update()) }
   #running: Promise<unknown> = Promise.resolve()
 
-  constructor(parts: Parts, blockRows = 512) {
+  constructor(parts: Parts, blockRows = 512, natural = false) {
+    this.#compare = comparisonOf(natural)
     this.#parts = parts
     this.#blockRows = blockRows
   }
@@ -98,9 +100,9 @@ export class SessionIndex {
 
   #set(key: string, session: Session | undefined): void {
     const position = positionOf(key)
-    const at = countBelow(this.#bounds, position)
+    const at = countBelow(this.#bounds, position, this.#compare)
     const block = this.#blocks[at]!
-    block.set(position, session)
+    block.set(position, session, this.#compare)
     if (block.sessions.length > this.#blockRows) {
       this.#blocks.splice(at + 1, 0, block.split())
       this.#bounds.splice(at, 0, block.positions.at(-1)!)
@@ -112,9 +114,9 @@ export class SessionIndex {
 
   /** Between two ranks, if no session has the position. */
   #rankOf(position: string): number {
-    const at = countBelow(this.#bounds, position)
+    const at = countBelow(this.#bounds, position, this.#compare)
     const { positions } = this.#blocks[at]!
-    const row = countBelow(positions, position)
+    const row = countBelow(positions, position, this.#compare)
     return at * this.#blockRows + row - (positions[row] === position ? 0 : 0.5)
   }
 }

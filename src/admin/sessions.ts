@@ -31,6 +31,7 @@ export class SessionAdmin {
   readonly index: SessionIndex
   readonly #broker: Broker
   readonly #node: string
+  #naturalIndex: SessionIndex | undefined
 
   constructor(broker: Broker, node: string, index = new SessionIndex(broker.parts)) {
     this.index = index
@@ -46,7 +47,10 @@ export class SessionAdmin {
     const offset = sort === 'since' ? this.#wallSeconds(0) : 0
     const where = sessionConditions(request, this.#broker.parts.clock.now())
     const after = cursor && ([Number(cursor[0]) - offset, cursor[1]] as const)
-    const page = await this.index.page({ where, sortBy: sortBy[sort], descending, limit, after })
+    const index = request.natural
+      ? (this.#naturalIndex ??= new SessionIndex(this.#broker.parts, undefined, true))
+      : this.index
+    const page = await index.page({ where, sortBy: sortBy[sort], descending, limit, after })
     const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
     return { ...page, keys, items: page.items.map((session) => this.#summary(session)) }
   }

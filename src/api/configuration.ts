@@ -8,6 +8,7 @@ const settingSchema = z.object({
   key: z.string().describe('Its key in the configuration file; entries of lists have numbers.'),
   value: z.unknown(),
   source: z.string().describe('`default`, a line of a file, a variable or a flag.'),
+  description: z.string().optional().describe('Only with `descriptions=true`.'),
 })
 /** A setting, and where its value comes from. */
 export type Setting = Readonly<z.output<typeof settingSchema>>
@@ -75,6 +76,7 @@ export const configContract = contractOf(paths.config, () => ({
   show: {
     summary: 'All settings in use, and where each comes from; secrets are hidden',
     scope: 'admin',
+    query: z.object({ descriptions: z.stringbool().optional().describe('Include what each setting does.') }),
     answer: z.object({ settings: z.array(settingSchema) }),
   },
   reload: {

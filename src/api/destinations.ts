@@ -3,7 +3,7 @@ import { isDestinationName, destinationNameRule } from '../destinations/address.
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import { int, payloadFlag } from './fields.ts'
 import { bodyBytes, messageContent, shownContent } from './messages.ts'
-import { listOf, pageQuery, pageSchema } from './pages.ts'
+import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 import { definitionSchemas, type DestinationKind } from './destination-settings.ts'
@@ -72,6 +72,7 @@ export const peekQuery = z.object({
     .optional()
     .describe('`next` of the previous page.'),
   payload: payloadFlag.describe('Include payloads and properties.'),
+  newest: z.stringbool().optional().describe('The newest first, within each priority.'),
 })
 
 const item = z.object({
@@ -122,7 +123,7 @@ const peek = { ...read, payloadScope: 'operate', answer: peekPage } as const
 /** The routes that queues and streams have in common. */
 function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
   return {
-    list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: {}, item: destinationSummary }),
+    list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: naturalQuery, item: destinationSummary }),
     show: { ...read, summary: `A ${kind} with its settings and consumers`, answer: destinationDetails },
     set: {
       ...change,
@@ -154,7 +155,7 @@ export const streamContract = contractOf(paths.streams, () => ({
   groups: {
     ...read,
     summary: 'The consumer groups of a stream with offset and lag',
-    query: pageQuery,
+    query: pageQuery.extend(naturalQuery),
     answer: pageSchema(groupSummary),
   },
   resetGroup: {
@@ -183,7 +184,8 @@ export const streamContract = contractOf(paths.streams, () => ({
         from: position.optional(),
         last: z.coerce.number().int().min(1).optional().describe('Begin with the last so many messages.'),
       })
-      .refine(({ from, last }) => from === undefined || last === undefined, 'give from or last, not both'),
+      .refine(({ from, last }) => from === undefined || last === undefined, 'give from or last, not both')
+      .refine(({ from, last, newest }) => !newest || (from ?? last) === undefined, 'newest excludes from and last'),
   },
   trim: {
     ...change,

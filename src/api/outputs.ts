@@ -5,7 +5,7 @@ import { position } from './destinations.ts'
 import { topicName } from './diagnostics.ts'
 import { int } from './fields.ts'
 import { bodyBytes, messageContent, messageFields, tenantName } from './messages.ts'
-import { listOf } from './pages.ts'
+import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
@@ -81,7 +81,7 @@ const parameters = z.object({ name: z.string().refine(isDestinationName, `must b
 const change = { parameters, nodes: 'first', scope: 'operate' } as const
 
 export const outputContract = contractOf(paths.outputs, () => ({
-  list: listOf({ summary: 'All outputs and bridges by name', scope: 'read', query: {}, item: summary }),
+  list: listOf({ summary: 'All outputs and bridges by name', scope: 'read', query: naturalQuery, item: summary }),
   show: { parameters, nodes: 'first', scope: 'read', summary: 'An output with its state and lag', answer: summary },
   pause: { ...change, summary: 'Stops sending, also after a restart; messages are buffered', answer: summary },
   resume: { ...change, summary: 'Continues after a pause, or tries again at once after a failure', answer: summary },

@@ -22,7 +22,12 @@ export const pageQuery = z.object({
     .describe('`next` of the previous page.'),
 })
 
-export type PageRequest = z.output<typeof pageQuery>
+/** For lists that are sorted by a name. It is not the default, as all nodes must sort in the same way. */
+export const naturalQuery = {
+  natural: z.stringbool().optional().describe('Sort numbers in names by their size: `a2` before `a10`.'),
+}
+
+export type PageRequest = z.output<typeof pageQuery> & { readonly natural?: boolean | undefined }
 
 /** The part of a sorted list that one node has. */
 export interface Page<Item> {

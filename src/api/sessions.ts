@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { disconnectReasons, type Reason } from '../mqtt/reason.ts'
 import { int } from './fields.ts'
-import { listOf } from './pages.ts'
+import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 
@@ -124,6 +124,7 @@ export const sessionContract = contractOf(paths.sessions, () => ({
       ...filterFields(z.coerce.number().int().min(0)),
       sort: z.enum(sessionOrders).default('client'),
       descending: z.stringbool().default(false),
+      ...naturalQuery,
     },
     item: summary,
   }),

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { int } from './fields.ts'
-import { listOf, type PageRequest } from './pages.ts'
+import { listOf, naturalQuery, type PageRequest } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 import { subscriptionFields } from './sessions.ts'
@@ -23,7 +23,7 @@ export const subscriptionContract = contractOf(paths.subscriptions, () => ({
   match: listOf({
     summary: 'Sessions that a message on a topic is for',
     scope: 'read',
-    query: { topic: z.string().describe('Topic name, as clients write it.'), tenant },
+    query: { topic: z.string().describe('Topic name, as clients write it.'), tenant, ...naturalQuery },
     item: z.object({
       ...subscriber,
       state: z.enum(['online', 'offline']),

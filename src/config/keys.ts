@@ -1,5 +1,5 @@
 import { flagKeys, flagOf, variables } from './overrides.ts'
-import { configSchema, type JsonSchema } from './schema.ts'
+import { configSchema, type JsonSchema, schemaOfKey } from './schema.ts'
 
 /** A key of the configuration file. */
 export interface ConfigKey {
@@ -32,4 +32,10 @@ function variableFor(key: string): string | undefined {
   const name = key === 'listeners' ? 'listen' : key
   const variable = `GODWIT_${name.replaceAll('.', '_').replace(/[A-Z]/g, '_$&').toUpperCase()}`
   return variables.has(variable) ? variable : undefined
+}
+
+/** @param key as in a file, such as `listeners.0.url` @returns its description, or that of the nearest key around it */
+export function descriptionOf(key: string): string | undefined {
+  const path = key.split('.')
+  return path.map((_, at) => schemaOfKey(path.slice(0, at + 1)).description).findLast(Boolean)
 }

@@ -8,7 +8,7 @@ export function belowPage(target: string): string {
   return `.${target}`
 }
 
-/** A request to the admin API. @throws Error with a message for the user */
+/** A request to the admin API. @throws Error with a message for the user, and the status as its cause */
 export async function call<Input extends object, Answer>(
   route: ApiRoute<Input, Answer>,
   input: NoInfer<Input>,
@@ -21,5 +21,5 @@ export async function call<Input extends object, Answer>(
   if (response.ok) return (await response.json()) as Answer
   if (response.status === 401) dispatchEvent(new Event(loggedOut))
   const problem = (await response.json().catch(() => ({}))) as { detail?: string }
-  throw new Error(problem.detail ?? `The request failed with status ${response.status}.`)
+  throw new Error(problem.detail ?? `The request failed with status ${response.status}.`, { cause: response.status })
 }

@@ -13,6 +13,13 @@ export function linkTo(page: string, query: PageQuery = {}): string {
   return text === '' ? `#/${page}` : `#/${page}?${text}`
 }
 
+/** Resolves when the previous page makes no more requests. */
+export function goTo(link: string): Promise<void> {
+  if (location.hash === link) return Promise.resolve()
+  location.hash = link
+  return new Promise((resolve) => addEventListener('hashchange', () => setTimeout(resolve), { once: true }))
+}
+
 export function useRoute(): PageProps & { readonly page: string; readonly hash: string } {
   const [hash, setHash] = useState(location.hash)
   useLayoutEffect(() => {

@@ -4,6 +4,7 @@ import { AdminProblem } from '../admin/problem.ts'
 import type { AppliedChanges, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
+import { descriptionOf } from '../config/keys.ts'
 import { ConfigError, firstProblems } from '../config/problem.ts'
 import type { Running } from '../config/reload.ts'
 import { changesOf, needsRestart, withoutSecret } from '../config/settings.ts'
@@ -51,12 +52,14 @@ export class Reloads implements ConfigurationControl {
   }
 
   /** Those that are in effect: a setting that needs a restart has its value of the start. */
-  settings(): readonly Setting[] {
+  settings(withDescriptions = false): readonly Setting[] {
     const current = this.#source.settings(this.#current, true)
     const pending = new Set(this.#source.restartKeys(this.#first, this.#current))
     const kept =
       pending.size === 0 ? [] : this.#source.settings(this.#first, true).filter(({ key }) => pending.has(key))
-    return [...current.filter(({ key }) => !pending.has(key)), ...kept].map(withoutSecret)
+    const settings = [...current.filter(({ key }) => !pending.has(key)), ...kept].map(withoutSecret)
+    if (!withDescriptions) return settings
+    return settings.map((setting) => ({ ...setting, description: descriptionOf(setting.key) }))
   }
 
   reload(dryRun: boolean): Promise<ReloadReport> {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { selectPage, selectPageInSlices } from '../../src/admin/pages.ts'
+import { mergePages, selectPage, selectPageInSlices } from '../../src/admin/pages.ts'
+import { pageQuery } from '../../src/api/pages.ts'
 
 test('selectPage gives the same pages as sorting the whole list', () => {
   const items = Array.from({ length: 5000 }, (_, at) => ({ name: `n${(at * 7919) % 5000}`, number: (at * 31) % 97 }))
@@ -36,4 +37,19 @@ test('selectPageInSlices serves others in between, and gives the page of the lis
   const page = await selectPageInSlices(items, { limit: 3, cursor: undefined }, order, (one) => one, clock)
   expect(page).toMatchObject({ items: [1, 2, 3], total: 100_000 })
   expect(turns).toBeGreaterThan(5)
+})
+
+test('natural pages of several nodes have each name once, in order', () => {
+  const names = Array.from({ length: 300 }, (_, at) => `n${at}`)
+  const nodes = [0, 1, 2].map((node) => names.filter((_, at) => at % 3 === node))
+  const found: unknown[] = []
+  let next: string | undefined
+  do {
+    const request = { ...pageQuery.parse({ limit: '7', cursor: next }), natural: true }
+    const pages = nodes.map((part) => selectPage(part, request, { value: String, id: String }, String))
+    const page = mergePages(pages, 7, true)
+    found.push(...page.items)
+    next = page.next
+  } while (next)
+  expect(found).toEqual(names)
 })

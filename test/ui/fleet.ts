@@ -24,7 +24,10 @@ export async function startFleet(more = '') {
   const options = { cwd: folder, input: `${login.password}\n` }
   const adding = godwit(['users', 'add', login.username, '--file', 'users.yaml'], options)
   expect(await adding.ended()).toMatchObject({ code: 0 })
-  const cluster = await Cluster.start(['a', 'b', 'c'], undefined, ['--config', file])
+  // The variable would override the limit of the file.
+  const cluster = await Cluster.start(['a', 'b', 'c'], undefined, ['--config', file], {
+    GODWIT_LIMITS_QUEUE_MESSAGES: '',
+  })
   const urls = { a: cluster.node('a').url, b: cluster.node('b').url, c: cluster.node('c').url }
   return { ui: await Dashboard.open(cluster.node('a').data), cluster, urls, login }
 }

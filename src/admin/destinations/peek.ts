@@ -13,11 +13,11 @@ import { contentOf, RequestMessageReader } from '../messages.ts'
 /** A page ends when messages of this size were read. */
 const pageBytes = 512 * 1024
 
-/** Reads messages without changing anything: the highest priority first, then the oldest. @param first offset in a stream */
+/** Reads messages without changing anything: the highest priority first, then the oldest or newest. @param first offset in a stream */
 export async function peek(
   broker: Broker,
   destination: Destination,
-  { limit, cursor, payload, last }: z.output<typeof peekQuery> & { readonly last?: number | undefined },
+  { limit, cursor, payload, last, newest }: z.output<typeof peekQuery> & { readonly last?: number | undefined },
   first = 0,
 ): Promise<z.output<typeof peekPage>> {
   const slices = new Slices(broker.parts.clock, 1)
@@ -25,9 +25,10 @@ export async function peek(
   const deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
   const items: DestinationItem[] = []
   let bytes = 0
-  for (const { log, priority, offset } of positions(
+  const start = newest ? Infinity : last === undefined ? first : offsetOfLast(destination.logs[0]!, last)
+  for (const { log, priority, offset } of (newest ? positionsBackwards : positions)(
     destination.logs,
-    cursor ?? `${destination.logs.length - 1}-${last === undefined ? first : offsetOfLast(destination.logs[0]!, last)}`,
+    cursor ?? `${destination.logs.length - 1}-${start}`,
   )) {
     if (items.length === limit || bytes >= pageBytes)
       return { items, total: destination.messages, next: `${priority}-${offset}` }
@@ -67,6 +68,27 @@ function* positions(logs: readonly MessageLog[], cursor: string) {
     for (let offset = log.seek(priority === highest ? first : 0); offset < log.end; offset = log.seek(offset + 1))
       yield { log, priority, offset }
   }
+}
+
+function* positionsBackwards(logs: readonly MessageLog[], cursor: string) {
+  const [highest, first] = cursor.split('-').map(Number) as [number, number]
+  for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
+    const log = logs[priority]!
+    const end = Math.min(log.end, priority === highest ? first + 1 : Infinity)
+    for (let offset = previous(log, end); offset >= 0; offset = previous(log, offset)) yield { log, priority, offset }
+  }
+}
+
+/** The offset of the last message before `end`, or -1. A log only seeks forwards, so a gap needs a binary search. */
+function previous(log: MessageLog, end: number): number {
+  if (end > 0 && log.seek(end - 1) < end) return end - 1
+  let low = 0
+  for (let high = end; low < high;) {
+    const middle = Math.floor((low + high) / 2)
+    if (log.seek(middle) < end) low = middle + 1
+    else high = middle
+  }
+  return low - 1
 }
 
 function deliveriesOf({ dispatcher }: WorkQueue) {

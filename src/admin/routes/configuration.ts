@@ -6,7 +6,7 @@ import { bind, type Route } from '../route.ts'
 /** The configuration of a node. */
 export function configurationRoutes(configuration: ConfigurationControl): readonly Route[] {
   return bind(configContract, {
-    show: () => ({ settings: configuration.settings() }),
+    show: ({ query }) => ({ settings: configuration.settings(query.descriptions) }),
     reload: ({ body }) => configuration.reload(body.dryRun),
     apply: ({ body }) => configuration.apply(body.changes),
   })

@@ -44,7 +44,7 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
         const stream = admin.find(path.name)
         const order = { value: () => 0, id: (reader: StreamReader) => shortKey(reader.group!) }
         const page = selectPage(groupsOf(stream), query, order, (reader) => groupSummaryOf(stream, reader))
-        return { ...mergePages([page], query.limit), items: page.items }
+        return { ...mergePages([page], query.limit, query.natural), items: page.items }
       },
     },
     resetGroup: {

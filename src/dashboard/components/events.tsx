@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import type { EventRecord } from '../../api/events.ts'
 import { api, type InputOf } from '../../api/index.ts'
-import { time } from '../format.ts'
+import { time, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { Badge, ClientLink, Loaded } from './display.tsx'
 import { type Column, Table } from './table.tsx'
@@ -10,11 +10,12 @@ const columns: Column<EventRecord & { node: string }>[] = [
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Event', cell: (row) => <Badge state={row.type} /> },
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
-  { head: 'Address', cell: (row) => row.remote },
+  { head: 'Address', cell: (row) => row.remote, wide: true },
   { head: 'Node', cell: (row) => row.node },
   {
     head: 'Details',
-    cell: ({ packet, topic, reason, by }) => [packet, topic, reason, by && `by ${by}`].filter(Boolean).join(' · '),
+    cell: ({ packet, topic, reason, by }) =>
+      [packet, topic, reason && words(reason), by && `by ${by}`].filter(Boolean).join(' · '),
   },
   { head: 'Count', cell: (row) => row.count, right: true },
 ]

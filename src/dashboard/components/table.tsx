@@ -28,18 +28,19 @@ interface TableProps<Row> {
   /** Required for rows with buttons: the focus must stay with its row when the list changes. */
   readonly rowKey?: (row: Row) => string
   readonly rowClass?: (row: Row) => string | undefined
+  /** On a narrow screen, the cells of a row are shown in several lines. Default: if there are many. */
+  readonly isStacked?: boolean
   readonly order?: Order
   readonly onOrder?: (order: Order) => void
 }
 
-/** On a narrow screen, the cells of a table with more columns are shown in several lines. */
 const mostNarrowColumns = 4
 
 export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): VNode {
   const { rows, children, rowKey, rowClass, order, onOrder } = props
   if (rows.length === 0) return <Empty>{children}</Empty>
   const columns = props.columns.filter(({ head, cell }, at) => at === 0 || !isOnlyNode(head, cell(rows[0]!)))
-  const isStacked = columns.filter(({ wide }) => !wide).length > mostNarrowColumns
+  const isStacked = props.isStacked ?? columns.filter(({ wide }) => !wide).length > mostNarrowColumns
   return (
     <div class="scroll" tabIndex={0}>
       <table class={isStacked ? 'stacked' : undefined}>

@@ -1,31 +1,32 @@
 import type { VNode } from 'preact'
 import type { Check, RecentMessageRecord } from '../../api/diagnostics.ts'
 import { api } from '../../api/index.ts'
-import type { QueueItem } from '../../api/queue.ts'
+import type { Purged, QueueItem } from '../../api/queue.ts'
 import type { SessionDetails, SessionSummary, SubscriptionOptions } from '../../api/sessions.ts'
 import { verdictOf } from '../../api/verdict.ts'
 import { call } from '../api.ts'
+import { Bulk } from '../components/bulk.tsx'
 import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, number, payloadText, time, visible } from '../format.ts'
+import { bytes, duration, many, number, payloadText, time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
-import { Disconnect } from './clients.tsx'
+import { DeleteSession, Disconnect } from './clients.tsx'
 
 const filterColumns: Column<SubscriptionOptions>[] = [
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
   { head: 'Conditions', cell: (row) => row.conditions?.map(({ name, value }) => `${name}=${value}`).join(', ') },
-  { head: 'No local', cell: (row) => row.noLocal },
+  { head: 'No local', cell: (row) => row.noLocal, wide: true },
   { head: 'QoS', cell: (row) => row.qos, right: true },
 ]
 
 const disconnectColumns: Column<SessionDetails['disconnects'][number]>[] = [
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Address', cell: (row) => row.address },
-  { head: 'Reason', cell: (row) => row.reason },
+  { head: 'Reason', cell: (row) => words(row.reason) },
 ]
 
 const messageColumns: Column<QueueItem>[] = [
@@ -37,7 +38,7 @@ const messageColumns: Column<QueueItem>[] = [
 ]
 
 const checkColumns: Column<Check>[] = [
-  { head: 'Check', cell: (row) => row.check },
+  { head: 'Check', cell: (row) => words(row.check) },
   { head: 'Result', cell: (row) => <Badge state={row.result} /> },
   { head: 'Finding', cell: (row) => row.found },
   { head: 'What to change', cell: (row) => row.change },
@@ -70,7 +71,7 @@ export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
                 </Table>
               </Card>
             </div>
-            <Card title="In-flight and queued messages">
+            <Card title="In-flight and queued messages" actions={<Purge {...session} />}>
               <PagedTable route={api.sessionQueue.show} query={{ ...name, payload }} columns={messageColumns}>
                 No messages wait for this client.
               </PagedTable>
@@ -105,12 +106,38 @@ function Summary(session: SessionDetails): VNode {
     <>
       <a href={linkTo('diagnostics', { client })}>Trace</a>
       <Disconnect {...session} />
+      <DeleteSession {...session} />
     </>
   )
   return (
-    <Card title={`Session of ${client}`} actions={actions}>
+    <Card title="Session" actions={actions}>
       <Facts of={facts} />
     </Card>
+  )
+}
+
+function Purge({ client: id, tenant, user }: SessionSummary): VNode {
+  const purge = async ({ filter }: Values, dryRun: boolean) => {
+    let [purged, inflight] = [0, 0]
+    for (let from: number | undefined = 0; from !== undefined;) {
+      const answer: Purged = await call(api.sessionQueue.purge, { id, tenant, user, filter, from, dryRun })
+      purged += answer.purged
+      inflight += answer.inflight
+      from = answer.next
+    }
+    return {
+      items: many(purged, 'queued message') + (inflight > 0 ? `, but not the ${number(inflight)} in flight,` : ''),
+    }
+  }
+  return (
+    <Bulk
+      label="Purge"
+      done="deleted"
+      question={`Delete the messages that are queued for ${id}? This cannot be undone.`}
+      change={purge}
+    >
+      <Field label="Topic filter" name="filter" placeholder="all topics" />
+    </Bulk>
   )
 }
 

@@ -4,23 +4,28 @@ import { api } from '../../api/index.ts'
 import type { SessionSummary } from '../../api/sessions.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { Bulk, secondsOf } from '../components/bulk.tsx'
 import { Badge, Card, ClientLink } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
-import { time } from '../format.ts'
-import { linkTo } from '../router.ts'
+import { many, sum, time } from '../format.ts'
+import { goTo, linkTo } from '../router.ts'
 
 const columns: Column<SessionSummary>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} />, sort: 'client' },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
   { head: 'Since', cell: (row) => time(row.since), sort: 'since' },
   { head: 'User', cell: ({ user, tenant }) => (tenant === undefined ? user : `${user} (${tenant})`) },
-  { head: 'Address', cell: (row) => row.address },
+  { head: 'Address', cell: (row) => row.address, wide: true },
   { head: 'Node', cell: (row) => row.node },
-  { head: 'Subscriptions', cell: (row) => row.subscriptions, sort: 'subscriptions', right: true },
-  { head: 'In flight', cell: (row) => row.inflight, sort: 'inflight', right: true },
+  { head: 'Subscriptions', cell: (row) => row.subscriptions, sort: 'subscriptions', right: true, wide: true },
+  { head: 'In flight', cell: (row) => row.inflight, sort: 'inflight', right: true, wide: true },
   { head: 'Queued', cell: (row) => row.queued, sort: 'queued', right: true },
-  { head: 'Action', cell: (row) => <Disconnect {...row} />, right: true },
+  {
+    head: 'Action',
+    cell: (row) => (row.state === 'online' ? <Disconnect {...row} /> : <DeleteSession {...row} />),
+    right: true,
+  },
 ]
 
 export function Clients(): VNode {
@@ -35,7 +40,7 @@ export function Clients(): VNode {
       </>
     )
   return (
-    <Card title="Sessions">
+    <Card title="Sessions" actions={<ManySessions />}>
       <Form submit="Search" run={setSearch}>
         <Field label="Client id" name="client" placeholder="Part of an id, or sensor-*" />
         <Field label="User" name="user" />
@@ -45,6 +50,7 @@ export function Clients(): VNode {
       <PagedTable
         route={api.sessions.list}
         query={{ ...search, client: patternOf(search.client), user: patternOf(search.user) }}
+        prefer="natural"
         columns={columns}
         rowKey={({ node, tenant, user, client }) => JSON.stringify([node, tenant, user, client])}
         order={order}
@@ -60,7 +66,7 @@ export function Disconnect({ client, tenant, user, state }: SessionSummary): VNo
   if (state === 'offline') return null
   const run = async (): Promise<string> => {
     await call(api.sessions.disconnect, { id: client, tenant, user })
-    return `${client} was disconnected.`
+    return `${client} was disconnected. It may connect again.`
   }
   return (
     <Action
@@ -68,6 +74,68 @@ export function Disconnect({ client, tenant, user, state }: SessionSummary): VNo
       question={`Disconnect ${client}? A persistent session is kept, and the client may connect again.`}
       run={run}
     />
+  )
+}
+
+export function DeleteSession({ client, tenant, user, state }: SessionSummary): VNode {
+  const run = async (): Promise<string> => {
+    const { queued, inflight } = await call(api.sessions.delete, { id: client, tenant, user })
+    await goTo(linkTo('clients'))
+    return `The session of ${client} was deleted with ${many(queued + inflight, 'message')}.`
+  }
+  const effect = state === 'online' ? 'The client is disconnected. ' : ''
+  const question = `Delete the session of ${client} with its subscriptions and messages? ${effect}This cannot be undone.`
+  return <Action label="Delete" danger question={question} run={run} />
+}
+
+function ManySessions(): VNode {
+  const disconnect = async ({ client = '*', user }: Values, dryRun: boolean) => {
+    const { nodes, unreachable } = await call(api.sessions.disconnectAll, { client, user, dryRun })
+    return {
+      items: many(
+        sum(nodes, (node) => node.sessions),
+        'client',
+      ),
+      unreachable,
+    }
+  }
+  const remove = async ({ client, user, offline }: Values, dryRun: boolean) => {
+    const filters = {
+      client,
+      user,
+      state: 'offline',
+      offlineSeconds: secondsOf('Offline for at least', offline),
+    } as const
+    const { nodes, unreachable } = await call(api.sessions.deleteAll, { ...filters, dryRun })
+    const [sessions, messages] = [sum(nodes, (node) => node.sessions), sum(nodes, (node) => node.messages)]
+    return { items: `${many(sessions, 'session')} with ${many(messages, 'message')}`, unreachable }
+  }
+  const fields = (
+    <>
+      <Field label="Client id" name="client" hint="The whole id; * stands for any characters." />
+      <Field label="User" name="user" />
+    </>
+  )
+  return (
+    <>
+      <Bulk
+        label="Disconnect in bulk"
+        done="disconnected"
+        question="Disconnect the matching clients? Without filters, all match."
+        change={disconnect}
+      >
+        {fields}
+      </Bulk>
+      <Bulk
+        label="Delete offline sessions"
+        done="deleted"
+        question="Delete the matching offline sessions with their subscriptions and messages? Without filters, all match. This cannot be undone."
+        change={remove}
+      >
+        {fields}
+        <Field label="Offline for at least" name="offline" placeholder="e.g. 7d" />
+      </Bulk>
+    </>
   )
 }
 

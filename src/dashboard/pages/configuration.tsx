@@ -7,27 +7,34 @@ import { Action } from '../components/action.tsx'
 import { Card, Code, Loaded } from '../components/display.tsx'
 import { Field, Form } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { many } from '../format.ts'
+import { bytes, duration, many, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 
 const settingColumns: Column<Setting>[] = [
   { head: 'Key', cell: (row) => <Code text={row.key} /> },
-  { head: 'Value', cell: (row) => valueOf(row.value) },
-  { head: 'Source', cell: (row) => row.source },
+  { head: 'Value', cell: (row) => valueOf(row.key, row.value) },
+  { head: 'Source', cell: (row) => <span title={row.source}>{visible(row.source.replace(/^.*[/\\]/, ''))}</span> },
+  {
+    head: 'Description',
+    cell: ({ description = '' }) => (
+      <small>{description.split('`').map((part, at) => (at % 2 ? <code>{part}</code> : part))}</small>
+    ),
+  },
 ]
 
 const changeColumns: Column<ConfigChange & { needsRestart?: true }>[] = [
   { head: 'Key', cell: (row) => <Code text={row.key} /> },
-  { head: 'Before', cell: (row) => valueOf(row.before) },
-  { head: 'After', cell: (row) => valueOf(row.after) },
+  { head: 'Before', cell: (row) => valueOf(row.key, row.before) },
+  { head: 'After', cell: (row) => valueOf(row.key, row.after) },
   { head: 'Needs', cell: (row) => (row.needsRestart ? 'restart' : 'reload') },
 ]
 
 export function Configuration(): VNode {
   const [search, setSearch] = useState('')
   const [hidesDefaults, setHidesDefaults] = useState(false)
-  const matches = ({ key, source }: Setting): boolean =>
-    key.toLowerCase().includes(search.toLowerCase()) && !(hidesDefaults && source === 'default')
+  const matches = ({ key, source, description }: Setting): boolean =>
+    `${key} ${description ?? ''}`.toLowerCase().includes(search.toLowerCase()) &&
+    !(hidesDefaults && source === 'default')
   const question = 'Read the configuration of this node again? Clients that may no longer log in are disconnected.'
   return (
     <>
@@ -39,17 +46,17 @@ export function Configuration(): VNode {
       </Card>
       <Card title="Settings in use">
         <div class="fields">
-          <Field label="Search keys" type="search" onInput={(event) => setSearch(event.currentTarget.value)} />
+          <Field label="Search" type="search" onInput={(event) => setSearch(event.currentTarget.value)} />
           <Field
             label="Hide defaults"
             type="checkbox"
             onInput={(event) => setHidesDefaults(event.currentTarget.checked)}
           />
         </div>
-        <Loaded from={useAnswer(api.config.show, {})}>
+        <Loaded from={useAnswer(api.config.show, { descriptions: true })}>
           {({ settings }) => (
-            <Table columns={settingColumns} rows={settings.filter(matches)}>
-              No key matches the search.
+            <Table isStacked columns={settingColumns} rows={settings.filter(matches)}>
+              No setting matches the search.
             </Table>
           )}
         </Loaded>
@@ -58,8 +65,19 @@ export function Configuration(): VNode {
   )
 }
 
-function valueOf(value: unknown): VNode {
+function valueOf(key: string, value: unknown): VNode {
+  if (typeof value === 'number') return <code title={String(value)}>{withUnit(key, value)}</code>
   return <Code text={typeof value === 'string' ? value : JSON.stringify(value)} />
+}
+
+/** A key ends with its unit. */
+function withUnit(key: string, value: number): string {
+  const name = key.slice(key.lastIndexOf('.') + 1)
+  const rate = /perSecond$/i.test(name) ? '/s' : ''
+  if (/bytes/i.test(name)) return bytes(value) + rate
+  if (/seconds$/i.test(name)) return value < 120 ? `${value} s` : `${value} s (${duration(value)})`
+  if (name.endsWith('Ms')) return `${value} ms`
+  return /percent$/i.test(name) ? `${value} %` : value + rate
 }
 
 async function preview(): Promise<VNode> {

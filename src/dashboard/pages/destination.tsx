@@ -4,6 +4,7 @@ import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { GroupSummary, SourceDetails, DestinationItem, SourceSummary } from '../../api/destinations.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { DestinationActions, positions } from '../components/destination-actions.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
@@ -27,7 +28,7 @@ const messageColumns: Column<DestinationItem>[] = [
   { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
 ]
 
-export const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
+const origins = { configuration: 'the configuration file', api: 'an operator', client: 'a client' }
 
 /** One queue or stream. */
 export function DestinationPage({ kind, query: { name = '' } }: PageProps & { kind: DestinationKind }): VNode {
@@ -38,7 +39,15 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
     <Loaded from={useAnswer(routes.show, { name })}>
       {(destination) => (
         <>
-          <Card title={address} actions={kind === 'stream' && <Replay name={name} />}>
+          <Card
+            title="Summary"
+            actions={
+              <>
+                {kind === 'stream' && <Replay name={name} />}
+                <DestinationActions kind={kind} of={destination} />
+              </>
+            }
+          >
             <Summary {...destination} />
           </Card>
           {kind === 'stream' && <Groups name={name} address={address} />}
@@ -48,7 +57,7 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
             </Table>
           </Card>
           <Card title="Messages">
-            <PagedTable route={routes.peek} query={{ name, payload }} columns={messageColumns}>
+            <PagedTable route={routes.peek} query={{ name, payload }} prefer="newest" columns={messageColumns}>
               No messages. Publish to <Code text={destination.filter ?? address} />.
             </PagedTable>
           </Card>
@@ -63,6 +72,7 @@ function Summary(destination: SourceSummary): VNode {
     State: <Badge state={destination.state} />,
     Node: destination.node,
     Filter: <Code text={destination.filter} />,
+    'Defined by': origins[destination.origin],
     Messages: destination.messages,
     Size: bytes(destination.bytes),
     Received: destination.received,
@@ -76,6 +86,7 @@ function Replay({ name }: { name: string }): VNode {
   const run = async ({ client = '', since = '' }: Values): Promise<string> => {
     const { messages, problem } = await call(api.streams.replay, { name, client, since })
     if (problem !== undefined) throw new Error(`The replay ended after ${many(messages, 'message')}: ${problem}`)
+    if (messages === 0) return `Nothing was replayed: no message from there on matches a subscription of ${client}.`
     return `Replayed ${many(messages, 'message')} to ${client}.`
   }
   return (
@@ -101,22 +112,46 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
     { head: 'Offset', cell: (row) => String(row.offset), right: true },
     { head: 'Lag', cell: (row) => row.lag, right: true },
     {
-      head: 'Action',
+      head: 'Actions',
       right: true,
       cell: ({ group }) => (
-        <Action
-          label="Set offset"
-          question={`Where should ${group} continue? ${positions}`}
-          run={(values) => reset(group, values)}
-        >
-          <Field label="Position" name="to" required />
-        </Action>
+        <>
+          <Action
+            label="Set offset"
+            question={`Where should ${group} continue? ${positions}`}
+            run={(values) => reset(group, values)}
+          >
+            <Field label="Position" name="to" required />
+          </Action>
+          <Action
+            label="Delete"
+            danger
+            question={`Delete the group ${group}? Its offset is lost.`}
+            run={() => call(api.streams.deleteGroup, { name, group }).then(() => `The group ${group} was deleted.`)}
+          />
+        </>
       ),
     },
   ]
+  const add = (
+    <Action
+      label="Add group"
+      question={`An existing group of this name moves to the position. ${positions}`}
+      run={({ group = '', to }) => reset(group, { to })}
+    >
+      <Field label="Group" name="group" required />
+      <Field label="Position" name="to" defaultValue="earliest" required />
+    </Action>
+  )
   return (
-    <Card title="Consumer groups">
-      <PagedTable route={api.streams.groups} query={{ name }} columns={columns} rowKey={(row) => row.group}>
+    <Card title="Consumer groups" actions={add}>
+      <PagedTable
+        route={api.streams.groups}
+        query={{ name }}
+        prefer="natural"
+        columns={columns}
+        rowKey={(row) => row.group}
+      >
         No groups. Subscribe to <Code text={`$share/GROUP/${address}`} />.
       </PagedTable>
     </Card>

@@ -5,11 +5,13 @@ import { api, type InputOf } from '../../api/index.ts'
 import type { OfNodes } from '../../api/route.ts'
 import type { TraceStepRecord } from '../../api/events.ts'
 import { call } from '../api.ts'
+import { Action } from '../components/action.tsx'
+import { secondsOf } from '../components/bulk.tsx'
 import { Badge, Card, ClientLink, Code, Loaded } from '../components/display.tsx'
 import { Events } from '../components/events.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, time } from '../format.ts'
+import { bytes, duration, time, words } from '../format.ts'
 import { usePolling } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -18,7 +20,7 @@ const stepColumns: Column<TraceStepRecord>[] = [
   { head: 'Step', cell: (row) => <Badge state={row.step} /> },
   { head: 'Client', cell: (row) => row.client },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
-  { head: 'Details', cell: (row) => row.detail },
+  { head: 'Details', cell: (row) => words(row.detail ?? '') },
   { head: 'Payload', cell: (row) => <Code text={row.payload} /> },
 ]
 
@@ -44,18 +46,39 @@ export function Diagnostics({ query }: PageProps): VNode {
           All connected clients keep up with their messages.
         </PagedTable>
       </Card>
-      <Card title="Events">
+      <Card title="Events" actions={<LogLevel />}>
         <Form submit="Filter" run={setSearch}>
           <Select
             label="Type"
             name="type"
             options={['', 'connected', 'disconnected', 'refused', 'taken-over', 'dropped', 'limit', 'warning']}
+            labels={{ 'taken-over': 'taken over' }}
           />
           <Field label="Client id" name="client" />
         </Form>
         <Events query={search} />
       </Card>
     </>
+  )
+}
+
+function LogLevel(): VNode {
+  const run = async ({ level, period }: Values): Promise<string> => {
+    const input = { level, seconds: secondsOf('For', period) } as InputOf<typeof api.logLevel.set>
+    const { unreachable } = await call(api.logLevel.set, input)
+    if (unreachable) throw new Error(`The level was set, except on node ${unreachable.join(', ')}: no answer.`)
+    return level === 'configured' ? 'The configured log level applies again.' : `The log level is ${level}.`
+  }
+  return (
+    <Action
+      label="Set log level"
+      scope="admin"
+      question="It applies to all nodes, at most until their restart."
+      run={run}
+    >
+      <Select label="Level" name="level" options={['debug', 'info', 'warn', 'error', 'configured']} />
+      <Field label="For" name="period" defaultValue="10m" />
+    </Action>
   )
 }
 
@@ -69,7 +92,7 @@ function Trace({ client }: { client: string | undefined }): VNode {
     <Card title="Trace">
       <p class="hint">Records what happens to each packet, for up to 10 minutes while this page is visible.</p>
       <Form submit="Start trace" run={start}>
-        <Select label="Kind" name="kind" options={['client', 'topic', 'ip']} />
+        <Select label="Kind" name="kind" options={['client', 'topic', 'ip']} labels={{ ip: 'address' }} />
         <Field label="Client id, topic filter or address" name="value" defaultValue={client} required />
         <Field label="Payloads" name="payloads" type="checkbox" />
       </Form>

@@ -3,19 +3,19 @@ import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
-import { Badge, Card, Code, Facts, Loaded, Problem } from '../components/display.tsx'
+import { AddMessage, positions } from '../components/destination-actions.tsx'
+import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { bytes, duration, many, visible } from '../format.ts'
+import { bytes, duration, many, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
-import { linkTo, type PageProps } from '../router.ts'
-import { positions } from './destination.tsx'
+import { goTo, linkTo, type PageProps } from '../router.ts'
 
 const columns: Column<OutputSummary>[] = [
   { head: 'Name', cell: ({ name }) => <a href={linkTo('output', { name })}>{visible(name)}</a> },
   { head: 'State', cell: (row) => <State {...row} /> },
-  { head: 'Last error', cell: (row) => visible(row.lastError ?? row.warning ?? '') },
-  { head: 'Kind', cell: (row) => row.kind },
+  { head: 'Last error', cell: (row) => words(row.lastError ?? row.warning ?? '') },
+  { head: 'Kind', cell: (row) => row.kind, wide: true },
   { head: 'Destination', cell: (row) => <Code text={row.to} /> },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Lag', cell: (row) => row.lagMessages, right: true },
@@ -27,7 +27,7 @@ const columns: Column<OutputSummary>[] = [
 export function Outputs(): VNode {
   return (
     <Card title="Outputs and bridges">
-      <PagedTable route={api.outputs.list} columns={columns}>
+      <PagedTable route={api.outputs.list} prefer="natural" columns={columns}>
         They send messages to databases, webhooks and other brokers. Add one to <code>outputs</code> or{' '}
         <code>bridges</code> in the configuration.
       </PagedTable>
@@ -40,8 +40,8 @@ export function Output({ query: { name = '' } }: PageProps): VNode {
   return (
     <Loaded from={useAnswer(api.outputs.show, { name })}>
       {(output) => (
-        <Card title={name} actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}>
-          <Problem text={output.lastError ?? output.warning} />
+        <Card title="Summary" actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}>
+          <Problem text={words(output.lastError ?? output.warning ?? '') || undefined} />
           <Facts of={factsOf(output)} />
         </Card>
       )}
@@ -56,7 +56,8 @@ function factsOf(output: OutputSummary) {
     Node: output.node,
     Kind: output.kind,
     Destination: <Code text={output.to} />,
-    Source: <Code text={stream === undefined ? output.filters.join(' ') : `$stream/${stream}`} />,
+    Source:
+      stream === undefined ? <Code text={output.filters.join(' ')} /> : <ClientLink client={`$stream/${stream}`} />,
     Offset: String(output.offset),
     Lag: many(output.lagMessages, 'message'),
     Size: bytes(output.lagBytes) + (maxBytes === undefined ? '' : ` of ${bytes(maxBytes)}`),
@@ -83,11 +84,16 @@ function oldest({ lagMessages, lagSeconds }: OutputSummary): string | undefined 
   return lagMessages === 0 ? undefined : duration(lagSeconds)
 }
 
-function Controls({ name, state }: OutputSummary): VNode {
+function Controls({ name, state, stream }: OutputSummary): VNode {
+  const resume = async (): Promise<string> => {
+    const { lastError } = await call(api.outputs.resume, { name })
+    return lastError === undefined ? `${name} was resumed.` : `${name} tries again. Its last error: ${words(lastError)}`
+  }
   const rewind = async ({ to = '' }: Values): Promise<string> =>
     `${name} continues at offset ${(await call(api.outputs.rewind, { name, to })).offset}.`
   return (
     <>
+      {stream === undefined && <AddMessage kind="output" name={name} />}
       {state !== 'paused' && (
         <Action
           label="Pause"
@@ -95,15 +101,10 @@ function Controls({ name, state }: OutputSummary): VNode {
           run={() => call(api.outputs.pause, { name }).then(() => `${name} was paused.`)}
         />
       )}
-      {state !== 'running' && (
-        <Action
-          label="Resume"
-          question={`Let ${name} send its messages now?`}
-          run={() => call(api.outputs.resume, { name }).then(() => `${name} was resumed.`)}
-        />
-      )}
+      {state !== 'running' && <Action label="Resume" question={`Let ${name} send its messages now?`} run={resume} />}
       <Action
         label="Rewind"
+        danger
         question={`Where should ${name} continue? Earlier messages are sent again, and skipped ones never. ${positions}`}
         run={rewind}
       >
@@ -115,10 +116,10 @@ function Controls({ name, state }: OutputSummary): VNode {
 
 function Remove({ name, lagMessages }: OutputSummary): VNode {
   const remove = async (): Promise<string> => {
-    await call(api.outputs.delete, { name })
-    location.hash = linkTo('outputs')
-    return `${name} was deleted.`
+    const { messages } = await call(api.outputs.delete, { name })
+    await goTo(linkTo('outputs'))
+    return `${name} was deleted with ${many(messages, 'unsent message')}.`
   }
   const question = `Delete ${name} with ${many(lagMessages, 'unsent message')}? This cannot be undone.`
-  return <Action label="Delete" question={question} run={remove} />
+  return <Action label="Delete" danger question={question} run={remove} />
 }

@@ -5,9 +5,12 @@ import { api, type InputOf } from '../../api/index.ts'
 import type { SourceSummary } from '../../api/destinations.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
-import { Badge, Card, Code } from '../components/display.tsx'
+import { Bulk, secondsOf, selection } from '../components/bulk.tsx'
+import { Create } from '../components/destination-actions.tsx'
+import { Badge, Card, ClientLink, Code } from '../components/display.tsx'
+import { Field, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { bytes, payloadText, time, visible } from '../format.ts'
+import { bytes, many, payloadText, time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { linkTo } from '../router.ts'
 
@@ -17,15 +20,15 @@ const destinationColumns = (kind: string): Column<SourceSummary>[] => [
   { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Consumers', cell: (row) => row.consumers, right: true },
-  { head: 'In flight', cell: (row) => row.inFlight, right: true },
+  { head: 'In flight', cell: (row) => row.inFlight, right: true, wide: true },
   { head: 'Messages', cell: (row) => row.messages, right: true },
   { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
 ]
 
 const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
-  { head: 'Reason', cell: (row) => row.detail ?? row.reason ?? 'damaged' },
-  { head: 'Recipient', cell: (row) => row.client },
+  { head: 'Reason', cell: (row) => words(row.detail ?? row.reason ?? 'damaged') },
+  { head: 'Recipient', cell: ({ client = '', tenant }) => <ClientLink client={client} tenant={tenant} /> },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Payload {...row} /> },
   {
@@ -40,6 +43,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
         />
         <Action
           label="Remove"
+          danger
           question="Remove the dead letter? This cannot be undone."
           run={() => call(api.deadLetters.delete, idOf(row)).then(() => 'The dead letter was removed.')}
         />
@@ -51,21 +55,70 @@ const letterColumns: Column<DeadLetterItem>[] = [
 export function Queues(): VNode {
   return (
     <>
-      <Card title="Queues">
-        <PagedTable route={api.queues.list} columns={destinationColumns('queue')}>
-          A queue gives each message to one consumer. Create one with <code>godwit queues add NAME</code>.
+      <Card title="Queues" actions={<Create kind="queue" />}>
+        <PagedTable route={api.queues.list} prefer="natural" columns={destinationColumns('queue')}>
+          No queues. A queue gives each message to one consumer.
         </PagedTable>
       </Card>
-      <Card title="Streams">
-        <PagedTable route={api.streams.list} columns={destinationColumns('stream')}>
-          A stream keeps messages for replay. Create one with <code>godwit streams add NAME</code>.
+      <Card title="Streams" actions={<Create kind="stream" />}>
+        <PagedTable route={api.streams.list} prefer="natural" columns={destinationColumns('stream')}>
+          No streams. A stream keeps messages for replay.
         </PagedTable>
       </Card>
-      <Card title="Dead letters">
+      <Card title="Dead letters" actions={<ManyLetters />}>
         <PagedTable route={api.deadLetters.list} columns={letterColumns} rowKey={({ id, node }) => `${id} ${node}`}>
           No dead letters. Undelivered messages are kept here if <code>deadLetters</code> is configured.
         </PagedTable>
       </Card>
+    </>
+  )
+}
+
+function ManyLetters(): VNode {
+  const selected = ({ filter, client, older }: Values) =>
+    selection({ filter, client, olderSeconds: secondsOf('Older than', older) })
+  const replayAll = async (values: Values, dryRun: boolean) => {
+    const { messages, remaining, problem, unreachable } = await call(api.deadLetters.replayAll, {
+      ...selected(values),
+      toClient: values.toClient,
+      dryRun,
+    })
+    return {
+      items: many(messages, 'dead letter'),
+      unreachable,
+      problem: remaining > 0 ? `${remaining} could not be sent, and stay: ${problem}` : undefined,
+    }
+  }
+  const removeAll = async (values: Values, dryRun: boolean) => {
+    const { messages, unreachable } = await call(api.deadLetters.deleteAll, { ...selected(values), dryRun })
+    return { items: many(messages, 'dead letter'), unreachable }
+  }
+  const fields = (
+    <>
+      <Field label="Topic filter" name="filter" />
+      <Field label="Recipient" name="client" hint="A client id, or an address such as $queue/jobs." />
+      <Field label="Older than" name="older" placeholder="e.g. 7d" />
+    </>
+  )
+  return (
+    <>
+      <Bulk
+        label="Replay in bulk"
+        done="replayed"
+        question="Send the matching dead letters again, and remove them? Without filters, all match."
+        change={replayAll}
+      >
+        {fields}
+        <Field label="Send to another client" name="toClient" />
+      </Bulk>
+      <Bulk
+        label="Remove in bulk"
+        done="removed"
+        question="Remove the matching dead letters? Without filters, all match. This cannot be undone."
+        change={removeAll}
+      >
+        {fields}
+      </Bulk>
     </>
   )
 }

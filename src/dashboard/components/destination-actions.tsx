@@ -1,0 +1,175 @@
+import type { VNode } from 'preact'
+import type { DestinationKind } from '../../api/destination-settings.ts'
+import type { SourceDetails } from '../../api/destinations.ts'
+import { api } from '../../api/index.ts'
+import { call } from '../api.ts'
+import { many, words } from '../format.ts'
+import { goTo, linkTo } from '../router.ts'
+import { Action } from './action.tsx'
+import { Field, Select, TextArea, type Values } from './form.tsx'
+
+interface Setting {
+  readonly label: string
+  readonly only?: DestinationKind
+  readonly example?: string
+  readonly isNumber?: true
+  readonly options?: readonly string[]
+}
+
+const flag = ['true', 'false']
+
+/** The first ones are visible when the dialog opens. */
+const settings: Readonly<Record<string, Setting>> = {
+  filter: { label: 'Topic filter', example: 'jobs/#' },
+  node: { label: 'Node' },
+  maxMessages: { label: 'Most messages', isNumber: true },
+  maxBytes: { label: 'Largest size', example: '500M' },
+  maxAge: { label: 'Keep messages for', only: 'stream', example: '7d' },
+  overflow: { label: 'When full', only: 'queue', options: ['reject', 'drop-oldest', 'dead-letter'] },
+  strategy: {
+    label: 'Choice of consumer',
+    only: 'queue',
+    options: ['least-in-flight', 'round-robin', 'key', 'single-active'],
+  },
+  key: { label: 'Message key', example: 'level:2' },
+  priorities: { label: 'Priorities', only: 'queue', options: flag },
+  lastValue: { label: 'Only the last value of a key', only: 'queue', options: flag },
+  compact: { label: 'Only the last value of a key', only: 'stream', options: flag },
+  compactAfterSeconds: { label: 'Compact after, seconds', only: 'stream', isNumber: true },
+  compress: { label: 'Compress on disk', options: flag },
+  prefetch: { label: 'Prefetch, messages', isNumber: true },
+  ackSeconds: { label: 'Time to acknowledge, seconds', isNumber: true },
+  maxDeliveries: { label: 'Most deliveries', isNumber: true },
+  retrySeconds: { label: 'First retry after, seconds', isNumber: true },
+  maxRetrySeconds: { label: 'Longest retry delay, seconds', isNumber: true },
+}
+const visibleSettings = 5
+const optionLabels: Values = { '': 'default', true: 'yes', false: 'no' }
+
+function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?: SourceDetails['settings'] }): VNode {
+  const fields = Object.entries(settings)
+    .filter(([, { only = kind }]) => only === kind)
+    .map(([name, { label, example, isNumber, options }]) => {
+      const field = { label, name, defaultValue: String(current[name] ?? '') }
+      if (!options)
+        return <Field {...field} type={isNumber ? 'number' : 'text'} placeholder={example && `e.g. ${example}`} />
+      const all = ['', ...options]
+      return (
+        <Select
+          {...field}
+          options={all}
+          labels={Object.fromEntries(all.map((one) => [one, optionLabels[one] ?? words(one)]))}
+        />
+      )
+    })
+  return (
+    <>
+      <div class="pairs">{fields.slice(0, visibleSettings)}</div>
+      <details>
+        <summary>More settings</summary>
+        <div class="pairs">{fields.slice(visibleSettings)}</div>
+      </details>
+    </>
+  )
+}
+
+function save(kind: DestinationKind, name: string, values: Values): Promise<SourceDetails> {
+  const given = Object.entries(settings).map(([key, { isNumber, options }]): [string, unknown] => {
+    const text = values[key]
+    return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
+  })
+  return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name })
+}
+
+export function Create({ kind }: { kind: DestinationKind }): VNode {
+  const run = async ({ name = '', ...values }: Values): Promise<string> => {
+    // The same request would replace the settings of an existing one.
+    const existing = await call(api[`${kind}s`].show, { name }).catch((error: Error) => {
+      if (error.cause !== 404) throw error
+    })
+    if (existing) throw new Error(`The ${kind} ${name} exists already.`)
+    await save(kind, name, values)
+    await goTo(linkTo(kind, { name }))
+    return `The ${kind} ${name} was created.`
+  }
+  const question = `It takes the messages that are published to $${kind}/NAME or match its filter. Only the name is required.`
+  return (
+    <Action label={`Create ${kind}`} primary question={question} run={run}>
+      <Field label="Name" name="name" required />
+      <SettingFields kind={kind} />
+    </Action>
+  )
+}
+
+/** Adds a message without publishing it. */
+export function AddMessage({ kind, name }: { kind: DestinationKind | 'output'; name: string }): VNode {
+  const run = async ({ topic = '', payload = '' }: Values): Promise<string> => {
+    await call(api[`${kind}s`].add, { name, topic, payload, qos: 1 })
+    return `The message was added to ${name}.`
+  }
+  return (
+    <Action label="Add message" question={`Only ${name} gets the message: it is not published.`} run={run}>
+      <Field label="Topic" name="topic" required />
+      <TextArea label="Payload" name="payload" />
+    </Action>
+  )
+}
+
+export const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
+
+export function DestinationActions({ kind, of }: { kind: DestinationKind; of: SourceDetails }): VNode {
+  const { name } = of
+  const messages = many(of.messages, 'message')
+  const deleted = (answer: { messages: number }): string => `${many(answer.messages, 'message')} deleted from ${name}.`
+  const change = async (values: Values): Promise<string> => {
+    const { node } = await save(kind, name, values)
+    const moves = values.node !== undefined && values.node !== node && node !== 'alone'
+    return `The settings of ${name} were saved.${moves ? ` It is moving to node ${values.node}.` : ''}`
+  }
+  const remove = async (): Promise<string> => {
+    const answer = await call(api[`${kind}s`].delete, { name })
+    await goTo(linkTo('queues'))
+    return `The ${kind} ${name} was deleted with ${many(answer.messages, 'message')}.`
+  }
+  const isChangeable = of.origin !== 'configuration'
+  return (
+    <>
+      <AddMessage kind={kind} name={name} />
+      {isChangeable && (
+        <Action
+          label="Settings"
+          submit="Save"
+          question="An empty field selects the default. Lower limits can delete messages."
+          run={change}
+        >
+          <SettingFields kind={kind} current={of.settings} />
+        </Action>
+      )}
+      {kind === 'queue' ? (
+        <Action
+          label="Purge"
+          danger
+          question={`Delete all messages of ${name}, also those in flight? It has ${messages}. This cannot be undone.`}
+          run={() => call(api.queues.purge, { name }).then(deleted)}
+        />
+      ) : (
+        <Action
+          label="Trim"
+          danger
+          question={`Delete the messages before a position? This cannot be undone. ${positions} With latest, all are deleted.`}
+          run={({ before = '' }) => call(api.streams.trim, { name, before }).then(deleted)}
+        >
+          <Field label="Position" name="before" required />
+        </Action>
+      )}
+      {isChangeable && (
+        <Action
+          label="Delete"
+          danger
+          question={`Delete the ${kind} ${name} with ${messages}? This cannot be undone.`}
+          run={remove}
+        />
+      )}
+    </>
+  )
+}
