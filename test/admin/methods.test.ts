@@ -149,3 +149,29 @@ test('covers all nodes of a cluster, also those without an admin listener', asyn
   await expect.poll(listed, { timeout: 20_000 }).toEqual(both)
   expect(await a!.kick('on-b')).toMatchObject({ client: 'on-b', node: 'b' })
 })
+
+test('pages of the newest messages are those of the oldest in reverse, also with gaps and priorities', async () => {
+  const broker = await start()
+  await broker.queues.set('gaps', { filter: 't/#', lastValue: true })
+  await broker.queues.set('ranks', { filter: 't/#', priorities: true })
+  const client = await connect(broker, {})
+  for (let at = 0; at < 40; at++) {
+    const properties = { userProperties: { priority: String(at % 3) } }
+    await client.publishAsync(`t/${at % 7 === 3 ? at : at % 2}`, String(at), { qos: 1, properties })
+  }
+  for (const [name, count] of [
+    ['gaps', 8],
+    ['ranks', 40],
+  ] as const) {
+    const found = []
+    let cursor: string | undefined
+    do {
+      const page = await broker.queues.peek(name, { newest: true, limit: 3, cursor })
+      found.push(...page.items)
+      cursor = page.next
+    } while (cursor)
+    const { items } = await broker.queues.peek(name)
+    expect(items).toHaveLength(count)
+    expect(found).toEqual(items.toReversed().sort((a, b) => b.priority! - a.priority!))
+  }
+})

@@ -21,7 +21,7 @@ test('in a cluster: queues, streams, dead letters, delayed messages and offline 
   await ui.follow('Queues and streams')
   await press(ui.main, 'Create queue')
   await submit(dialog, 'Create queue', { Name: 'jobs', 'Topic filter': 'jobs/#', Node: 'b', 'Largest size': 'much' })
-  await ui.inspect('create-queue', 'maxBytes: must be')
+  await ui.inspect('create-queue', 'Largest size: must be')
   await submit(dialog, 'Create queue', { 'Largest size': '5M' })
   await shows(page.locator('h1'), /^jobs$/)
   await shows(page.getByRole('navigation', { name: 'Breadcrumb' }), /Queues and streams ?Queue/)

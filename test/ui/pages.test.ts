@@ -113,7 +113,7 @@ test('queues, streams and dead letters: contents, replay and offsets', async () 
 test('outputs: lag, pause, resume, rewind, and deleting a removed one', async () => {
   const { ui, url, gateway, folder } = await start()
   await ui.follow('Outputs')
-  await shows(rows(ui.main), /^archive running topic .* 0 – 3 0$/)
+  await shows(rows(ui.main), /^archive running – topic .* 0 – 3 0$/)
   const reader = await device(url, 'reader', 'archive/#')
   await ui.follow('archive')
   await ui.act(ui.main, 'Pause', 'archive was paused.')

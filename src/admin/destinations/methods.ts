@@ -23,7 +23,7 @@ interface DestinationMethods<Kind extends DestinationKind> {
   set(name: string, settings?: Settings<Kind>): Promise<SourceDetails>
   /** Deletes it with its messages. */
   delete(name: string): RemovalResult
-  peek(name: string, options?: PageOptions): Promise<ListPage<SourceMessage>>
+  peek(name: string, options?: PageOptions & { readonly newest?: boolean }): Promise<ListPage<SourceMessage>>
 }
 
 export interface WorkQueueMethods extends DestinationMethods<'queue'> {
@@ -35,7 +35,7 @@ export interface StreamMethods extends DestinationMethods<'stream'> {
   /** Begins at `from`, or with the `last` so many messages. */
   peek(
     name: string,
-    options?: PageOptions & { readonly from?: GivenPosition; readonly last?: number },
+    options?: PageOptions & { readonly from?: GivenPosition; readonly last?: number; readonly newest?: boolean },
   ): Promise<ListPage<SourceMessage>>
   trim(name: string, before: GivenPosition): RemovalResult
   offsets(name: string, options?: PageOptions): Promise<ListPage<GroupSummary>>

@@ -17,6 +17,8 @@ interface BulkProps extends Parent {
   /** Completes "3 messages would be …". */
   readonly done: string
   readonly question: string
+  /** Default: true. */
+  readonly danger?: boolean
   readonly change: (values: Values, dryRun: boolean) => Promise<Changed>
 }
 
@@ -29,7 +31,7 @@ export function Bulk({ done, change, ...action }: BulkProps): VNode {
     if (problem !== undefined) throw new Error(`${text} ${problem}`)
     return text
   }
-  return <Action {...action} danger preview={(values) => run(values, true)} run={(values) => run(values, false)} />
+  return <Action danger {...action} preview={(values) => run(values, true)} run={(values) => run(values, false)} />
 }
 
 /** @throws Error that names the field */

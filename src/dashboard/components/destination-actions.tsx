@@ -78,7 +78,9 @@ function save(kind: DestinationKind, name: string, values: Values): Promise<Sour
     const text = values[key]
     return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
   })
-  return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name })
+  return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name }).catch(({ message }: Error) => {
+    throw new Error(message.replace(/^\w+(?=:)/, (key) => settings[key]?.label ?? key))
+  })
 }
 
 export function Create({ kind }: { kind: DestinationKind }): VNode {

@@ -23,8 +23,9 @@ export function Toasts(): VNode {
     const show = (event: Event): void => {
       const added = (event as CustomEvent<Toast>).detail
       setToasts((all) => [...all.filter(({ text }) => text !== added.text), added].slice(-mostToasts))
-      // They stay while the user points at them.
-      const expire = (): unknown => (box.current?.matches(':hover') ? setTimeout(expire, 1000) : remove(added))
+      // An error stays while the user points at it.
+      const expire = (): unknown =>
+        added.tone === 'bad' && box.current?.matches(':hover') ? setTimeout(expire, 1000) : remove(added)
       setTimeout(expire, shownMs[added.tone])
     }
     addEventListener('toast', show)

@@ -105,6 +105,7 @@ function ManyLetters(): VNode {
       <Bulk
         label="Replay in bulk"
         done="replayed"
+        danger={false}
         question="Send the matching dead letters again, and remove them? Without filters, all match."
         change={replayAll}
       >
