@@ -34,6 +34,10 @@ const axis = {
 const powers = Array.from({ length: 60 }, (_, power) => power)
 const decimalSteps = powers.flatMap((power) => [1, 2, 5].map((step) => Number(`${step}e${power - 12}`)))
 const binarySteps = powers.map((power) => 2 ** power)
+const timeSteps = [
+  ...[1, 2, 5, 10, 30, 60, 120, 300, 600, 1800],
+  ...[1, 2, 3, 6, 12, 24, 48, 168, 720, 2160, 8760, 87_600].map((hours) => hours * 3600),
+]
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })
 const exact = new Intl.NumberFormat('en', { maximumSignificantDigits: 15 })
 
@@ -110,13 +114,14 @@ function optionsOf(
       {
         ...axis,
         size: 24,
-        space: 70,
+        space: 64,
+        incrs: timeSteps,
         values: (_plot, ticks, _axis, _space, step) => ticks.map((at) => timeLabel(at, step)),
       },
       {
         ...axis,
         size: (_plot, labels: string[] | null) => 20 + 6 * Math.max(3, ...(labels ?? []).map(({ length }) => length)),
-        space: 28,
+        space: 22,
         incrs: format === bytes ? binarySteps : decimalSteps,
         values: (_plot, ticks) => ticks.map((value) => format(value)),
       },
@@ -125,7 +130,7 @@ function optionsOf(
       {},
       ...Object.keys(series).map((_name, line) => ({
         stroke: colours[line],
-        fill: fit ? undefined : `${colours[line]}${line === 0 ? '24' : '10'}`,
+        fill: fit || line > 0 ? undefined : `${colours[0]}24`,
         width: 1.5,
         points: { show: false, size: 5, fill: colours[line], filter: isolatedPoints },
       })),
