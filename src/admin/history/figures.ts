@@ -16,7 +16,7 @@ import type { ScrapedNode } from '../metrics/scrape.ts'
 export type FigureKinds = Readonly<Record<string, 'counter' | 'level' | 'peak'>>
 
 /** Something that has a history. */
-export interface Subject {
+export interface HistorySubject {
   readonly kinds: FigureKinds
   /** The same object while its counters continue. */
   readonly identity: object
@@ -43,7 +43,7 @@ export function kindsOf(source: string | undefined): FigureKinds {
   return source.startsWith('$output/') ? outputKinds : destinationKinds
 }
 
-export function nodeSubject({ broker, measured }: ScrapedNode, delays: LoopDelays): Subject {
+export function nodeSubject({ broker, measured }: ScrapedNode, delays: LoopDelays): HistorySubject {
   let before: Commits | undefined
   return {
     kinds: nodeKinds,
@@ -64,7 +64,7 @@ export function nodeSubject({ broker, measured }: ScrapedNode, delays: LoopDelay
   }
 }
 
-export function destinationSubject(hosted: HostedDestination): Subject {
+export function destinationSubject(hosted: HostedDestination): HistorySubject {
   return { kinds: destinationKinds, identity: hosted, read: () => destinationValues(hosted) }
 }
 
@@ -84,7 +84,7 @@ function destinationValues({ destination, isMoving }: HostedDestination): number
   return [received, acknowledged, redelivered, messages, bytes, consumers, inFlight, lag]
 }
 
-export function outputSubject(output: HostedOutput): Subject {
+export function outputSubject(output: HostedOutput): HistorySubject {
   return {
     kinds: outputKinds,
     identity: output,

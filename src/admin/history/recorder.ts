@@ -1,14 +1,14 @@
 import type { HistoryRange, HistorySeries } from '../../api/history.ts'
 import type { Clock } from '../../host.ts'
-import type { Subject } from './figures.ts'
+import type { HistorySubject } from './figures.ts'
 import { Timeline } from './timeline.ts'
 
 interface RecorderParts {
   readonly clock: Pick<Clock, 'now' | 'every'>
-  readonly node: Subject
+  readonly node: HistorySubject
   /** The addresses of the queues, streams and outputs on this node. */
   readonly sources: () => Iterator<string, unknown>
-  readonly subjectOf: (source: string) => Subject | undefined
+  readonly subjectOf: (source: string) => HistorySubject | undefined
 }
 
 interface Track {
@@ -99,7 +99,7 @@ export class HistoryRecorder {
     }
   }
 
-  #record(source: string, subject: Subject | undefined): void {
+  #record(source: string, subject: HistorySubject | undefined): void {
     if (subject === undefined) return
     const second = this.#second
     const before = this.#baselines.get(subject.identity)
@@ -118,7 +118,7 @@ export class HistoryRecorder {
     timeline.add(before.pauses === this.#pauses ? before.second : second - 1, second, recorded)
   }
 
-  #addTrack(source: string, { kinds }: Subject): Track {
+  #addTrack(source: string, { kinds }: HistorySubject): Track {
     const timeline = new Timeline(Object.values(kinds).map((kind) => kind === 'peak'))
     const isCounter = Object.values(kinds).map((kind) => kind === 'counter')
     const track = { timeline, names: Object.keys(kinds), isCounter }

@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
-import type { Subject } from '../../../src/admin/history/figures.ts'
+import type { HistorySubject } from '../../../src/admin/history/figures.ts'
 import { HistoryRecorder, maxRuns, sourcesPerTick } from '../../../src/admin/history/recorder.ts'
 
 /** A subject with a counter and a peak. */
-function subject(read: () => number[]): Subject {
+function subject(read: () => number[]): HistorySubject {
   return { kinds: { count: 'counter', peak: 'peak' }, identity: {}, read }
 }
 
 function recorded(readNode: (second: number) => number[]) {
   const time = { second: 0, tick: (): void => {} }
-  const sources = new Map<string, Subject>()
+  const sources = new Map<string, HistorySubject>()
   const recorder = new HistoryRecorder({
     clock: {
       now: () => 123 + time.second * 1000,
