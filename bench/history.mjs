@@ -23,7 +23,7 @@ await Promise.all(
     writeFileSync(file, JSON.stringify({ queues }))
     const listeners = ['--listen', `tcp://127.0.0.1:${ports[at]}`, '--admin', admin]
     const command = [process.execPath, main, 'start', '--config', file, '--data', path.join(folder, 'data')]
-    const server = await startServer(0, [...command, ...listeners], ports[at], folder)
+    const server = await startServer(undefined, [...command, ...listeners], ports[at], folder, 180_000)
     try {
       // The compiler and the garbage collector are busy after the start.
       await setTimeout(20_000)

@@ -7,6 +7,7 @@ import { Action } from '../components/action.tsx'
 import { DestinationActions, positions } from '../components/destination-actions.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
+import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
 import { bytes, many, payloadText, time } from '../format.ts'
 import { useScope } from '../login.tsx'
@@ -50,6 +51,7 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
           >
             <Summary {...destination} />
           </Card>
+          <SourceCharts kind={kind} name={name} />
           {kind === 'stream' && <Groups name={name} address={address} />}
           <Card title="Consumers">
             <Table columns={consumerColumns} rows={destination.clients}>

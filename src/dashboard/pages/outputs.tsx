@@ -6,6 +6,7 @@ import { Action } from '../components/action.tsx'
 import { AddMessage, positions } from '../components/destination-actions.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
+import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { bytes, duration, many, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
@@ -40,10 +41,16 @@ export function Output({ query: { name = '' } }: PageProps): VNode {
   return (
     <Loaded from={useAnswer(api.outputs.show, { name })}>
       {(output) => (
-        <Card title="Summary" actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}>
-          <Problem text={words(output.lastError ?? output.warning ?? '') || undefined} />
-          <Facts of={factsOf(output)} />
-        </Card>
+        <>
+          <Card
+            title="Summary"
+            actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}
+          >
+            <Problem text={words(output.lastError ?? output.warning ?? '') || undefined} />
+            <Facts of={factsOf(output)} />
+          </Card>
+          <SourceCharts kind="output" name={name} />
+        </>
       )}
     </Loaded>
   )
