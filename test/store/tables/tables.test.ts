@@ -152,6 +152,24 @@ describe('tables', () => {
     expect(node.store.stats.checkpoints).toBe(1)
   })
 
+  test('a checkpoint of a large table has all earlier rows, although the table grows meanwhile', () => {
+    const node = new TableStore(0, { checkpointBytes: 1 << 30, segmentBytes: 1 << 24 })
+    let rows = 0
+    const grow = (count: number) => {
+      for (let left = count; left > 0; left--) node.store.table('stored-users', numberCodec).set(`${rows++}`, 0)
+    }
+    grow(3000)
+    node.store.maintenance.startCheckpoint()
+    for (let steps = 0; steps < 100 && node.store.stats.checkpoints === 0; steps++) {
+      grow(200)
+      node.clock.step()
+    }
+    expect(node.store.stats.checkpoints).toBe(1)
+    node.run(500)
+    node.crash()
+    expect(node.store.table('stored-users', numberCodec).size).toBe(rows)
+  })
+
   test('a store without a disk has them in memory', () => {
     const store = new MemoryStore()
     expect(store.table('received-serials', numberCodec).set('a', 1)).toBe(0)
