@@ -83,7 +83,10 @@ if (values.join) {
   await node.close()
 } else {
   await initCluster(path.join(folder, 'identity'))
-  writeFileSync(path.join(folder, 'passwd'), Array.from({ length: 2000 }, (_, at) => `file-${at}:${hashOf(at)}\n`).join(''))
+  writeFileSync(
+    path.join(folder, 'passwd'),
+    Array.from({ length: 2000 }, (_, at) => `file-${at}:${hashOf(at)}\n`).join(''),
+  )
   const node = await start('a', link)
   try {
     await measure(`import of ${count} users`, async () => {

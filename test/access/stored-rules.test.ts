@@ -34,7 +34,9 @@ searchSeeds('after any changes, and in a preview, stored rules decide as compile
     const topic = new RequestedTopic(filter(['a', 'b', '+']))
     const resultOf = (policies: readonly Policy[]) => [
       policies.reduce((bits, policy) => bits | verdict(policy, subject, topic), 0),
-      [...new Set(policies.flatMap(({ stages }) => stages[0]!.overlapping(topic, subject).map(({ text }) => text)))].sort(),
+      [
+        ...new Set(policies.flatMap(({ stages }) => stages[0]!.overlapping(topic, subject).map(({ text }) => text))),
+      ].sort(),
     ]
     const previewed = resultOf(index.after([[id, rule]]))
     const before = rules.get(id)

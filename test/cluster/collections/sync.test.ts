@@ -107,49 +107,53 @@ test('a new node gets all rows once before it accepts clients, and a returning n
   expect(site.bytes).toBeLessThan(0.1 * count * rowBytes)
 })
 
-searchSeeds('after crashes, partitions and clock steps all nodes agree, with each confirmed change', [4, 30, 300], (seed) => {
-  const networkConditions = { latencyMs: [1, 20], syncMs: [1, 20], spikeProbability: 0.02 } as const
-  const site = new CollectionCluster(names, seed, { networkConditions, keeps: { checkpointBytes: 2048 } })
-  const { cluster } = site
-  const random = cluster.random.fork(9)
-  /** Values that a confirmed change has replaced or deleted. */
-  const replaced = new Set<number | undefined>()
-  const [added, deleted] = [new Set<string>(), new Set<string>()]
-  for (let id = 0; id < 150; id++) {
-    const [node, key] = [random.pick(names), `ü${random.below(25)}`]
-    const machine = cluster.machine(node)
-    const change = (isDeletion: boolean): void => {
-      const before = site.users(node).get(key)
-      if (isDeletion && before) deleted.add(key)
-      if (isDeletion) site.users(node).delete(key)
-      else site.users(node).set(key, { id })
-      site.collections(node).whenConfirmed(() => {
-        if (before) replaced.add(before.id)
-        if (!isDeletion) added.add(key)
-      })
+searchSeeds(
+  'after crashes, partitions and clock steps all nodes agree, with each confirmed change',
+  [4, 30, 300],
+  (seed) => {
+    const networkConditions = { latencyMs: [1, 20], syncMs: [1, 20], spikeProbability: 0.02 } as const
+    const site = new CollectionCluster(names, seed, { networkConditions, keeps: { checkpointBytes: 2048 } })
+    const { cluster } = site
+    const random = cluster.random.fork(9)
+    /** Values that a confirmed change has replaced or deleted. */
+    const replaced = new Set<number | undefined>()
+    const [added, deleted] = [new Set<string>(), new Set<string>()]
+    for (let id = 0; id < 150; id++) {
+      const [node, key] = [random.pick(names), `ü${random.below(25)}`]
+      const machine = cluster.machine(node)
+      const change = (isDeletion: boolean): void => {
+        const before = site.users(node).get(key)
+        if (isDeletion && before) deleted.add(key)
+        if (isDeletion) site.users(node).delete(key)
+        else site.users(node).set(key, { id })
+        site.collections(node).whenConfirmed(() => {
+          if (before) replaced.add(before.id)
+          if (!isDeletion) added.add(key)
+        })
+      }
+      const others = names.filter((other) => other !== node)
+      if (!machine.isUp) cluster.restart(node)
+      else
+        random.weighted<() => void>([
+          [20, () => change(false)],
+          [5, () => change(true)],
+          [2, () => cluster.crash(node, random.pick(['kill', 'power'] as const))],
+          [1, () => cluster.partition([node], others)],
+          [1, () => cluster.breakLinks(node, random.pick(others))],
+          [2, () => cluster.heal()],
+          [1, () => machine.stepClock(random.pick([-yearMs, -5000, 5000, yearMs]))],
+        ])()
+      cluster.run(random.pick([0, 5, 50, 700]))
     }
-    const others = names.filter((other) => other !== node)
-    if (!machine.isUp) cluster.restart(node)
-    else
-      random.weighted<() => void>([
-        [20, () => change(false)],
-        [5, () => change(true)],
-        [2, () => cluster.crash(node, random.pick(['kill', 'power'] as const))],
-        [1, () => cluster.partition([node], others)],
-        [1, () => cluster.breakLinks(node, random.pick(others))],
-        [2, () => cluster.heal()],
-        [1, () => machine.stepClock(random.pick([-yearMs, -5000, 5000, yearMs]))],
-      ])()
-    cluster.run(random.pick([0, 5, 50, 700]))
-  }
-  cluster.heal()
-  for (const node of names) if (!cluster.machine(node).isUp) cluster.restart(node)
-  cluster.until(() => names.every((node) => [...cluster.node(node).reachable()].length === 2), 120_000)
-  cluster.run(10_000)
-  const [first, ...rest] = names.map((node) => Object.fromEntries(site.users(node).entries()))
-  expect(rest).toEqual([first, first])
-  expect(site.users('a').size).toBe(Object.keys(first!).length)
-  expect(replaced.size).toBeGreaterThan(10)
-  expect(Object.values(first!).filter(({ id }) => replaced.has(id))).toEqual([])
-  expect([...added].filter((key) => !deleted.has(key) && !first![key])).toEqual([])
-})
+    cluster.heal()
+    for (const node of names) if (!cluster.machine(node).isUp) cluster.restart(node)
+    cluster.until(() => names.every((node) => [...cluster.node(node).reachable()].length === 2), 120_000)
+    cluster.run(10_000)
+    const [first, ...rest] = names.map((node) => Object.fromEntries(site.users(node).entries()))
+    expect(rest).toEqual([first, first])
+    expect(site.users('a').size).toBe(Object.keys(first!).length)
+    expect(replaced.size).toBeGreaterThan(10)
+    expect(Object.values(first!).filter(({ id }) => replaced.has(id))).toEqual([])
+    expect([...added].filter((key) => !deleted.has(key) && !first![key])).toEqual([])
+  },
+)
