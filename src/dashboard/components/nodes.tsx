@@ -41,8 +41,8 @@ interface NodesProps {
 /** All nodes of the cluster. One that does not answer is a red row. */
 export function Nodes({ sample, more, action }: NodesProps): VNode {
   const { nodes, unreachable = [] } = sample
-  const isDead = (name: string): boolean =>
-    nodes.some(({ links }) => links.some(({ node, state }) => node === name && state === 'dead'))
+  // The first node serves the dashboard, and decides whether another one can be evicted.
+  const isDead = (name: string) => nodes[0]?.links.some(({ node, state }) => node === name && state === 'dead')
   const rows: NodeRow[] = [
     ...nodes.map((live) => ({ node: live.node, state: live.state, live })),
     ...unreachable.map((node) => ({ node, state: isDead(node) ? 'dead' : 'unreachable' })),
