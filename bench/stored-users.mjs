@@ -1,6 +1,7 @@
 // Longest pauses of two nodes with many stored users, and the cost of a log-in beside that of a user in a file.
 //   npm run -s build && node bench/stored-users.mjs [--users N]
-// Time for which a main thread had no core is not counted in pauses.
+// Time for which a main thread had no core is not counted in pauses. On a busy machine, run Node with --single-threaded-gc:
+// otherwise the main thread also waits for threads of the garbage collector that have no core.
 import { fork } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
@@ -54,7 +55,7 @@ async function start(node, link, join, restored) {
   const auth = { mosquitto: { password_file: 'passwd' } }
   const listeners = [{ url: `tcp://127.0.0.1:${port}` }]
   writeFileSync(config, JSON.stringify({ listeners, data: node, admin: { listen: 'off' }, auth, cluster }))
-  const log = { debug() {}, info() {}, warn: console.error, error: console.error }
+  const log = { debug() {}, info() {}, warn() {}, error: console.error }
   return startNode(loadConfig({ flags: { config }, env: {}, readFile: readTextFile }), log, { restored })
 }
 

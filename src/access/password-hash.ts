@@ -27,6 +27,12 @@ export function parseHash(text: string): PasswordHash | string {
   return kind.fault(fields) ?? new TextHash(text, kind)
 }
 
+/** For a text that `parseHash` has accepted before. Saves the checks. */
+export function checkedHash(text: string): PasswordHash | undefined {
+  const kind = kinds.get(text.slice(1, text.indexOf('$', 1)))
+  return kind && new TextHash(text, kind)
+}
+
 interface Kind {
   readonly weak: boolean
   /** Checks the fields between the "$" signs. Returns an error text. */

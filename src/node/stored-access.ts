@@ -19,6 +19,7 @@ import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import type { Collection, Collections } from '../services/collections.ts'
 import { whyFull } from '../store/port.ts'
+import { BucketMap } from '../store/tables/bucket-map.ts'
 import type { StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 
@@ -128,8 +129,13 @@ export class NodeStoredAccess implements StoredAccess {
   }
 
   async preview(changes: AccessChanges): Promise<AccessEffects> {
-    await this.#check(changes, new Slices(this.#host.clock))
-    const changed = new Map(changes.users)
+    const slices = new Slices(this.#host.clock)
+    await this.#check(changes, slices)
+    const changed = new BucketMap<StoredUser | undefined>()
+    for (const [name, user] of changes.users ?? []) {
+      changed.set(name, user)
+      if (slices.isOver()) await slices.next()
+    }
     const users = { get: (name: string) => (changed.has(name) ? changed.get(name) : this.users.get(name)) }
     return this.#node.effectsOf(this.#config, { users, policies: this.#index.after(changes.rules ?? []) })
   }

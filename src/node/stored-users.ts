@@ -1,5 +1,5 @@
 import type { Authenticator, Identity } from '../access/identity.ts'
-import { parseHash } from '../access/password-hash.ts'
+import { checkedHash } from '../access/password-hash.ts'
 import { PasswordAuthenticator, type PasswordCheck, type PasswordUser } from '../access/passwords.ts'
 import { parseVerifier, type ScramUser } from '../access/scram.ts'
 import type { StoredUser } from '../access/stored-access.ts'
@@ -48,8 +48,9 @@ export function storedAuthenticator(
     source: 'users',
     decoys: passwords,
     async authenticate(credentials) {
+      const { version } = users
       const result = await passwords.authenticate(credentials)
-      if (result === 'not-mine' || 'denied' in result) return result
+      if (result === 'not-mine' || 'denied' in result || version === users.version) return result
       const identity = reviewStored(auth, users, result.identity)
       return identity ? { identity } : { denied: 'the user was changed during the log-in', busy: true }
     },
@@ -58,8 +59,9 @@ export function storedAuthenticator(
 
 function passwordUserOf(user: StoredUser | undefined): PasswordUser | undefined {
   if (user?.password === undefined) return undefined
-  const password = parseHash(user.password)
-  return typeof password === 'string' ? undefined : { ...user, password, storedSecret: user.password }
+  const password = checkedHash(user.password)
+  const { tenant, groups } = user
+  return password && ({ tenant, groups, password, storedSecret: user.password } as PasswordUser)
 }
 
 export function scramUserOf(user: StoredUser | undefined): ScramUser | undefined {

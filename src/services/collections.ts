@@ -71,6 +71,8 @@ type CollectionListener<T> = (key: string, value: T | undefined, before: T | und
 export class Collection<T extends object> {
   /** With deletions. */
   readonly rows: LargeTable<string>
+  /** Counts the changes. */
+  version = 0
   readonly #owner: Collections
   readonly #number: number
   readonly #listeners: CollectionListener<T>[] = []
@@ -153,6 +155,7 @@ export class Collection<T extends object> {
   #replace(key: string, row: string | undefined, isOwn: boolean): void {
     const before = this.rows.get(key)
     this.#owner.lsn = row === undefined ? this.rows.delete(key) : this.rows.set(key, row)
+    this.version++
     this.#size += Number(hasValue(row)) - Number(hasValue(before))
     this.#owner.copier?.changed(this.#number, key, before, row, isOwn)
     for (const listener of this.#listeners) listener(key, this.#valueOf(row), this.#valueOf(before))

@@ -3,6 +3,7 @@ import { makeVerifier, scramMethod } from '../../src/access/scram.ts'
 import type { AccessChanges, StoredRule, StoredUser } from '../../src/access/stored-access.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
+import { credentialsOf } from '../access/kit.ts'
 import { AuthFiles, scramAnswer, ScramClient } from '../support/auth.ts'
 import { SeededRandom } from '../support/random.ts'
 import { connectPacket } from '../support/raw.ts'
@@ -72,6 +73,15 @@ test.each<[string, StoredUser | undefined]>([
   await node.stored.change(changes)
   await client.expectDisconnect(0x87)
   await watcher.expectQuiet()
+})
+
+test('a log-in fails if its user is deleted while the password is checked', async () => {
+  const { node } = await nodeOf(files, secured)
+  await node.stored.change(lamp)
+  const take = (check: () => Promise<boolean>) => node.stored.change({ users: [['lamp', undefined]] }).then(check)
+  const credentials = { ...credentialsOf('lamp', 'x'), turn: { mayUseCache: () => false, take } }
+  const logIn = await node.broker.parts.access.logIns!.chain.authenticate(credentials)
+  expect(logIn).toMatchObject({ denied: 'the user was changed during the log-in' })
 })
 
 test('a stored message has no permissions after its user is deleted', async () => {
