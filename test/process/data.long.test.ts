@@ -93,7 +93,7 @@ describe('start refuses a data directory', () => {
 
   test('whose log belongs to another store', async () => {
     const data = await used()
-    writeFileSync(join(data, 'store.json'), json({ ...identity, format: 5 }))
+    writeFileSync(join(data, 'store.json'), json({ ...identity, format: 6 }))
     const message = `error: ${data}: a segment belongs to another store\n`
     expect(await refused(['start', ...listen, '--data', data])).toBe(message)
     expect(await refused(['store', 'verify', data])).toBe(message)
