@@ -96,6 +96,7 @@ test('queues, streams and dead letters: contents, replay and offsets', async () 
     customHandleAcks: (_topic, _payload, _packet, done) => done(0x80),
   })
   await shows(letters, '$queue/jobs')
+  expect(await letters.getByRole('link', { name: '$queue/jobs' }).getAttribute('href')).toBe('#/queue?name=jobs')
   await worker.endAsync()
   await ui.act(letters, 'Replay', 'The message was sent to $queue/jobs.')
   await ui.follow('jobs')

@@ -54,11 +54,14 @@ export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): V
         <tbody>
           {rows.map((row) => (
             <tr key={rowKey?.(row)} class={rowClass?.(row)}>
-              {columns.map((column) => (
-                <td class={classOf(column)} data-label={column.head}>
-                  {shown(column.cell(row))}
-                </td>
-              ))}
+              {columns.map((column) => {
+                const content = shown(column.cell(row))
+                return (
+                  <td class={classOf(column)} data-label={content === '–' ? undefined : column.head}>
+                    {content}
+                  </td>
+                )
+              })}
             </tr>
           ))}
         </tbody>

@@ -34,7 +34,7 @@ const messageColumns: Column<QueueItem>[] = [
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
   { head: 'QoS', cell: (row) => row.qos, right: true },
-  { head: 'Size', cell: (row) => row.bytes && bytes(row.bytes), right: true },
+  { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytes(row.bytes) : undefined), right: true },
 ]
 
 const checkColumns: Column<Check>[] = [
@@ -148,7 +148,7 @@ function Why({ client, tenant }: SessionSummary): VNode {
     return (
       <>
         <p class={`notice ${{ yes: 'good', queued: 'warn', no: 'bad' }[answer]}`}>{visible(text)}</p>
-        <Table columns={checkColumns} rows={checks}>
+        <Table isStacked columns={checkColumns} rows={checks}>
           No checks apply.
         </Table>
         <Table columns={recentColumns} rows={recent}>

@@ -15,7 +15,7 @@ const columns: Column<DelayedItem>[] = [
   { head: 'Node', cell: (row) => row.node },
   { head: 'Retain', cell: (row) => row.retain, wide: true },
   { head: 'QoS', cell: (row) => row.qos, right: true, wide: true },
-  { head: 'Size', cell: (row) => row.bytes && bytes(row.bytes), right: true },
+  { head: 'Size', cell: (row) => (row.bytes !== undefined ? bytes(row.bytes) : undefined), right: true },
   {
     head: 'Action',
     right: true,

@@ -7,7 +7,7 @@ import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Bulk, secondsOf, selection } from '../components/bulk.tsx'
 import { Create } from '../components/destination-actions.tsx'
-import { Badge, Card, ClientLink, Code } from '../components/display.tsx'
+import { Badge, Card, ClientLink, Code, TopicLink } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { bytes, many, payloadText, time, visible, words } from '../format.ts'
@@ -29,7 +29,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
   { head: 'Reason', cell: (row) => words(row.detail ?? row.reason ?? 'damaged') },
   { head: 'Recipient', cell: ({ client = '', tenant }) => <ClientLink client={client} tenant={tenant} /> },
-  { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
+  { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={row.tenant} /> },
   { head: 'Payload', cell: (row) => <Payload {...row} /> },
   {
     head: 'Actions',
