@@ -282,6 +282,9 @@ class BrokerNode implements RunningNode {
     outputs.configure(parts.outputs)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node.channel, clock)
     broker.restore(parts.recovered)
+    const { remoteKeys } = parts.access
+    remoteKeys.onRemoved = () =>
+      broker.reviewLogIns((one) => (one.source !== 'jwt' || remoteKeys.has(one.signedWith) ? one : undefined))()
     this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending, config })
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log

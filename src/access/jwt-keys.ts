@@ -65,8 +65,12 @@ function bytesOf(base64url: unknown): number {
   return typeof base64url === 'string' ? Buffer.from(base64url, 'base64url').length : 0
 }
 
-/** Parses a JWKS file of an identity provider. @returns an error text without contents of the file */
-export function parseJwks(text: string): readonly JwtKey[] | string {
+/**
+ * Parses the JWKS of an identity provider.
+ * @param isPublished it comes from a URL: keys that must not be used are skipped, and so are secrets, which anybody could read
+ * @returns an error text without contents of the file
+ */
+export function parseJwks(text: string, isPublished = false): readonly JwtKey[] | string {
   const file = parseJson(text) as { keys?: unknown } | null | undefined
   if (file === undefined) return 'is not JSON'
   const keys = file?.keys
@@ -75,6 +79,7 @@ export function parseJwks(text: string): readonly JwtKey[] | string {
   const usable: JwtKey[] = []
   for (const [at, jwk] of keys.entries()) {
     const key = typeof jwk === 'object' && jwk !== null ? jwtKey(jwk as Jwk) : 'is not an object'
+    if (isPublished && (typeof key === 'string' || key?.jwk.kty === 'oct')) continue
     if (typeof key === 'string') return `key ${at + 1} ${key}`
     if (key) usable.push(key)
   }

@@ -3,9 +3,12 @@ import type { JWK, JWTPayload } from 'jose'
 import { identityOf } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials } from './identity.ts'
 import type { JwtKey } from './jwt-keys.ts'
+import type { JwksSource, RemoteKeys } from './remote-keys.ts'
 
 export interface JwtSettings {
+  /** Empty with `source`. */
   readonly keys: readonly JwtKey[]
+  readonly source?: JwksSource | undefined
   /** Required issuer and audience of a token. */
   readonly issuer: string
   readonly audience: string
@@ -29,6 +32,7 @@ export class NoTokenLibraryError extends Error {
 type Imported = Awaited<ReturnType<Jose['importJWK']>>
 
 const maxTokenBytes = 16_384
+const noKey = 'token: no configured key matches it'
 
 /** Authenticates clients whose password is a signed token. The user name in CONNECT is ignored. */
 export class JwtAuthenticator implements Authenticator {
@@ -38,10 +42,20 @@ export class JwtAuthenticator implements Authenticator {
   /** Loaded only when tokens are used. An error is a value, as no one may await this promise. */
   readonly #jose: Promise<Jose | NoTokenLibraryError>
   /** Imported keys by key and algorithm. */
-  readonly #imported = new Map<string, Promise<Imported>>()
+  readonly #imported = new WeakMap<JwtKey, Map<string, Promise<Imported>>>()
+  readonly #remote: RemoteKeys | undefined
 
-  /** @param now returns the current time */
-  constructor(settings: JwtSettings, now: () => Date, load: () => Promise<Jose> = () => import('jose')) {
+  /**
+   * @param now returns the current time
+   * @param remote has the keys of `settings.source`
+   */
+  constructor(
+    settings: JwtSettings,
+    now: () => Date,
+    load: () => Promise<Jose> = () => import('jose'),
+    remote?: RemoteKeys,
+  ) {
+    this.#remote = settings.source && remote
     this.#settings = settings
     this.#now = now
     this.#jose = load().catch(
@@ -60,11 +74,23 @@ export class JwtAuthenticator implements Authenticator {
     const jose = await this.#jose
     if (jose instanceof NoTokenLibraryError) throw jose
     try {
-      const verified = await this.#verified(jose, token)
+      let verified = await this.#verified(jose, token)
+      if (typeof verified === 'string' && this.#remote && this.#mayNeedNewKey(jose, token)) {
+        if (await this.#remote.refresh()) verified = await this.#verified(jose, token)
+        else if (verified === noKey)
+          return { denied: 'token: its key is not known, and cannot be fetched now', busy: true }
+      }
+      // The key may have been withdrawn during the check.
+      if (typeof verified !== 'string' && this.#remote?.has(verified.key) === false) verified = noKey
       return typeof verified === 'string' ? { denied: verified } : this.#identity(verified.payload, verified.key)
     } catch (error) {
       return { denied: `token: ${faultText(jose, error)}` }
     }
+  }
+
+  #mayNeedNewKey({ decodeProtectedHeader }: Jose, token: string): boolean {
+    const { kid } = decodeProtectedHeader(token)
+    return kid === undefined || !this.#remote!.keys.some((key) => key.kid === kid)
   }
 
   /** @throws JOSEError */
@@ -72,7 +98,8 @@ export class JwtAuthenticator implements Authenticator {
     { decodeProtectedHeader, errors, importJWK, jwtVerify }: Jose,
     token: string,
   ): Promise<{ readonly payload: JWTPayload; readonly key: JwtKey } | string> {
-    const { issuer, audience, leewaySeconds, keys } = this.#settings
+    const { issuer, audience, leewaySeconds } = this.#settings
+    const { keys } = this.#remote ?? this.#settings
     const { alg, kid } = decodeProtectedHeader(token)
     const possible = keys.filter(
       (key) => key.algorithms.includes(alg ?? '') && (kid === undefined || key.kid === undefined || key.kid === kid),
@@ -92,15 +119,13 @@ export class JwtAuthenticator implements Authenticator {
         if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error
       }
     }
-    return possible.length === 0 ? 'token: no configured key matches it' : 'token: the signature is wrong'
+    return possible.length === 0 ? noKey : 'token: the signature is wrong'
   }
 
   #import(load: Jose['importJWK'], key: JwtKey, alg: string): Promise<Imported> {
-    const name = `${this.#settings.keys.indexOf(key)} ${alg}`
-    const known = this.#imported.get(name)
-    if (known) return known
-    const imported = load(key.jwk as JWK, alg)
-    this.#imported.set(name, imported)
+    const byAlgorithm = this.#imported.get(key) ?? new Map<string, Promise<Imported>>()
+    const imported = byAlgorithm.get(alg) ?? load(key.jwk as JWK, alg)
+    this.#imported.set(key, byAlgorithm.set(alg, imported))
     return imported
   }
 

@@ -45,7 +45,11 @@ const jwt = object(
       .describe(
         'Public key or certificate (PEM) that verifies tokens. Set exactly one of `key`, `jwks` and `secretFile`.',
       ),
-    jwks: fileName.optional().describe('JSON Web Key Set that verifies tokens.'),
+    jwks: fileName.optional().describe('JSON Web Key Set that verifies tokens: a file, or an `https://` URL.'),
+    ca: fileName.optional().describe('Authorities that the certificate of the `jwks` URL is checked against (PEM).'),
+    refreshSeconds: wholeNumber(10, 86_400)
+      .default(300)
+      .describe('Time after which the keys of a `jwks` URL are fetched again.'),
     secretFile: fileName.optional().describe('File with a shared secret of at least 32 bytes in one line.'),
     issuer: nonEmptyText.describe('Issuer (`iss`) that every token must name.'),
     audience: nonEmptyText.describe('Audience (`aud`) that every token must name.'),
@@ -132,6 +136,15 @@ export const listenerAuthSchema = object(
   },
   'a map with mosquitto or certificate, or {}',
 )
+
+/** Why keys must not be fetched from `url`; undefined if they may. The message does not contain the URL. */
+export function jwksUrlFault(url: string): string | undefined {
+  if (!URL.canParse(url)) return 'is not a URL: write it like https://id.example/jwks.json'
+  const { protocol, hostname, username, password } = new URL(url)
+  if (username || password) return 'must not contain a password'
+  if (protocol === 'https:' || (protocol === 'http:' && isLoopback(withoutBrackets(hostname)))) return undefined
+  return 'must be https://, or http:// on this machine: others could replace the keys on their way'
+}
 
 /** Why passwords must not be sent to `url`; undefined if they may. The message does not contain the URL. */
 export function urlFault(url: string, allowPlaintext: boolean): string | undefined {

@@ -5,12 +5,13 @@ import type { JwtSettings } from '../access/jwt.ts'
 import { type JwtKey, jwtKey, parseJwks, secretKey } from '../access/jwt-keys.ts'
 import { type LineError, readMosquittoPasswords } from '../access/mosquitto-passwords.ts'
 import type { PasswordUser } from '../access/passwords.ts'
+import type { JwksSource } from '../access/remote-keys.ts'
 import type { Policy } from '../access/rules.ts'
 import type { Steps } from '../access/steps.ts'
 import { type FileUser, readUsersFile } from '../access/users-file.ts'
 import { definedOnly } from '../platform/defined-only.ts'
 import { publicJwk } from '../platform/identity/public-keys.ts'
-import { authOrder, type AuthStep, type FileAuth, type SameClientId, urlFault } from './auth-schema.ts'
+import { authOrder, type AuthStep, type FileAuth, jwksUrlFault, type SameClientId, urlFault } from './auth-schema.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, faultText, guessedText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import { authNameOf, type RequestedListener } from './listeners.ts'
@@ -151,7 +152,22 @@ function orderOf(auth: FileAuth, reader: SecretReader): readonly AuthStep[] {
 function jwtOf(jwt: NonNullable<FileAuth['jwt']>, reader: SecretReader): JwtSettings {
   const { issuer, audience, claims, leewaySeconds } = jwt
   const names = { user: claims.user, ...definedOnly(claims) }
-  return { keys: keysOf(jwt, reader), issuer, audience, claims: names, leewaySeconds }
+  const source = jwksSourceOf(jwt, reader)
+  return { keys: keysOf(jwt, reader), ...(source && { source }), issuer, audience, claims: names, leewaySeconds }
+}
+
+function isUrl(name: string | undefined): name is string {
+  return name !== undefined && /^\s*[a-z]+:\/\//i.test(name)
+}
+
+function jwksSourceOf(
+  { jwks, ca, refreshSeconds }: NonNullable<FileAuth['jwt']>,
+  reader: SecretReader,
+): JwksSource | undefined {
+  if (!isUrl(jwks)) return ca === undefined ? undefined : void reader.wrong(['jwt', 'ca'], 'needs a URL in jwks')
+  const fault = jwksUrlFault(jwks)
+  if (fault !== undefined) reader.wrong(['jwt', 'jwks'], fault)
+  return { url: jwks, ca: ca === undefined ? undefined : reader.authority(['jwt', 'ca'], ca), refreshSeconds }
 }
 
 function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader: SecretReader): readonly JwtKey[] {
@@ -163,6 +179,7 @@ function keysOf({ key, jwks, secretFile }: NonNullable<FileAuth['jwt']>, reader:
     return reader.keys(['jwt', 'key'], key, false, (text) => [
       jwtKey(publicJwk(text)) ?? 'is for an algorithm that is not supported',
     ])
+  if (isUrl(jwks)) return []
   if (jwks !== undefined) return reader.keys(['jwt', 'jwks'], jwks, false, parseJwks)
   return reader.keys(['jwt', 'secretFile'], secretFile!, true, (text) => [secretKey(text)])
 }
@@ -175,7 +192,7 @@ function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): Http
     url,
     ...numbers,
     token: tokenFile === undefined ? undefined : reader.token(tokenFile),
-    ca: ca === undefined ? undefined : reader.authority(ca),
+    ca: ca === undefined ? undefined : reader.authority(['http', 'ca'], ca),
   }
 }
 
@@ -245,10 +262,10 @@ class SecretReader {
     return token
   }
 
-  authority(name: string): string | undefined {
-    const pem = this.#text(['http', 'ca'], name, false)
+  authority(path: KeyPath, name: string): string | undefined {
+    const pem = this.#text(path, name, false)
     if (pem !== undefined && !pem.includes('-----BEGIN CERTIFICATE-----'))
-      this.wrong(['http', 'ca'], `${besideFile(this.#file.source, name)} contains no "-----BEGIN CERTIFICATE-----"`)
+      this.wrong(path, `${besideFile(this.#file.source, name)} contains no "-----BEGIN CERTIFICATE-----"`)
     return pem
   }
 

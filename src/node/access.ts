@@ -1,5 +1,6 @@
 import { Audit } from '../access/audit.ts'
 import { PasswordCheck } from '../access/passwords.ts'
+import { RemoteKeys } from '../access/remote-keys.ts'
 import type { Policy } from '../access/rules.ts'
 import type { StoredAccess, StoredUser } from '../access/stored-access.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
@@ -15,7 +16,7 @@ import { openDecoyKey } from '../platform/passwords/decoy-key.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import { timeText } from '../platform/host.ts'
 import type { Collection } from '../services/collections.ts'
-import { type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
+import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { reviewOf } from './review.ts'
 import { reviewStored, type UserLookup } from './stored-users.ts'
 
@@ -36,6 +37,7 @@ const flushMs = 10_000
 export class NodeAccess {
   /** The broker reads its members on each use. */
   readonly access: Access = { logIns: undefined, audit: undefined }
+  readonly remoteKeys: RemoteKeys
   readonly #host: LogInHost
   readonly #hasher: OpenHasher
   readonly #file: AuditFile | undefined
@@ -53,12 +55,14 @@ export class NodeAccess {
     storedUsers: Collection<StoredUser>,
   ) {
     this.#hasher = hasher
+    this.remoteKeys = new RemoteKeys(host.clock, host.log, getJwks)
     let key: Bytes | undefined
     this.#host = {
       ...host,
       hasher,
       storedUsers,
       rehashed: new Map(),
+      remoteKeys: this.remoteKeys,
       check: new PasswordCheck(hasher, digests, host.random),
       // Created on first use: only SCRAM needs it.
       get decoyKey() {
@@ -97,6 +101,7 @@ export class NodeAccess {
 
   async close(): Promise<void> {
     this.#logIns?.close()
+    this.remoteKeys.use(undefined)
     this.#stopFlushing()
     this.access.audit?.flush()
     await this.#file?.close()
@@ -124,6 +129,7 @@ export class NodeAccess {
         'the files of users and rules can be used, but have mistakes',
       )
     this.#auth = auth
+    this.remoteKeys.use(auth?.jwt?.source)
     this.#logIns = this.access.logIns = auth && openLogIns(auth, this.#host)
     this.#listenerAuth = listenerAuth
     // They have no HTTP client, so there is nothing to close.

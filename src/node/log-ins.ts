@@ -5,13 +5,14 @@ import type { Authenticator, CredentialSource } from '../access/identity.ts'
 import { JwtAuthenticator } from '../access/jwt.ts'
 import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../access/passwords.ts'
 import { Rehashing } from '../access/rehashing.ts'
+import type { JwksSource, RemoteKeys } from '../access/remote-keys.ts'
 import { ScramExchange, ScramUsers } from '../access/scram.ts'
 import { inSlices } from '../access/steps.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import { withHashes } from '../access/users-file.ts'
 import type { AuthStep } from '../config/auth-schema.ts'
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
-import type { Bytes, Host, PasswordHasher } from '../host.ts'
+import type { Bytes, Host, PasswordHasher, PostAnswer } from '../host.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import { dateOf } from '../platform/host.ts'
 import { HttpClient } from '../platform/http/client.ts'
@@ -28,6 +29,8 @@ export interface LogInHost extends Host {
   /** Hashes that have replaced weak ones: new → old. */
   readonly rehashed: Map<string, string>
   readonly storedUsers?: Collection<StoredUser>
+  /** The keys of a JWKS URL. */
+  readonly remoteKeys?: RemoteKeys
 }
 
 export interface LogIns {
@@ -47,7 +50,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
   const factories: Record<AuthStep, () => Authenticator> = {
     users: () => usersOf(auth.users!, host),
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
-    jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall())),
+    jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys),
     certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }
@@ -64,6 +67,16 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
     close: () => client?.close(),
+  }
+}
+
+/** One request for the keys of a JWKS URL. Log-ins may wait for it, so it ends well before `limits.connectSeconds`. */
+export async function getJwks({ url, ca }: JwksSource): Promise<PostAnswer> {
+  const client = new HttpClient({ url, ca, timeoutMs: 5000, sockets: 1 })
+  try {
+    return await client.get()
+  } finally {
+    client.close()
   }
 }
 

@@ -32,7 +32,7 @@ export function reviewOf(
         return there && isSame(before.mosquitto?.get(user)?.password, there.password) ? identity : undefined
       }
       case 'jwt':
-        return stays.jwt && keys.has(JSON.stringify(identity.signedWith)) ? identity : undefined
+        return stays.jwt && (after.jwt?.source || keys.has(JSON.stringify(identity.signedWith))) ? identity : undefined
       default:
         return stays[source] ? identity : undefined
     }
@@ -44,6 +44,7 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
   const [was, now] = [before?.jwt, after?.jwt]
   return {
     jwt:
+      was?.source?.url === now?.source?.url &&
       was?.issuer === now?.issuer &&
       was?.audience === now?.audience &&
       JSON.stringify(was?.claims) === JSON.stringify(now?.claims),

@@ -25,7 +25,7 @@ const maxBytes = 65_536
 const bodyMs = 1000
 const jsonHeaders = { 'content-type': 'application/json', accept: 'application/json' }
 
-/** Posts to one URL. It follows no redirects, which could send the token to another server. */
+/** Sends requests to one URL. It follows no redirects, which could send the token to another server. */
 export class HttpClient implements HttpService, HttpSender {
   readonly #options: HttpClientOptions
   readonly #agent: HttpAgent | HttpsAgent
@@ -50,6 +50,11 @@ export class HttpClient implements HttpService, HttpSender {
     return this.#exchange(Buffer.from(json), jsonHeaders, wholeBody)
   }
 
+  /** Rejects when the answer is late or too large. */
+  get(): Promise<PostAnswer> {
+    return this.#exchange(undefined, { accept: 'application/json, application/jwk-set+json' }, wholeBody)
+  }
+
   send(body: Bytes, headers: Headers): Promise<PostAnswer> {
     return this.#exchange(body, headers, startOfBody)
   }
@@ -61,7 +66,11 @@ export class HttpClient implements HttpService, HttpSender {
     this.#singleUseAgent.destroy()
   }
 
-  #exchange(body: Bytes, headers: Headers, read: (response: IncomingMessage) => Promise<Bytes>): Promise<PostAnswer> {
+  #exchange(
+    body: Bytes | undefined,
+    headers: Headers,
+    read: (response: IncomingMessage) => Promise<Bytes>,
+  ): Promise<PostAnswer> {
     return new Promise((resolve, reject) => {
       let request: ClientRequest
       let late: Error | undefined
@@ -77,7 +86,7 @@ export class HttpClient implements HttpService, HttpSender {
         reject(late ?? error)
       }
       const ask = (agent: HttpAgent): void => {
-        request = this.#request(body.length, headers, agent)
+        request = this.#request(body?.length, headers, agent)
         let isAnswered = false
         let isUsed = false
         request.once('socket', (socket) => (isUsed = this.#used.has(socket)))
@@ -111,16 +120,17 @@ export class HttpClient implements HttpService, HttpSender {
     })
   }
 
-  #request(length: number, own: Headers, agent: HttpAgent): ClientRequest {
+  /** @param length of the body; undefined: a GET */
+  #request(length: number | undefined, own: Headers, agent: HttpAgent): ClientRequest {
     const { token } = this.#options
     const headers = {
       ...this.#options.headers,
       ...own,
-      'content-length': length,
+      ...(length !== undefined && { 'content-length': length }),
       ...(token !== undefined && { authorization: `Bearer ${token}` }),
     }
     const send = this.#url.protocol === 'https:' ? httpsRequest : httpRequest
-    return send(this.#url, { method: 'POST', agent, headers })
+    return send(this.#url, { method: length === undefined ? 'GET' : 'POST', agent, headers })
   }
 }
 
