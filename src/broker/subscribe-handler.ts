@@ -1,4 +1,6 @@
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
+import { Message } from '../mqtt/message.ts'
+import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../mqtt/retained-end.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
 import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
 import { maxTopicBytes, parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
@@ -34,6 +36,7 @@ type SubscribeParts = Pick<
   | 'sessions'
   | 'tree'
   | 'retained'
+  | 'topics'
   | 'ledger'
   | 'events'
   | 'gate'
@@ -159,14 +162,28 @@ export class SubscribeHandler {
     // Replaces what earlier subscriptions to these filters have not sent yet.
     session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
+    const confirmation = this.#markRetainedEnd(from, packet)
     const suback = (client: Client) => {
-      client.suback(packet.packetId, answer.codes, answer.why)
+      client.suback(packet.packetId, answer.codes, answer.why, confirmation)
       session.releaseRetained()
       for (const start of answer.starts) start()
     }
     if (answer.wait !== undefined) gate.sendWhenConfirmed(from, 0, answer.wait, () => {})
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.
     gate.sendWhenConfirmed(from, answer.lsn, cluster.subscribeBarrier(), suback)
+  }
+
+  /** @returns the user properties of SUBACK if the client has asked for a marker, and will get it */
+  #markRetainedEnd(connection: Client, packet: SubscribePacket): Record<string, string> | undefined {
+    const token = packet.userProperties?.find(([name]) => name === retainedEndProperty)?.[1]
+    if (token === undefined || Buffer.byteLength(token) > maxRetainedEndBytes) return undefined
+    const message = new Message(this.#parts.topics.named(retainedEndTopic), 0, false, Buffer.from(token))
+    const subscriptionIds = packet.subscriptionId > 0 ? [packet.subscriptionId] : undefined
+    const followsQos2 = packet.entries.some(({ qos }) => qos === 2)
+    const isMarked =
+      connection.sender.fits(message, 0, subscriptionIds) &&
+      connection.session!.markRetainedEnd({ connection, message, subscriptionIds, followsQos2 })
+    return isMarked ? { [retainedEndProperty]: token } : undefined
   }
 
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {

@@ -5,8 +5,9 @@ import { clientFlags, type ClientFlags } from './client/flags.ts'
 import { Inbox, type InboxFlags } from './client/inbox.ts'
 import type { ClientLink } from './client/link.ts'
 import { formatHelp, outputFlags, printerFor, watchPrinter, type OutputFlags, type Printer } from './client/output.ts'
+import { askingForMarkers, AwaitedMarkers } from './client/retained-end.ts'
 import { negotiatingSettings, quietly, type ClientSettings } from './client/settings.ts'
-import { subscriptionsOf } from './client/subscriptions.ts'
+import { consumes, subscriptionsOf } from './client/subscriptions.ts'
 import { decimal, integer, qos, repeatedly, topicFilter } from './flags.ts'
 import { usageError, type Io } from './io.ts'
 
@@ -41,7 +42,10 @@ export function subCommand(io: Io): Command {
     )
     .option('-q, --qos <qos>', 'QoS: 0, 1 or 2 (default: 0; queues and consumer groups: 1)', qos)
     .option('-R, --no-stale', 'do not show retained messages')
-    .option('--retained-only', 'show only retained messages, and end at the first other one')
+    .option(
+      '--retained-only',
+      'show only retained messages, and end after the last; with other brokers: at the first other message',
+    )
     .option('--remove-retained', 'delete each retained message that arrives from the broker')
     .option('--retain-as-published', 'show the retain flag as the publisher set it (mqttv5)')
     .addOption(
@@ -99,7 +103,7 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
   const inbox = new Inbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io.stdout)
   const { receive, closed } = inbox
   await withConnection(
-    settings,
+    flags.retainedOnly ? askingForMarkers(settings) : settings,
     io,
     { receive, reconnect: true, waitSeconds: flags.wait, closed },
     async (link, ended) => {
@@ -111,7 +115,10 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
         const timer = setInterval(print, 1000)
         ended.addEventListener('abort', () => clearInterval(timer))
       }
-      const subscribed = changeSubscriptions(link, settings, filters, flags, io)
+      const markers = flags.retainedOnly && AwaitedMarkers.of(link.client)
+      // A message that is acknowledged unseen would be lost for a kept session or a queue.
+      if (markers) inbox.end = { markers, skipsLive: !flags.disableCleanSession && !filters.some(consumes) }
+      const subscribed = changeSubscriptions(link, settings, filters, flags, inbox, io)
       await Promise.race([inbox.full, subscribed.then((waits) => (waits ? inbox.full : undefined))])
       await Promise.allSettled(inbox.clearing)
     },
@@ -124,12 +131,15 @@ async function changeSubscriptions(
   { properties }: ClientSettings,
   filters: readonly string[],
   flags: SubFlags,
+  { end }: Inbox,
   io: Io,
 ): Promise<boolean> {
-  const { subscribe, unsubscribe } = properties
+  const { unsubscribe } = properties
+  const subscribe = end ? end.markers.request(properties.subscribe) : properties.subscribe
   if (filters.length > 0) {
     const options = {
-      ...(flags.retainAsPublished && { rap: true }),
+      // A topic that changes before its turn arrives only as a live message, which then needs its retain flag.
+      ...((flags.retainAsPublished ?? end?.skipsLive) && { rap: true }),
       ...(flags.retainHandling && { rh: retainHandling[flags.retainHandling] }),
       ...(subscribe && { properties: subscribe }),
     }

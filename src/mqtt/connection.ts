@@ -425,8 +425,13 @@ export class Connection<S> implements StreamEvents {
     this.sender.ack(0x70, packetId, reason, undefined)
   }
 
-  suback(packetId: number, granted: number[], why?: string): void {
+  /** @param userProperties left out if the client wants none [MQTT-3.1.2-29], or the packet would be too large [MQTT-3.9.2-2] */
+  suback(packetId: number, granted: number[], why?: string, userProperties?: Record<string, string>): void {
     const properties = this.#reasonStringOf(why)
+    if (userProperties && this.sender.sendsReasonStrings) {
+      const all = { ...properties, userProperties }
+      if (this.sender.packet({ cmd: 'suback', messageId: packetId, granted, properties: all })) return
+    }
     this.#send({ cmd: 'suback', messageId: packetId, granted, ...(properties && { properties }) })
   }
 

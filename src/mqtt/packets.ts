@@ -15,6 +15,7 @@ import {
   type PropertyLimits,
 } from './properties.ts'
 import { producerOffsetProperty, producerOffsetVersion } from './producer-offset.ts'
+import { retainedEndProperty } from './retained-end.ts'
 import { malformed, protocolError, ByteReader } from './reader.ts'
 import { MqttError, publishReasons, Reason } from './reason.ts'
 import { ReferenceDecoder } from './reference-decoder.ts'
@@ -58,6 +59,8 @@ export interface ConnectPacket {
   readonly wantsResponseInformation: boolean
   /** A bridge of another godwit: see producer-offset.ts. */
   readonly numbersMessages: boolean
+  /** CONNACK is to confirm the marker of retained-end.ts. */
+  readonly asksForRetainedEnd: boolean
   readonly wantsProblemInformation: boolean
   /** Whether the client has set the option explicitly; it is on by default. */
   readonly asksForProblemInformation: boolean
@@ -175,6 +178,7 @@ export class PacketDecoder {
       maximumPacketBytes: requested?.maximumPacketSize ?? Infinity,
       topicAliasMaximum: requested?.topicAliasMaximum ?? 0,
       numbersMessages: requested?.userProperties?.[producerOffsetProperty] === producerOffsetVersion,
+      asksForRetainedEnd: requested?.userProperties?.[retainedEndProperty] !== undefined,
       wantsResponseInformation: requested?.requestResponseInformation === true,
       wantsProblemInformation: requested?.requestProblemInformation !== false,
       asksForProblemInformation: requested?.requestProblemInformation === true,

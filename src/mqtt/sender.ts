@@ -91,6 +91,11 @@ export class PacketSender extends Output {
     return true
   }
 
+  /** Whether acknowledgements may have reason strings and user properties. */
+  get sendsReasonStrings(): boolean {
+    return this.#sendsReasonStrings
+  }
+
   /** Infinity: no limit. */
   get maximumPacketBytes(): number {
     return this.#maximumPacketBytes === noPacketLimit ? Infinity : this.#maximumPacketBytes

@@ -1,3 +1,4 @@
+import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Output } from '../mqtt/output.ts'
 import type { Delivery } from '../routing/delivery.ts'
@@ -8,6 +9,18 @@ import type { Session } from './session.ts'
 /** Retained messages that one call of `pump` looks at before other clients are served. */
 const stepsPerTurn = 1000
 
+/** Most markers that wait for one client. */
+const maxMarkers = 1000
+
+/** Follows the retained messages of a SUBSCRIBE. It is only for the connection that has asked for it. */
+export interface EndMarker {
+  readonly connection: Connection<Session>
+  readonly message: Message
+  readonly subscriptionIds: readonly number[] | undefined
+  /** Many clients pass on a QoS 2 message only at PUBREL, so the marker would overtake it. */
+  readonly followsQos2: boolean
+}
+
 /** The retained messages that new subscriptions of a session still have to get. */
 export class RetainedFeeds {
   /** SUBACKs that wait for the store. They must be sent first. */
@@ -15,6 +28,9 @@ export class RetainedFeeds {
   readonly #session: Session
   readonly #context: SessionContext
   #feeds: RetainedFeed[] = []
+  #markers: EndMarker[] = []
+  /** The end of the session's queue when the last retained message was sent. */
+  #endSeq: number | undefined = undefined
   #isScheduled = false
 
   constructor(session: Session, context: SessionContext) {
@@ -23,11 +39,20 @@ export class RetainedFeeds {
   }
 
   get isDone(): boolean {
-    return this.#feeds.length === 0 && this.holds === 0
+    return this.#feeds.length === 0 && this.#markers.length === 0 && this.holds === 0
   }
 
   add(feed: RetainedFeed): void {
     this.#feeds.push(feed)
+    this.#endSeq = undefined
+  }
+
+  /** @returns false if too many wait */
+  addMarker(marker: EndMarker): boolean {
+    if (this.#markers[0]?.connection !== marker.connection) this.#markers = []
+    if (this.#markers.length >= maxMarkers) return false
+    this.#markers.push(marker)
+    return true
   }
 
   /** @param filters undefined: all */
@@ -42,7 +67,7 @@ export class RetainedFeeds {
     let steps = 0
     while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && output.waitingBytes * 4 < unsentBytes) {
       const feed = this.#feeds[0]
-      if (feed === undefined) return
+      if (feed === undefined) return this.#sendMarkers()
       // Messages that are not sent (too large, expired, the client's own) take time as well.
       if (++steps > stepsPerTurn) return this.#continueLater()
       const next = feed.messages.next()
@@ -53,6 +78,17 @@ export class RetainedFeeds {
       // It may have expired since the search began [MQTT-3.3.2-5].
       else if (next.value.expiresAtMs > nowMs) this.#deliver(next.value, feed.delivery)
     }
+  }
+
+  /** After all feeds, because a later SUBSCRIBE may have replaced that of an earlier one. */
+  #sendMarkers(): void {
+    const { outbox, connection: current } = this.#session
+    if (this.#markers[0]?.connection !== current) this.#markers = []
+    this.#endSeq ??= outbox?.next
+    const isInFlight = outbox !== undefined && outbox.head < this.#endSeq!
+    if (isInFlight && this.#markers.some(({ followsQos2 }) => followsQos2)) return
+    for (const { connection, message, subscriptionIds } of this.#markers.splice(0))
+      connection.sender.send(message, 0, false, false, 0, subscriptionIds)
   }
 
   #deliver(message: Message, delivery: Delivery<LocalSubscriber>): void {

@@ -9,7 +9,7 @@ import { Outbox } from './outbox.ts'
 import { PacketIds } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
 import { type Conditions, PropertyFilters } from './property-filters.ts'
-import { RetainedFeeds } from './retained-feeds.ts'
+import { type EndMarker, RetainedFeeds } from './retained-feeds.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
 import type { SessionContext, SessionSubscriptions } from './session-context.ts'
@@ -163,6 +163,11 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   /** Delays retained messages until `releaseRetained`: SUBACK waits for the store and must be sent first. */
   holdRetained(): void {
     ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).holds++
+  }
+
+  /** Sends the marker after all retained messages. Call it between `holdRetained` and `releaseRetained`. @returns false if it will not come */
+  markRetainedEnd(marker: EndMarker): boolean {
+    return this.retainedFeeds?.addMarker(marker) === true
   }
 
   releaseRetained(): void {

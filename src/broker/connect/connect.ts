@@ -5,6 +5,7 @@ import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
 import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../mqtt/producer-offset.ts'
 import { MqttError, Reason, reasonName } from '../../mqtt/reason.ts'
+import { retainedEndProperty, retainedEndVersion } from '../../mqtt/retained-end.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
@@ -312,6 +313,10 @@ function connackProperties(
   authenticationData: Uint8Array | undefined,
 ): ConnackProperties {
   const { authenticationMethod } = packet
+  const userProperties = {
+    ...(packet.numbersMessages && { [producerOffsetProperty]: producerOffsetVersion }),
+    ...(packet.asksForRetainedEnd && { [retainedEndProperty]: retainedEndVersion }),
+  }
   return {
     receiveMaximum: limits.receiveMaximum,
     maximumPacketSize: limits.packetBytes,
@@ -322,7 +327,7 @@ function connackProperties(
     ...(expirySeconds !== packet.sessionExpirySeconds && { sessionExpiryInterval: expirySeconds }),
     ...(keepAliveSeconds !== packet.keepAliveSeconds && { serverKeepAlive: keepAliveSeconds }),
     ...(packet.wantsResponseInformation && { responseInformation: `response/${encodeURIComponent(clientId)}` }),
-    ...(packet.numbersMessages && { userProperties: { [producerOffsetProperty]: producerOffsetVersion } }),
+    ...(Object.keys(userProperties).length > 0 && { userProperties }),
     ...(authenticationMethod !== undefined && { authenticationMethod }),
     ...(authenticationData && { authenticationData: Buffer.from(authenticationData) }),
   }

@@ -3,6 +3,7 @@ import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
 import { type OutputStream, whenClosed } from '../io.ts'
 import type { Receive } from './link.ts'
 import type { Printer } from './output.ts'
+import type { AwaitedMarkers } from './retained-end.ts'
 
 /** The flags of `sub` that select messages. */
 export interface InboxFlags {
@@ -24,6 +25,8 @@ export class Inbox {
   readonly closed: Promise<true>
   /** Retained messages that are being cleared. */
   readonly clearing = new Set<Promise<unknown>>()
+  /** With `retainedOnly`: the last marker is the end. `skipsLive`: other messages before it may be acknowledged unseen. */
+  end: { readonly markers: AwaitedMarkers; readonly skipsLive: boolean } | undefined
   readonly #flags: InboxFlags
   readonly #filtersOut: readonly string[]
   readonly #print: Printer
@@ -45,6 +48,13 @@ export class Inbox {
   readonly receive: Receive = (topic, packet, client) => {
     if (this.#isFinished) return false
     const { stale, retainedOnly, removeRetained, randomFilter = 100 } = this.#flags
+    if (this.end?.markers.isLast(topic, packet)) {
+      this.#finish()
+      return true
+    }
+    // An empty message deletes a retained one.
+    const isState = packet.retain && packet.payload.length > 0
+    if (this.end && !isState && (this.end.skipsLive || packet.qos === 0)) return true
     if (retainedOnly && !packet.retain) {
       this.#finish()
       return false

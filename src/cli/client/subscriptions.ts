@@ -21,7 +21,7 @@ export function subscriptionsOf(
 }
 
 /** Whether other consumers lose a message that this subscription acknowledges. */
-function consumes(filter: string): boolean {
+export function consumes(filter: string): boolean {
   const destination = parseDestinationFilter(parseFilter(filter))
   return destination !== undefined && (destination.kind === 'queue' || destination.group !== undefined)
 }

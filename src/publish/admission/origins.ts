@@ -1,6 +1,7 @@
 import { MqttError } from '../../mqtt/reason.ts'
+import { retainedEndTopic } from '../../mqtt/retained-end.ts'
 import type { Topic, TopicTable } from '../../mqtt/topic.ts'
-import { type Address, invalidTopic, parseAddress } from './address.ts'
+import { type Address, invalidTopic, parseAddress, reservedTopic } from './address.ts'
 
 /** How the steps of `Admission` apply to the messages of one origin. */
 interface OriginRules {
@@ -42,9 +43,10 @@ export const republishedBy = 'republished-by'
 const noTransaction = invalidTopic('only a PUBLISH packet can be part of a transaction')
 const notSpecial = invalidTopic('this topic cannot begin with $tx or $delayed')
 
-/** @returns 0x90 if the topic is not valid for this origin */
+/** @returns 0x90 if the topic is not valid for this origin; 0x87 for that of the marker, which no origin has */
 export function addressFor(origin: Origin, sent: Topic, topics: Pick<TopicTable, 'named'>): Address | MqttError {
   const address = parseAddress(sent, topics)
+  if (!(address instanceof MqttError) && address.topic.shown === retainedEndTopic) return reservedTopic
   const kinds: readonly Address['kind'][] = origins[origin].kinds
   if (address instanceof MqttError || kinds.includes(address.kind)) return address
   return kinds.includes('delayed') ? noTransaction : notSpecial
