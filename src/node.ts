@@ -267,6 +267,7 @@ class BrokerNode implements RunningNode {
       tenants: config.tenants,
       deadLetters: config.deadLetters,
       presence: config.presence,
+      reconnectLoops: config.reconnectLoops,
       destinations: config.destinations,
       memory: config.memory && { ...config.memory, gauge: nodeMemory() },
       cluster: parts.cluster?.node ?? alone,
@@ -469,6 +470,7 @@ class BrokerNode implements RunningNode {
       tenants: next.tenants,
       deadLetters: next.deadLetters,
       presence: next.presence,
+      reconnectLoops: next.reconnectLoops,
       destinations: next.destinations,
       memoryLimitBytes: next.memory?.limitBytes,
     })

@@ -61,7 +61,11 @@ export interface Credentials {
   readonly certificate?: PeerCertificate
   /** Absent: the password is checked at once. */
   readonly turn?: PasswordTurn
+  /** Refuses the client if it is banned in the tenant of its user. The answer is `bannedDenial` then. */
+  readonly refuses?: (tenant: string | undefined) => boolean
 }
+
+export const bannedDenial: Denial = { denied: 'the client is banned' }
 
 /** The place of a log-in among those that need a password hash. */
 export interface PasswordTurn {

@@ -1,5 +1,6 @@
 import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../host.ts'
 import {
+  bannedDenial,
   userIdentity,
   type AuthenticationResult,
   type Authenticator,
@@ -158,10 +159,16 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     await this.#passwords.matches(decoy, password, turn)
   }
 
-  authenticate({ username, password, turn }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
+  authenticate({
+    username,
+    password,
+    turn,
+    refuses,
+  }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
     // Checked before the name is looked up, so that the time reveals nothing about users.
     if (username === undefined || password === undefined) return 'not-mine'
     const user = this.#table.get(username)
+    if (user && refuses?.(user.tenant)) return bannedDenial
     return user ? this.#compare(username, user, password, turn) : 'not-mine'
   }
 

@@ -9,6 +9,7 @@ import type { BrokerStatus } from '../api/status.ts'
 import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/subscriptions.ts'
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../mqtt/reason.ts'
+import { type BanMethods, banMethods } from './ban-methods.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
 import { type OutputMethods, outputMethods } from './outputs/methods.ts'
@@ -115,6 +116,7 @@ export interface AdminMethods {
   readonly streams: StreamMethods
   /** Outputs and bridges. */
   readonly outputs: OutputMethods
+  readonly bans: BanMethods
   readonly deadLetters: DeadLetterMethods
   /** Messages that were published to `$delayed/SECONDS/TOPIC`. */
   readonly delayed: DelayedMethods
@@ -164,6 +166,7 @@ export function adminMethods(server: Api): AdminMethods {
     queues: workQueueMethods(call),
     streams: streamMethods(call),
     outputs: outputMethods(call),
+    bans: banMethods(call),
     deadLetters: deadLetterMethods(call),
     delayed: delayedMethods(call),
     async why(client, topic, options = {}) {

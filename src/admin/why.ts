@@ -1,5 +1,6 @@
 import { explain } from '../access/explain.ts'
 import { ClientPermissions } from '../access/permissions.ts'
+import { banTargetText } from '../access/bans.ts'
 import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
 import { timeText } from '../platform/host.ts'
 import { addressed } from '../publish/admission/admission.ts'
@@ -52,14 +53,17 @@ export function explainDelivery(
   tenant: string | undefined,
   possible: PossibleMessage,
 ) {
-  const session = sessionOf(broker, clientId, tenant)
+  const session = findSession(broker, clientId, tenant)
+  const banned = banChecks(broker, clientId, tenant, session)
+  if (session === undefined && banned.length > 0) return { checks: banned, recent: [] }
+  if (session === undefined) throw missing('session', clientId)
   const publisher =
     possible.from === undefined ? undefined : findSession(broker, possible.from, tenantOf(session.clientId))
   const sent = messageOf(broker, session, publisher, possible)
   // The client gets a delayed or half message under its final topic.
   const address = broker.admission.address('publish', sent.topic)
   const message = address instanceof MqttError ? sent : addressed(sent, address)
-  const checks = [...deliveryChecks(broker, session, message, possible.from === clientId)]
+  const checks = [...banned, ...deliveryChecks(broker, session, message, possible.from === clientId)]
   return { checks, recent: recentMessages(broker, session, message.topic.shown) }
 }
 
@@ -247,6 +251,20 @@ function unsubscribedChecks(broker: Broker, session: Session, message: Message):
   const count = subscriptions.size
   const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
   return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]
+}
+
+function banChecks(
+  { bans }: Broker,
+  client: string,
+  tenant: string | undefined,
+  session: Session | undefined,
+): Check[] {
+  const known = session ? { user: session.username ?? '', tenant: tenantOf(session.clientId) ?? '' } : { tenant }
+  const ban = session?.connection ? undefined : bans.of({ client, ...known })
+  if (ban === undefined) return []
+  const until = ban.expiresMs === undefined ? '' : ` until ${timeText(ban.expiresMs)}`
+  const found = `it cannot connect, because of the ban of ${banTargetText(ban)}${until}${ban.reason && ` (${ban.reason})`}`
+  return [{ check: 'session', result: session ? 'waits' : 'no', found, change: 'remove it with "godwit bans rm"' }]
 }
 
 function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: Session): Check {

@@ -1,5 +1,6 @@
 // The schemas of each group of routes, by its name in `paths.ts`.
 export { accessContract as access } from './access.ts'
+export { banContract as bans } from './bans.ts'
 export { clusterContract as cluster } from './cluster.ts'
 export { configContract as config, logLevelContract as logLevel } from './configuration.ts'
 export { deadLetterContract as deadLetters, delayedContract as delayed } from './stored-messages.ts'

@@ -30,6 +30,7 @@ export const paths = {
   health: { ready: get('/ready'), readyz: get('/readyz'), live: get('/livez') },
   openApi: { read: get('/v1/openapi.json') },
   access: { users: get('/v1/users'), rules: get('/v1/permissions'), test: get('/v1/permissions/test') },
+  bans: { list: get('/v1/bans'), add: post('/v1/bans'), delete: post('/v1/bans/delete'), loops: get('/v1/bans/loops') },
   cluster: {
     status: get('/v1/cluster'),
     routes: get('/v1/cluster/routes'),

@@ -1,4 +1,5 @@
 import type { IdentityReview } from '../access/identity.ts'
+import { defaultReconnectLoops } from '../access/reconnect-loops.ts'
 import type { ByteStream } from '../host.ts'
 import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
 import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
@@ -36,6 +37,7 @@ import { ClientAuthentication, type LogInCounts } from './connect/authentication
 import type { PolicySet } from '../services/access/authorization.ts'
 import type { Client } from '../services/client.ts'
 import type { BrokerSide, ForwardedMessage } from '../services/cluster-port.ts'
+import { ClientBans } from './connect/client-bans.ts'
 import { ConnectHandshake } from './connect/connect.ts'
 import { DisconnectHistory } from './monitoring/disconnects.ts'
 import { readStats } from './monitoring/stats.ts'
@@ -68,7 +70,7 @@ export interface OwnMessage {
 /** What a reload of the configuration changes besides log-ins and permissions. */
 export interface BrokerSettings extends Pick<
   BrokerCoreOptions,
-  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'presence' | 'destinations'
+  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'presence' | 'reconnectLoops' | 'destinations'
 > {
   /** Default: unlimited. */
   readonly memoryLimitBytes?: number | undefined
@@ -95,6 +97,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly destinations: Destinations
   readonly consuming: ConsumerRegistry
   readonly admission: Admission
+  readonly bans: ClientBans
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
@@ -135,7 +138,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       limits: options.limits,
       ...{ topics, turn, pace, clock, log: parts.host.log },
     }
-    const authentication = (this.#authentication = new ClientAuthentication(parts))
+    const bans = (this.bans = new ClientBans(parts))
+    bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
+    const authentication = (this.#authentication = new ClientAuthentication(parts, bans))
     const publishing = (this.#publishing = new PublishHandler(parts))
     const router = (this.#router = publishing.router)
     const admission = (this.admission = publishing.admission)
@@ -151,7 +156,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#subscribing = new SubscribeHandler(parts, consuming)
     const presence = (this.#presence = new Presence(parts, admission))
     presence.configure(options.presence)
-    this.#handshake = new ConnectHandshake({ ...parts, authentication, wills, presence, consuming })
+    this.#handshake = new ConnectHandshake({ ...parts, authentication, bans, wills, presence, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
@@ -362,6 +367,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     watchdogs.delete(from)
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
+    if (from.session) this.bans.closed(from, error)
     this.#authentication.forget(from)
     throttle.end(from)
     this.consuming.closed(from, error)
@@ -471,6 +477,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.destinations.tick(nowMs)
     this.parts.absentDestinations.tick()
     this.consuming.tick()
+    this.bans.tick(nowMs)
     this.#presence.tick(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -490,6 +497,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)
+    this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
     this.destinations.configure(settings.destinations)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)

@@ -1,4 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
+import type { ReconnectLoopSettings } from '../access/reconnect-loops.ts'
 import type { Host, MemoryGauge } from '../host.ts'
 import type { TopicTable } from '../mqtt/topic.ts'
 import type { DurabilityPolicy } from '../services/durability.ts'
@@ -43,6 +44,8 @@ export interface BrokerCoreOptions {
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** Publishes events when clients connect and disconnect. Default: false. */
   readonly presence?: boolean | undefined
+  /** Default: loops are only listed. */
+  readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
   /** Default: messages are not traced. */

@@ -45,6 +45,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   'Users and permissions:': {
     users: async (io) => (await import('./users.ts')).usersCommand(io),
     acl: async (io) => (await import('./acl.ts')).aclCommand(io),
+    bans: async (io) => (await import('./bans.ts')).bansCommand(io),
     tenants: async (io) => (await import('./tenants.ts')).tenantsCommand(io),
   },
   'Administration:': {

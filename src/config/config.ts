@@ -1,3 +1,4 @@
+import type { ReconnectLoopSettings } from '../access/reconnect-loops.ts'
 import type { ConnectionRateLimits } from '../access/connection-rates.ts'
 import type { Rule } from '../access/rules.ts'
 import { finish, type Steps } from '../access/steps.ts'
@@ -86,6 +87,7 @@ export interface Config {
   /** Undefined: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
   readonly presence?: boolean | undefined
+  readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
   /** Outputs and bridges. */
@@ -207,6 +209,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     tracing,
     deadLetters: file?.values.deadLetters,
     presence: file?.values.presence,
+    reconnectLoops: file?.values.reconnectLoops,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     outputs: outputs.length > 0 ? outputs : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },

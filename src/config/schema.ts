@@ -17,6 +17,7 @@ import { bridgesSchema } from './bridges.ts'
 import { outputsSchema } from './outputs.ts'
 import { publicUrl } from './public-url.ts'
 import { ratesSchema } from './rates.ts'
+import { reconnectLoopsSchema } from './reconnect-loops.ts'
 import { replicaSchema } from './replica.ts'
 import { destinationsSchema } from './destinations.ts'
 import type { StoreConfig } from './store.ts'
@@ -377,6 +378,9 @@ export const fileSchema = object(
       .boolean('must be true or false')
       .optional()
       .describe('Publishes to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`. Default: false.'),
+    reconnectLoops: reconnectLoopsSchema
+      .optional()
+      .describe('When a client counts as reconnecting in a loop, and whether it is banned then.'),
     tracing: tracingSchema
       .optional()
       .describe('Sends traces of messages to an OpenTelemetry collector. Changes need a restart.'),

@@ -11,6 +11,7 @@ import { many, visible } from './format.ts'
 import { useLive } from './live.tsx'
 import { useLogin, useScope } from './login.tsx'
 import { Access } from './pages/access.tsx'
+import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
@@ -50,6 +51,7 @@ const pages: readonly Page[] = [
   { path: 'outputs', title: 'Outputs', View: Outputs },
   { path: 'output', title: 'Output', View: Output, parent: 'outputs' },
   { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
+  { path: 'bans', title: 'Bans', View: Bans },
   { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
   { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },
   { path: 'test-client', title: 'Test client', View: TestClient },

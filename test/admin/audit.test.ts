@@ -63,6 +63,8 @@ const changes: readonly Change[] = [
   ['POST /v1/outputs/jobs/test', message, 'failed', { ...jobs, topic: 'door/open' }],
   ['POST /v1/outputs/jobs/messages', message, 'failed', { ...jobs, topic: 'door/open' }],
   ['DELETE /v1/outputs/jobs', undefined, 'failed', jobs],
+  ['POST /v1/bans', { client: 'fan' }, 'done', { client: 'fan' }],
+  ['POST /v1/bans/delete', { client: 'fan' }, 'done', { client: 'fan' }],
   ['POST /v1/login/codes', undefined, 'done', {}],
   ['DELETE /v1/login', undefined, 'done', {}],
 ]

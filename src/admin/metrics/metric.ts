@@ -1,6 +1,7 @@
 import type { ClusterStatus } from '../../api/cluster.ts'
 import type { Refusals } from '../../api/stats.ts'
 import type { Alarm } from '../../api/status.ts'
+import type { ClientBans } from '../../broker/connect/client-bans.ts'
 import type { SysStats } from '../../broker/monitoring/sys.ts'
 import type { TenantStats } from '../../broker/monitoring/tenant-stats.ts'
 import type { ProcessStats } from '../../platform/process-stats.ts'
@@ -14,6 +15,7 @@ export interface NodeStats {
   readonly ledger: Ledger
   readonly connections: number
   readonly connects: number
+  readonly bans: ClientBans
   readonly refusals: Refusals
   readonly alarms: readonly Alarm[]
   /** Names of listeners, and when their certificates expire in Unix milliseconds. */

@@ -105,6 +105,22 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
     'Log-ins that had to wait because of earlier failures.',
     (f) => f.refusals.logIns.waited,
   ),
+  gauge('godwit_bans', 'Bans that have not expired.', (f) => f.bans.active),
+  counter(
+    'godwit_ban_refusals_total',
+    'CONNECT packets that were refused because of a ban.',
+    (f) => f.bans.counts.refused,
+  ),
+  counter(
+    'godwit_ban_disconnects_total',
+    'Clients that were disconnected by a new ban.',
+    (f) => f.bans.counts.disconnected,
+  ),
+  counter(
+    'godwit_banned_loops_total',
+    'Bans that this node has added because of reconnect loops.',
+    (f) => f.bans.counts.automatic,
+  ),
   gauge(
     'godwit_certificate_expiry_timestamp_seconds',
     'When the certificate of a TLS listener, or of the cluster port (`cluster`), expires, in Unix time.',

@@ -46,9 +46,9 @@ export async function scrape(node: ScrapedNode): Promise<string> {
   // Loaded here, because a broker that nobody scrapes does not need it.
   const { MetricsText } = await import('./registry.ts')
   const answer = new MetricsText()
-  const { tenants, retained, ledger, connections, connects } = broker
+  const { tenants, retained, ledger, connections, connects, bans } = broker
   answer.add(nodeMetrics, {
-    ...{ ledger, connections, connects },
+    ...{ ledger, connections, connects, bans },
     process: measured.process(),
     broker: broker.stats(),
     refusals: refusals(),

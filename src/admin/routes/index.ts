@@ -19,6 +19,7 @@ import { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { SubscriptionAdmin } from '../subscriptions.ts'
 import { combineTopics, TopicTree } from '../topic-tree.ts'
 import { type AccessInUse, accessRoutes } from './access.ts'
+import { banRoutes } from './bans.ts'
 import { clusterRoutes, healthRoutes } from './cluster.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
@@ -66,6 +67,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...queueRoutes(new QueueAdmin(broker, sessions)),
     ...retainedRoutes(new RetainedAdmin(broker, publishing)),
     ...bind(messageContract, { publish: ({ body }) => publishing.publishAll(body.messages, body) }),
+    ...banRoutes(broker, node.name),
     ...deadLetterRoutes(broker, node.name),
     ...delayedRoutes(broker, node.name),
     ...bind(subscriptionContract, {

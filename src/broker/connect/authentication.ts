@@ -3,6 +3,7 @@ import { Backoff } from '../../access/backoff.ts'
 import type { Chain, LogIn } from '../../access/chain.ts'
 import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../access/hooks.ts'
 import {
+  bannedDenial,
   type Credentials,
   type CredentialSource,
   type Denial,
@@ -23,6 +24,7 @@ import {
   holdWhileConnected,
   needsLogIn,
 } from '../../services/client.ts'
+import type { ClientBans } from './client-bans.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -102,11 +104,13 @@ export class ClientAuthentication {
   readonly #loggingIn = new Set<Client>()
   readonly #backoff = new Backoff()
   readonly #passwords: PasswordQueue
+  readonly #bans: ClientBans
   readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
   #waited = 0
   #waiting = 0
 
-  constructor(parts: AuthenticationParts) {
+  constructor(parts: AuthenticationParts, bans: ClientBans) {
+    this.#bans = bans
     this.#parts = parts
     this.#passwords = new PasswordQueue(parts, this.#backoff)
   }
@@ -156,7 +160,8 @@ export class ClientAuthentication {
     this.#loggingIn.add(client)
     const user = packet.username ?? ''
     const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
-    const credentials = credentialsOf(client, packet, turn)
+    const refuses = (tenant = ''): boolean => this.#bans.refusesBeforeLogIn(client, tenant)
+    const credentials = { ...credentialsOf(client, packet, turn), refuses }
     this.#whenPaced(client, () => this.#backOff(client, user, () => this.#askChain(client, credentials, then)))
   }
 
@@ -178,7 +183,7 @@ export class ClientAuthentication {
       client,
       (answer) => void logIns.chain.authenticate(credentials).then(answer),
       (logIn) => {
-        if ('denied' in logIn && logIn.denied === clientLeft.message) return
+        if ('denied' in logIn && (logIn.denied === clientLeft.message || logIn.denied === bannedDenial.denied)) return
         // A reload has replaced the sources that gave this answer.
         if (this.#logInsOf(client) !== logIns) this.#askChain(client, credentials, then)
         else this.#handleLogIn(client, credentials.username, logIn, then)

@@ -15,6 +15,7 @@ import type { SessionDecision } from '../../services/cluster-port.ts'
 import type { Limits } from '../../services/limits.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import type { Presence } from '../presence/presence.ts'
+import type { ClientBans } from './client-bans.ts'
 import type { Wills } from './wills.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -36,6 +37,7 @@ interface HandshakeParts extends Pick<
 > {
   readonly access: Access
   readonly authentication: ClientAuthentication
+  readonly bans: ClientBans
   readonly wills: Wills
   readonly presence: Presence
   readonly consuming: ConsumerRegistry
@@ -44,7 +46,7 @@ interface HandshakeParts extends Pick<
 /**
  * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
  *
- *   client id valid? ─▶ who is the client? ─▶ will allowed? ─▶ session free, here? ─▶ session opened ─▶ on disk ─▶ CONNACK
+ *   valid, no ban?   ─▶ who is the client? ─▶ will allowed? ─▶ session free, here? ─▶ session opened ─▶ on disk ─▶ CONNACK
  *                       authentication.ts     wills.ts         tenant limits, cluster    takeover
  */
 export class ConnectHandshake {
@@ -69,6 +71,7 @@ export class ConnectHandshake {
     if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
     // For Mosquitto, an empty user name is none.
     if (client.username === '' && client.listener.trustUserNames) client.username = undefined
+    if (this.#parts.bans.refusesBeforeLogIn(client)) return
     authentication.connect(client, packet, (authenticationData) => {
       if (client.listener.userNameAsClientId && !this.#useNameAsClientId(client)) return
       this.#authorizeWill(client, packet.will, (will) =>
@@ -161,6 +164,7 @@ export class ConnectHandshake {
   }
 
   #refuses(client: Client, sessionId: string): boolean {
+    if (this.#parts.bans.refuses(client)) return true
     const refusal = this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
     if (!refusal) return false
     this.#parts.audit.refused(client, 'connect', '', refusal.message)

@@ -14,6 +14,7 @@ import { bytes, duration, many, number, payloadText, time, visible, words } from
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
+import { BanClient } from './bans.tsx'
 import { DeleteSession, Disconnect } from './clients.tsx'
 
 const filterColumns: Column<SubscriptionOptions>[] = [
@@ -106,6 +107,7 @@ function Summary(session: SessionDetails): VNode {
     <>
       <a href={linkTo('diagnostics', { client })}>Trace</a>
       <Disconnect {...session} />
+      <BanClient {...session} />
       <DeleteSession {...session} />
     </>
   )

@@ -1,0 +1,84 @@
+import { type Ban, banFields, banKey, type BanTarget, banTargetText, isActiveBan } from '../../access/bans.ts'
+import { banContract, type BanItem } from '../../api/bans.ts'
+import type { Broker } from '../../broker/broker.ts'
+import { definedOnly } from '../../platform/defined-only.ts'
+import { timeText } from '../../platform/host.ts'
+import { whyFull } from '../../store/port.ts'
+import { mergePages, selectPage, selectPageInSlices, shortKey } from '../pages.ts'
+import { AdminProblem, malformed } from '../problem.ts'
+import { bind, type Route } from '../route.ts'
+
+const maxBans = 100_000
+
+/** Each node has all bans, and its own loops. @param node the name of this one */
+export function banRoutes({ bans, parts }: Broker, node: string): readonly Route[] {
+  const { clock, store, collections, host } = parts
+  const { index, stored, loops } = bans
+  return bind(banContract, {
+    list: async ({ query }) => {
+      const [wallMs, search] = [clock.wall(), query.search.toLowerCase()]
+      const isWanted = (ban: Ban): boolean =>
+        isActiveBan(ban, wallMs) &&
+        (search === '' || `${banTargetText(ban)} ${ban.reason}`.toLowerCase().includes(search))
+      const order = { value: (ban: Ban) => ban.createdMs, id: idOf, descending: true, where: isWanted }
+      const page = await selectPageInSlices(index.byKey.values(), query, order, itemOf, clock)
+      const { items, ...rest } = mergePages([page], query.limit)
+      return { items: items as BanItem[], ...rest }
+    },
+    add: async ({ body: { reason, seconds, expiresAt, ...target } }) => {
+      const [key, createdMs] = [keyOf(target), clock.wall()]
+      if (seconds !== undefined && expiresAt !== undefined) throw malformed('seconds: give it or expiresAt, not both')
+      const expiresMs = expiresAt === undefined ? seconds && createdMs + seconds * 1000 : Date.parse(expiresAt)
+      const ban = { ...target, reason, createdMs, expiresMs }
+      if (!isActiveBan(ban, createdMs)) throw malformed('expiresAt: must be in the future')
+      if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
+      if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
+        throw new AdminProblem(409, 'too-many-bans', `there are ${maxBans} bans: remove some, or use ranges`)
+      stored.set(key, ban)
+      const item = itemOf(ban)
+      host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
+      await collections.confirmed()
+      return item
+    },
+    delete: async ({ body: { exact, ...target } }) => {
+      const [key, wallMs] = [keyOf(target), clock.wall()]
+      const given = banFields.filter((field) => target[field] !== undefined)
+      const found = (exact ? [index.byKey.get(key) ?? []].flat() : [...index.byKey.values()]).filter(
+        (ban) => given.every((field) => ban[field] === target[field]) && isActiveBan(ban, wallMs),
+      )
+      if (found.length === 0) throw new AdminProblem(404, 'no-such-ban', `there is no ban of ${banTargetText(target)}`)
+      for (const ban of found) stored.delete(banKey(ban))
+      host.log.info({ ban: banTargetText(target), count: found.length }, 'bans were removed')
+      await collections.confirmed()
+      return { removed: found.length }
+    },
+    loops: ({ query }) => {
+      const [nowMs, wallMs] = [clock.now(), clock.wall()]
+      return selectPage(
+        loops.list(nowMs),
+        query,
+        { value: ({ connections }) => connections, id: ({ target }) => `${node} ${idOf(target)}`, descending: true },
+        ({ target, lastMs, ...loop }) => ({
+          ...{ ...definedOnly(target), ...loop, node, lastAt: timeText(wallMs - (nowMs - lastMs)) },
+          banned: index.find({ ...target, address: loop.remote.replace(/:\d*$/, '') }, wallMs) !== undefined,
+        }),
+      )
+    },
+  })
+}
+
+/** @throws AdminProblem for a target that names nobody */
+function keyOf(target: BanTarget): string {
+  if (!target.client && !target.user && !target.address) throw malformed('give client, user or address')
+  return banKey(target)
+}
+
+function idOf(target: BanTarget): string {
+  return shortKey(banKey(target))
+}
+
+function itemOf({ client, user, address, tenant, reason, createdMs, expiresMs, automatic }: Ban): BanItem {
+  const expiresAt = expiresMs === undefined ? undefined : timeText(expiresMs)
+  const optional = definedOnly({ client, user, address, tenant, expiresAt })
+  return { ...optional, reason, createdAt: timeText(createdMs), automatic: automatic === true }
+}

@@ -1,0 +1,85 @@
+import { z } from 'zod'
+import { maxBannedName, networkOf } from '../access/bans.ts'
+import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { int, parsedText, wholeNumber } from './fields.ts'
+import { listOf, pageQuery, pageSchema } from './pages.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+const addressRule = 'must be an IP address, or a range such as 192.0.2.0/24 or 2001:db8::/32'
+const name = z.string().max(maxBannedName)
+const target = {
+  client: name.min(1).optional().describe('Client id.'),
+  user: name.optional().describe('User name. Empty: clients without one.'),
+  address: parsedText(addressRule, (text) => {
+    const network = networkOf(text.trim())
+    if (network === undefined) throw new Error(addressRule)
+    return network
+  })
+    .optional()
+    .describe('IP address or range.'),
+  tenant: z
+    .string()
+    .refine((text) => text === '' || isTenantName(text), `must be ${tenantNameRule}`)
+    .optional()
+    .describe('Only clients of this tenant. Empty: those without a tenant. Default: all.'),
+}
+const text = z.string().optional()
+const shownTarget = { client: text, user: text, address: text, tenant: text }
+
+const ban = z.object({
+  ...shownTarget,
+  reason: z.string(),
+  createdAt: z.string(),
+  expiresAt: text.describe('Absent: never.'),
+  automatic: z.boolean().describe('The broker has added it because of a reconnect loop.'),
+})
+export type BanItem = Infer<typeof ban>
+
+const loop = z.object({
+  ...shownTarget,
+  node: z.string(),
+  connections: int.describe('Since the loop began.'),
+  lastAt: z.string(),
+  remote: z.string().describe('Address and port of the last connection.'),
+  reason: z.string().describe('Why it has ended.'),
+  banned: z.boolean(),
+})
+export type LoopItem = Infer<typeof loop>
+
+export const banContract = contractOf(paths.bans, () => ({
+  list: {
+    scope: 'read',
+    summary: 'Bans that have not expired, the newest first',
+    query: pageQuery.extend({ search: z.string().default('').describe('Part of a name, an address or the reason.') }),
+    answer: pageSchema(ban),
+  },
+  add: {
+    scope: 'operate',
+    summary: 'Bans the clients that match all given fields, on all nodes; replaces a ban with the same fields',
+    body: z.strictObject({
+      ...target,
+      reason: z.string().max(500).default('').describe('For operators; clients do not get it.'),
+      seconds: wholeNumber(1, 36_500 * 86_400)
+        .optional()
+        .describe('Duration. Without it and `expiresAt`, the ban does not end.'),
+      expiresAt: z.iso.datetime({ offset: true }).optional(),
+    }),
+    answer: ban,
+  },
+  delete: {
+    scope: 'operate',
+    summary: 'Removes the bans that have the given fields',
+    body: z.strictObject({
+      ...target,
+      exact: z.boolean().default(false).describe('Only the ban that has no further fields.'),
+    }),
+    answer: z.object({ removed: int }),
+  },
+  loops: listOf({
+    scope: 'read',
+    summary: 'Clients that have reconnected in a loop in the last ten minutes, those with the most connections first',
+    query: {},
+    item: loop,
+  }),
+}))

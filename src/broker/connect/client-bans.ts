@@ -1,0 +1,203 @@
+import {
+  type Ban,
+  BanIndex,
+  banKey,
+  type BanTarget,
+  banTargetText,
+  isActiveBan,
+  maxBannedName,
+  networkOf,
+} from '../../access/bans.ts'
+import { ReconnectLoops } from '../../access/reconnect-loops.ts'
+import { inSlices, type Steps } from '../../access/steps.ts'
+import { ClosedByBroker } from '../../mqtt/connection.ts'
+import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import { Reason } from '../../mqtt/reason.ts'
+import type { Client } from '../../services/client.ts'
+import type { Collection } from '../../services/collections.ts'
+import type { BrokerServices } from '../../services/services.ts'
+
+type BanParts = Pick<
+  BrokerServices,
+  'host' | 'clock' | 'store' | 'hooks' | 'collections' | 'watchdogs' | 'identities' | 'audit' | 'ledger'
+>
+
+/** Clients cause these, so they have a limit of their own. */
+const maxAutomatic = 10_000
+const maxRefusals = 1000
+const cleanUpMs = 60_000
+
+/**
+ * Applies the bans of the cluster to the clients of this node.
+ *
+ *   CONNECT ─▶ refusesBeforeLogIn ─▶ log-in ─▶ refuses ─▶ connected ─▶ closed: counted for loops
+ *   new ban, from any node ─▶ index ─▶ connected clients are checked in slices
+ */
+export class ClientBans {
+  readonly index = new BanIndex()
+  readonly loops = new ReconnectLoops()
+  readonly stored: Collection<Ban>
+  /** Since the start. */
+  readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
+  readonly #parts: BanParts
+  readonly #log: LogThrottle
+  /** The latest refused clients by client id, for `why`. */
+  readonly #refusals = new Map<string, BanTarget>()
+  /** Bans that were not yet applied to connected clients. */
+  #added: Ban[] = []
+  #isSweeping = false
+  #cleanUpDueMs = 0
+
+  constructor(parts: BanParts) {
+    this.#parts = parts
+    this.#log = new LogThrottle(parts.clock)
+    this.stored = parts.collections.of<Ban>('bans')
+    for (const [key, ban] of this.stored.entries()) this.index.set(key, ban)
+    this.stored.onChange((key, ban) => {
+      this.index.set(key, ban)
+      if (ban) this.#sweepFor(ban)
+    })
+  }
+
+  /** Bans that have not expired. */
+  get active(): number {
+    const wallMs = this.#parts.clock.wall()
+    let count = 0
+    for (const ban of this.index.byKey.values()) if (isActiveBan(ban, wallMs)) count++
+    return count
+  }
+
+  /** By what CONNECT claims, so that a banned client costs no password hash. @param tenant undefined: not known yet */
+  refusesBeforeLogIn(client: Client, tenant?: string): boolean {
+    if (this.index.byKey.size === 0) return false
+    const user = client.username || undefined
+    const id = client.listener.userNameAsClientId ? user : client.clientId
+    return this.#refuses(client, { client: id, user, address: hostOf(client), tenant })
+  }
+
+  /** After the log-in, which gives the real user and tenant. */
+  refuses(client: Client): boolean {
+    if (this.index.byKey.size > 0 && this.#refuses(client, factsOf(client))) return true
+    this.#refusals.delete(client.clientId)
+    return false
+  }
+
+  /** The ban of a client that is not connected: by what is known, or by its last refused CONNECT. */
+  of(facts: BanTarget & { readonly client: string }): Ban | undefined {
+    const wallMs = this.#parts.clock.wall()
+    const refused = this.#refusals.get(facts.client)
+    const isSame = refused && (refused.tenant ?? facts.tenant) === (facts.tenant ?? refused.tenant)
+    return this.index.find(facts, wallMs) ?? (isSame ? this.index.find(refused, wallMs) : undefined)
+  }
+
+  /**
+   * An accepted connection has ended. Call it while its identity is known. Refused ones do not count: anybody can claim a
+   * name. For the same reason a client that has not logged in counts together with its address.
+   */
+  closed(client: Client, error: Error | undefined): void {
+    const { clock, identities, hooks } = this.#parts
+    const { clientId, username = '', remote } = client
+    if (clientId.length > maxBannedName || username.length > maxBannedName) return
+    const isVerified = identities.get(client) !== undefined || (hooks.authenticate !== undefined && username !== '')
+    const facts = factsOf(client)
+    const target = isVerified ? { ...facts, address: undefined } : facts
+    // Anybody can take over the session of a client that has not logged in, and so make it connect again.
+    const isOwn = !(error instanceof ClosedByBroker) || (isVerified && error.reason === Reason.sessionTakenOver)
+    const isLoop = this.loops.ended(target, { remote, reason: error?.message ?? 'disconnected', isOwn }, clock.now())
+    if (isLoop) this.#banLoop(target)
+  }
+
+  /** Each node forgets expired bans itself: a deletion could win over a newer ban that it has not received yet. */
+  tick(nowMs: number): void {
+    if (nowMs < this.#cleanUpDueMs) return
+    this.#cleanUpDueMs = nowMs + cleanUpMs
+    const wallMs = this.#parts.clock.wall()
+    let left = 5000
+    for (const [key, ban] of this.index.byKey) {
+      if (isActiveBan(ban, wallMs - cleanUpMs)) continue
+      this.stored.forget(key)
+      if (--left === 0) return void (this.#cleanUpDueMs = nowMs)
+    }
+  }
+
+  #refuses(client: Client, facts: BanTarget): boolean {
+    const { clock, audit, ledger } = this.#parts
+    const ban = this.index.find(facts, clock.wall())
+    if (!ban) return false
+    this.counts.refused++
+    ledger.refusal(Reason.banned)
+    audit.refused(client, 'connect', '', `banned: ${banTargetText(ban)}`)
+    this.#report(client, facts, ban, 'a banned client is refused')
+    // The reason of the ban is for operators.
+    client.close(Reason.banned)
+    return true
+  }
+
+  #report({ clientId: client, remote }: Client, facts: BanTarget, ban: Ban, message: string): void {
+    if ((facts.user ?? '').length <= maxBannedName) this.#refusals.set(client, facts)
+    if (this.#refusals.size > maxRefusals) this.#refusals.delete(this.#refusals.keys().next().value!)
+    // Banned devices try again and again.
+    this.#log.log(`${message} ${client}`, (more) =>
+      this.#parts.host.log.warn({ client, remote, ban: banTargetText(ban), why: ban.reason, ...more }, message),
+    )
+  }
+
+  #banLoop(facts: BanTarget): void {
+    const { clock, store, host } = this.#parts
+    const { connections, seconds, banSeconds } = this.loops.settings
+    const createdMs = clock.wall()
+    if (banSeconds === undefined || store.full || this.index.automatic >= maxAutomatic) return
+    const target = { ...facts, address: facts.address && networkOf(facts.address) }
+    const hasNoAddress = facts.address !== undefined && !target.address
+    // It must not replace the ban of an operator.
+    if (hasNoAddress || this.index.find(facts, createdMs)) return
+    const reason = `reconnect loop: ${connections} connections within ${seconds} s`
+    const expiresMs = createdMs + banSeconds * 1000
+    this.stored.set(banKey(target), { ...target, reason, createdMs, expiresMs, automatic: true })
+    this.counts.automatic++
+    this.#log.log(banKey(target), (more) =>
+      host.log.warn(
+        { ban: banTargetText(target), banSeconds, ...more },
+        'a client that reconnects in a loop is banned',
+      ),
+    )
+  }
+
+  #sweepFor(ban: Ban): void {
+    const { clock } = this.#parts
+    this.#added.push(ban)
+    if (this.#isSweeping) return
+    this.#isSweeping = true
+    clock.endOfTurn(() => void inSlices(this.#sweep(), clock))
+  }
+
+  *#sweep(): Steps<void> {
+    const { clock, watchdogs } = this.#parts
+    while (this.#added.length > 0) {
+      // Most bans name a client id. Then the other clients need no lookup.
+      const ids = new Set(this.#added.splice(0).map(({ client }) => client))
+      let steps = 0
+      for (const client of watchdogs.keys()) {
+        if (++steps % 64 === 0) yield
+        if (!client.session || client.state === 'closed' || !(ids.has(undefined) || ids.has(client.clientId))) continue
+        const facts = factsOf(client)
+        const ban = this.index.find(facts, clock.wall())
+        if (!ban) continue
+        this.counts.disconnected++
+        this.#report(client, facts, ban, 'a banned client is disconnected')
+        // 0x8A is not allowed in DISCONNECT.
+        client.close(client.state === 'connected' ? Reason.administrativeAction : Reason.banned, 'banned')
+      }
+    }
+    this.#isSweeping = false
+  }
+}
+
+function factsOf(client: Client): BanTarget {
+  const { clientId, username = '', topicPrefix } = client
+  return { client: clientId, user: username, address: hostOf(client), tenant: topicPrefix?.tenant ?? '' }
+}
+
+function hostOf({ remote }: Client): string {
+  return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
+}

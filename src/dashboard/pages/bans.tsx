@@ -1,0 +1,115 @@
+import type { VNode } from 'preact'
+import type { BanItem, LoopItem } from '../../api/bans.ts'
+import { api } from '../../api/index.ts'
+import { call } from '../api.ts'
+import { Action } from '../components/action.tsx'
+import { Card, ClientLink } from '../components/display.tsx'
+import { Field, Select, type Values } from '../components/form.tsx'
+import { type Column, PagedTable } from '../components/table.tsx'
+import { time } from '../format.ts'
+
+type BanTarget = Partial<Record<'client' | 'user' | 'address' | 'tenant', string | undefined>>
+
+function targetText({ client, user, address, tenant }: BanTarget): string {
+  return Object.entries({ client, user, address, tenant })
+    .flatMap(([field, value]) => (value === undefined ? [] : value === '' ? `no ${field}` : `${field} ${value}`))
+    .join(', ')
+}
+
+const durations = new Map([
+  ['1 hour', 3600],
+  ['5 minutes', 300],
+  ['1 day', 86_400],
+  ['30 days', 2_592_000],
+  ['until removed', undefined],
+])
+
+const banColumns: Column<BanItem>[] = [
+  { head: 'Banned', cell: targetText },
+  { head: 'Reason', cell: (row) => row.reason },
+  { head: 'Since', cell: (row) => time(row.createdAt), wide: true },
+  { head: 'Until', cell: (row) => (row.expiresAt === undefined ? 'removed' : time(row.expiresAt)) },
+  { head: 'Action', cell: (row) => <Remove {...row} />, right: true },
+]
+
+const loopColumns: Column<LoopItem>[] = [
+  { head: 'Client', cell: (row) => <ClientLink client={row.client!} tenant={row.tenant || undefined} /> },
+  { head: 'User', cell: (row) => row.user, wide: true },
+  { head: 'Address', cell: (row) => row.remote, wide: true },
+  { head: 'Node', cell: (row) => row.node, wide: true },
+  { head: 'Last end', cell: (row) => `${time(row.lastAt)}: ${row.reason}`, wide: true },
+  { head: 'Connections', cell: (row) => row.connections, right: true },
+  { head: 'Action', cell: (row) => (row.banned ? 'banned' : <BanClient {...row} address={row.remote} />), right: true },
+]
+
+export function Bans(): VNode {
+  const add = (
+    <Action
+      label="Add ban"
+      question="Clients that match all filled fields are disconnected and refused on all nodes."
+      primary
+      danger
+      run={({ client, user, address, tenant, ...terms }) => ban({ client, user, address, tenant }, terms)}
+    >
+      <Field label="Client id" name="client" />
+      <Field label="User" name="user" />
+      <Field label="Address or range" name="address" placeholder="192.0.2.0/24" />
+      <Field label="Tenant" name="tenant" placeholder="all" />
+      <Terms />
+    </Action>
+  )
+  return (
+    <>
+      <Card title="Active bans" actions={add}>
+        <PagedTable route={api.bans.list} columns={banColumns} rowKey={targetText}>
+          Nobody is banned.
+        </PagedTable>
+      </Card>
+      <Card title="Reconnect loops">
+        <PagedTable route={api.bans.loops} columns={loopColumns} rowKey={(row) => row.node + targetText(row)}>
+          No client has reconnected in a loop in the last ten minutes.
+        </PagedTable>
+      </Card>
+    </>
+  )
+}
+
+/** Bans a client by its id, its user or its address. @param address with the port */
+export function BanClient({ client, user, address, tenant }: BanTarget): VNode {
+  const all = [{ client }, { user }, { address: address?.replace(/:\d+$/, '') }]
+  const targets = all.filter((one) => Object.values(one)[0]).map((one) => ({ ...one, tenant: tenant || undefined }))
+  const names = targets.map(targetText)
+  return (
+    <Action
+      label="Ban"
+      question="Matching clients are disconnected and refused on all nodes. Their sessions are kept."
+      danger
+      run={(values) => ban(targets[Number(values.target)]!, values)}
+    >
+      <Select label="Whom" name="target" options={Object.keys(names)} labels={Object.fromEntries(names.entries())} />
+      <Terms />
+    </Action>
+  )
+}
+
+function Terms(): VNode {
+  return (
+    <>
+      <Select label="Duration" name="duration" options={[...durations.keys()]} />
+      <Field label="Reason" name="reason" />
+    </>
+  )
+}
+
+async function ban(target: BanTarget, { duration, reason }: Values): Promise<string> {
+  const added = await call(api.bans.add, { ...target, reason, seconds: durations.get(duration!) })
+  return `Banned ${targetText(added)}.`
+}
+
+function Remove({ client, user, address, tenant }: BanItem): VNode {
+  const target = { client, user, address, tenant }
+  const name = targetText(target)
+  const run = (): Promise<string> =>
+    call(api.bans.delete, { ...target, exact: true }).then(() => `Removed the ban of ${name}.`)
+  return <Action label="Remove" question={`Remove the ban of ${name}?`} run={run} />
+}
