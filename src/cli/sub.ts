@@ -42,10 +42,7 @@ export function subCommand(io: Io): Command {
     )
     .option('-q, --qos <qos>', 'QoS: 0, 1 or 2 (default: 0; queues and consumer groups: 1)', qos)
     .option('-R, --no-stale', 'do not show retained messages')
-    .option(
-      '--retained-only',
-      'show only retained messages, and end after the last; with other brokers: at the first other message',
-    )
+    .option('--retained-only', 'show only retained messages; end at the marker, or else at any other one')
     .option('--remove-retained', 'delete each retained message that arrives from the broker')
     .option('--retain-as-published', 'show the retain flag as the publisher set it (mqttv5)')
     .addOption(
