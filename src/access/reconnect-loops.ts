@@ -10,7 +10,7 @@ export interface ReconnectLoopSettings {
 
 export const defaultReconnectLoops: ReconnectLoopSettings = { connections: 15, seconds: 60 }
 
-export interface ReconnectLoop {
+interface ReconnectLoop {
   readonly target: BanTarget
   /** Since the loop began. */
   connections: number

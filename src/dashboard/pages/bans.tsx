@@ -28,7 +28,7 @@ const banColumns: Column<BanItem>[] = [
   { head: 'Banned', cell: targetText },
   { head: 'Reason', cell: (row) => row.reason },
   { head: 'Since', cell: (row) => time(row.createdAt), wide: true },
-  { head: 'Until', cell: (row) => (row.expiresAt === undefined ? 'removed' : time(row.expiresAt)) },
+  { head: 'Expires', cell: (row) => (row.expiresAt === undefined ? 'never' : time(row.expiresAt)) },
   { head: 'Action', cell: (row) => <Remove {...row} />, right: true },
 ]
 
