@@ -16,7 +16,7 @@ const flags = [
 ]
 /** Longer than the longest pause between two requests of a page. */
 const timeout = Number(process.env.UI_TIMEOUT_MS ?? 90_000)
-export const wide = { width: 1280, height: 800 }
+const wide = { width: 1280, height: 800 }
 const narrow = { width: 390, height: 800 }
 /** axe-core is slow, so it sees each theme and each width once. The last view is the one in which tests continue. */
 const views = [
