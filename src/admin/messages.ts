@@ -17,17 +17,19 @@ import { AdminProblem, malformed, parseField } from './problem.ts'
 export function contentOf(message: Message): ShownContent {
   const payload = Buffer.from(message.payload())
   const isText = isUtf8(payload)
-  const { correlationData, userProperties, ...rest } = decodeMessageProperties(message.properties) ?? {}
   return {
     payload: payload.toString(isText ? 'utf8' : 'base64'),
     encoding: isText ? 'utf8' : 'base64',
-    ...(message.properties && {
-      properties: {
-        ...rest,
-        ...(correlationData && { correlationData: Buffer.from(correlationData).toString('base64') }),
-        ...(userProperties && { userProperties: userProperties.map(([name, value]) => [name, value]) }),
-      },
-    }),
+    ...(message.properties && { properties: shownProperties(message.properties) }),
+  }
+}
+
+export function shownProperties(encoded: Uint8Array): ShownContent['properties'] {
+  const { correlationData, userProperties, ...rest } = decodeMessageProperties(encoded) ?? {}
+  return {
+    ...rest,
+    ...(correlationData && { correlationData: Buffer.from(correlationData).toString('base64') }),
+    ...(userProperties && { userProperties: userProperties.map(([name, value]) => [name, value]) }),
   }
 }
 

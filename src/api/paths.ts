@@ -68,7 +68,12 @@ export const paths = {
     top: get('/v1/top'),
   },
   metrics: { read: get('/metrics') },
-  topics: { list: get('/v1/topics') },
+  topics: {
+    list: get('/v1/topics'),
+    search: get('/v1/topics/search'),
+    recent: get('/v1/topics/recent'),
+    stored: get('/v1/topics/stored'),
+  },
   sessionQueue: {
     showByPath: get('/v1/sessions/:id/queue'),
     addByPath: post('/v1/sessions/:id/queue', ['node', 'tenant', 'user']),

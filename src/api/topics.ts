@@ -1,5 +1,7 @@
 import { z } from 'zod'
+import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import { int, pageLimit, payloadFlag } from './fields.ts'
+import { shownContent } from './messages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
@@ -13,24 +15,68 @@ const topicQuery = z.object({
     .regex(/^\/[^/]*$/, 'must be `next` of an earlier answer')
     .optional()
     .describe('`next` of the previous page.'),
-  payload: payloadFlag.describe(`Include the first ${previewBytes} bytes of retained messages.`),
+  payload: payloadFlag.describe(`Include the first ${previewBytes} bytes of payloads.`),
+  sort: z.enum(['code', 'natural']).default('code').describe('By character codes (1, 10, 2), or natural (1, 2, 10).'),
 })
 export type TopicQuery = z.output<typeof topicQuery>
 
+const topicSearch = topicQuery.pick({ limit: true, payload: true }).extend({
+  text: z.string().min(1).max(1000).describe('With `+` or `#`: a topic filter. Otherwise a part of the name, in any case.'),
+  cursor: z.string().regex(/^\//, 'must be `next` of an earlier answer').optional().describe('`next` of the previous page.'),
+})
+export type TopicSearch = z.output<typeof topicSearch>
+
 const preview = z.object({
   qos: int,
-  bytes: int,
-  payload: z.string().optional(),
-  encoding: z.enum(['utf8', 'base64']).optional(),
+  bytes: int.describe('Size of the whole payload.'),
+  ...shownContent,
+  truncated: z.boolean().optional().describe('`payload` has only the first bytes.'),
 })
+const value = preview.extend({
+  at: z.iso.datetime().describe('When it arrived.'),
+  retain: z.boolean(),
+  client: z.string().optional().describe('Client id of the publisher, if it is known.'),
+})
+export type TopicValue = z.infer<typeof value>
+
+const ofTopic = z.object({
+  topic: z.string().min(1).describe('The topic of a tenant begins with `$tenant/NAME/`.'),
+  payload: payloadFlag.describe('Include the first 64 KiB of payloads, and the properties.'),
+})
+const recentValues = z.object({
+  values: z.array(value.extend({ number: int.describe('Counts the messages of the topic on this node.') })),
+  publishers: z.array(
+    z.object({
+      client: z.string(),
+      tenant: z.string().optional(),
+      messages: int,
+      at: z.iso.datetime().describe('Of its latest message.'),
+    }),
+  ),
+})
+export type RecentValues = z.infer<typeof recentValues>
+
+const storedQuery = ofTopic.extend({
+  stream: z.string().refine(isDestinationName, `must be ${destinationNameRule}`).describe('Name of the stream.'),
+  before: z.coerce.number().int().min(0).optional().describe('`next` of the previous answer.'),
+})
+export type StoredValuesQuery = z.output<typeof storedQuery>
+
+const storedValues = z.object({
+  values: z.array(value.extend({ number: int.describe('The offset.') })),
+  next: int.optional().describe('The stream has earlier messages that were not searched.'),
+})
+export type StoredValues = z.infer<typeof storedValues>
+
 const item = z.object({
-  level: z.string(),
+  level: z.string().describe('In a search, the whole topic.'),
   topic: z.string(),
   hasChildren: z.boolean(),
   rate: z.number().describe('Messages per second on this topic and below it.'),
   messages: int.describe('Messages on this topic and below it since counting began.'),
   subscribers: int.describe('Sessions and members of shared groups with a filter that matches this topic.'),
   retained: preview.optional(),
+  latest: value.optional().describe('The latest message since counting began, retained or not.'),
 })
 export type TopicItem = z.infer<typeof item>
 
@@ -38,18 +84,33 @@ const topicPage = z.object({
   items: z.array(item),
   next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
   incomplete: z.boolean().describe('Some topics count only in their parents, as they are too many or too long.'),
+  valuesLeftOut: z.boolean().describe('There was no room for the latest payloads of some topics.'),
   unreachable: z.array(z.string()).optional().describe('Nodes that did not answer.'),
 })
 export type TopicPage = z.infer<typeof topicPage>
 
+const read = { scope: 'read', payloadScope: 'operate' } as const
+const topics = { ...read, nodes: 'all', combined: true, answer: topicPage } as const
+
 export const topicContract = contractOf(paths.topics, () => ({
   list: {
+    ...topics,
     summary: 'One level of the topic tree. Messages are counted from the first request until 60 s after the last one',
-    scope: 'read',
-    payloadScope: 'operate',
-    nodes: 'all',
-    combined: true,
     query: topicQuery,
-    answer: topicPage,
+  },
+  search: { ...topics, summary: 'Topics by a part of their name or by a filter, in natural order', query: topicSearch },
+  recent: {
+    ...read,
+    summary: 'The recent messages and publishers of a topic, from the first request until 60 s after the last one',
+    nodes: 'all',
+    query: ofTopic,
+    answer: recentValues,
+  },
+  stored: {
+    ...read,
+    summary: 'The newest messages of a topic in a stream, the oldest of them first',
+    nodes: 'first',
+    query: storedQuery,
+    answer: storedValues,
   },
 }))

@@ -424,7 +424,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const { topic, origin } = forwardedMessage.message
     const { activity } = this.parts
     // The node of the publisher counts the message. This one lists the topic for its subscribers.
-    if (activity.active) activity.count(topic.name, 0)
+    if (activity.active) activity.list(topic.name, true)
     if (origin !== undefined) this.forwardedFrom?.set(origin, (this.forwardedFrom.get(origin) ?? 0) + 1)
     return this.#router.deliverForwarded(forwardedMessage, unserved)
   }
@@ -500,6 +500,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
     this.destinations.configure(settings.destinations)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
+    parts.activity.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)
     const clients = [...parts.watchdogs.keys()].filter(({ session }) => session !== undefined)
     parts.throttle.reload(rates, this.tenants.reload(tenants), clients)

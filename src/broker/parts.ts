@@ -103,6 +103,9 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
   const { entryPages } = options
   const sessions = new Sessions({ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel })
   retained.share(sessions.quotas, limits)
+  const activity = new TopicActivity(clock)
+  if (options.memory) activity.fitInto(options.memory.limitBytes)
+  retained.onCleared = (name) => activity.forget(name)
   const stored = new StoredSessions()
   const delayed = new DelayedMessages({
     queues: sessions,
@@ -143,7 +146,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     collections: options.collections ?? new Collections(store, clock),
     ledger,
     events,
-    activity: new TopicActivity(),
+    activity,
     packetTrace: new Tracing({ clock, store }),
     watchdogs,
     wheel,

@@ -161,7 +161,7 @@ export class MessageRouter {
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
-    if (activity.active) activity.count(message.topic.name, 1)
+    if (activity.active) activity.record(message)
     if (this.#clustered) cluster.assignSerial(message)
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, publisher)

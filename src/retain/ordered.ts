@@ -33,9 +33,9 @@ export class OrderedItems<T extends { readonly name: string }> {
     return item?.name === name ? item : undefined
   }
 
-  /** The first name that is `start` or later. */
-  nameFrom(start: string): string | undefined {
-    return this.seek({ version: -1, leaf: 0, index: 0 }, start)?.name
+  /** The first name that is `start` or later. @param position makes a series of ascending searches faster */
+  nameFrom(start: string, position: ItemPosition = { version: -1, leaf: 0, index: 0 }): string | undefined {
+    return this.seek(position, start)?.name
   }
 
   /** Adds an item whose name is not there yet. */

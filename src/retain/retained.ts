@@ -67,6 +67,8 @@ export class RetainedStore {
   #watcher: RetainedWatcher | undefined = undefined
   /** Tombstones that were dropped because there were too many. */
   droppedTombstones = 0
+  /** Is called when a topic is cleared, on this node or another one. */
+  onCleared: ((name: string) => void) | undefined = undefined
   /** Volume of each tenant that has retained messages, by topic prefix. */
   readonly #volumes = new Map<string, RetainedVolume>()
   /** Volume of the broker's `$SYS` topics, which do not count for the limits. */
@@ -268,6 +270,7 @@ export class RetainedStore {
 
   /** Removes the topic's message. With a stamp, adds a tombstone. False when nothing has changed. */
   clear({ name }: { readonly name: string }, stamp?: Stamp): boolean {
+    this.onCleared?.(name)
     const kept = this.#messages.find(name)
     if (kept !== undefined) this.#remove(kept)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
@@ -304,8 +307,8 @@ export class RetainedStore {
   }
 
   /** The first topic with a message that is `start` or later. */
-  nameFrom(start: string): string | undefined {
-    return this.#messages.nameFrom(start)
+  nameFrom(start: string, position?: ItemPosition): string | undefined {
+    return this.#messages.nameFrom(start, position)
   }
 
   /** The topic's message, even if it has expired. */

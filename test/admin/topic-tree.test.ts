@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { naturalOrder } from '../../src/api/natural-order.ts'
 import type { TopicPage } from '../../src/api/topics.ts'
 import { startBroker } from '../support/broker.ts'
 import { SeededRandom } from '../support/random.ts'
@@ -29,22 +30,24 @@ test('shows retained values and subscribers, and counts messages from the first 
   ])
 })
 
-test.each([1, 2, 3, 4])('pages of %i items list each level once and in order', async (limit) => {
+const pageSizes = [1, 2, 3, 4].flatMap((limit) => ['code', 'natural'].map((sort) => [limit, sort] as const))
+
+test.each(pageSizes)('pages of %i items list each level once and in %s order', async (limit, sort) => {
   const { list, publish } = await start()
   await list({})
   const random = new SeededRandom(limit)
-  const level = () => Array.from({ length: random.below(4) }, () => random.pick(['b', '-', '0', '!'])).join('')
+  const level = () => Array.from({ length: random.below(4) }, () => random.pick(['b', '-', '0', '2', '!'])).join('')
   const topics = Array.from({ length: 80 }, () => Array.from({ length: 2 + random.below(2) }, level))
   for (const levels of topics) publish(levels.join('/'), !random.once(8))
   for (const parent of [undefined, '', 'b']) {
     const listed: string[] = []
     let cursor: string | undefined
     do {
-      const { items, next } = await list({ parent, limit, cursor })
+      const { items, next } = await list({ parent, limit, cursor, sort })
       listed.push(...items.map(({ level }) => level))
       cursor = next
     } while (cursor !== undefined)
     const levels = topics.flatMap(([first, second]) => (parent === undefined ? first : parent === first ? second : []))
-    expect(listed).toEqual([...new Set(levels)].sort())
+    expect(listed).toEqual([...new Set(levels)].sort(sort === 'natural' ? naturalOrder : undefined))
   }
 })

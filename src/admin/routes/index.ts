@@ -1,7 +1,6 @@
 import { messageContract } from '../../api/messages.ts'
 import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
-import { topicContract } from '../../api/topics.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { historyRoutes } from '../history/history.ts'
@@ -17,7 +16,6 @@ import { SessionDrain } from '../session-drain.ts'
 import { SessionAdmin } from '../sessions.ts'
 import { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { SubscriptionAdmin } from '../subscriptions.ts'
-import { combineTopics, TopicTree } from '../topic-tree.ts'
 import { type AccessInUse, accessRoutes } from './access.ts'
 import { banRoutes } from './bans.ts'
 import { clusterRoutes, healthRoutes } from './cluster.ts'
@@ -30,6 +28,7 @@ import { queueRoutes, sessionRoutes } from './sessions.ts'
 import { replicaRoutes } from './replica.ts'
 import { workQueueRoutes } from './destinations.ts'
 import { streamRoutes } from './streams.ts'
+import { topicRoutes } from './topics.ts'
 import type { OverviewParts } from '../status.ts'
 
 /** The parts of a node that the admin API shows and changes. */
@@ -51,7 +50,6 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
   const sessions = new SessionAdmin(broker, node.name)
   const publishing = new AdminPublishing(broker)
   const subscriptions = new SubscriptionAdmin(broker, node.name, sessions.index)
-  const topics = new TopicTree(broker)
   const routes = [
     ...healthRoutes(control),
     ...clusterRoutes(control, () => [...broker.destinations.hosted.keys()]),
@@ -77,12 +75,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...workQueueRoutes(new DestinationAdmin('queue', broker, node.name)),
     ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
-    ...bind(topicContract, {
-      list: {
-        handle: ({ query }) => topics.list(query),
-        combine: (pages, { query }) => combineTopics(pages, query.limit),
-      },
-    }),
+    ...topicRoutes(new DestinationAdmin('stream', broker, node.name)),
     ...accessRoutes(node.access, broker.parts.clock),
     ...historyRoutes(node.dashboard.history, broker.parts.clock),
     ...liveRoutes(node.dashboard),

@@ -1,0 +1,30 @@
+import { topicContract } from '../../api/topics.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
+import type { DestinationAdmin } from '../destinations/destination-admin.ts'
+import { bind, type Route } from '../route.ts'
+import { combineTopics, TopicTree } from '../topics/tree.ts'
+import { recentValues, storedValues } from '../topics/values.ts'
+
+/** The topic explorer. */
+export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly Route[] {
+  const { broker } = streams
+  const tree = new TopicTree(broker)
+  return bind(topicContract, {
+    list: {
+      handle: ({ query }) => tree.list(query),
+      combine: (pages, { query }) => combineTopics(pages, query.limit, query.sort),
+    },
+    search: {
+      handle: ({ query }) => tree.search(query),
+      combine: (pages, { query }) => combineTopics(pages, query.limit, 'natural'),
+    },
+    recent: ({ query }) => {
+      tree.watch()
+      return recentValues(broker, query.topic, query.payload)
+    },
+    stored: {
+      hosts: ({ query }) => streams.nodesOf(query.stream).slice(-1),
+      handle: ({ query }) => storedValues(streams.find(query.stream).log, query, broker.parts.clock),
+    },
+  })
+}
