@@ -21,8 +21,16 @@ const topicQuery = z.object({
 export type TopicQuery = z.output<typeof topicQuery>
 
 const topicSearch = topicQuery.pick({ limit: true, payload: true }).extend({
-  text: z.string().min(1).max(1000).describe('With `+` or `#`: a topic filter. Otherwise a part of the name, in any case.'),
-  cursor: z.string().regex(/^\//, 'must be `next` of an earlier answer').optional().describe('`next` of the previous page.'),
+  text: z
+    .string()
+    .min(1)
+    .max(1000)
+    .describe('With `+` or `#`: a topic filter. Otherwise a part of the name, in any case.'),
+  cursor: z
+    .string()
+    .regex(/^\//, 'must be `next` of an earlier answer')
+    .optional()
+    .describe('`next` of the previous page.'),
 })
 export type TopicSearch = z.output<typeof topicSearch>
 

@@ -31,7 +31,11 @@ test('the latest and recent values have payloads only on request', async () => {
       publishers: [{ client: 'sensor', messages: 1 }],
     },
   ])
-  const answers = [call(api.topics.list, {}), call(api.topics.search, { text: 'a' }), call(api.topics.recent, { topic: 'a' })]
+  const answers = [
+    call(api.topics.list, {}),
+    call(api.topics.search, { text: 'a' }),
+    call(api.topics.recent, { topic: 'a' }),
+  ]
   for (const answer of answers) expect(JSON.stringify(await answer)).not.toMatch(/payload|secret/)
 })
 
@@ -42,7 +46,9 @@ test('a search finds parts of names and filters, also of tenants, and no deleted
   expect(await search('TEMP')).toEqual(['$tenant/north/room/2/temp', 'room/2/temp', 'room/10/Temp'])
   expect(await search('room/+/temp')).toEqual(['$tenant/north/room/2/temp', 'room/2/temp'])
   const { next } = await call(api.topics.search, { text: 'room', limit: 3 })
-  expect((await call(api.topics.search, { text: 'room', cursor: next })).items).toMatchObject([{ topic: 'room/10/Temp' }])
+  expect((await call(api.topics.search, { text: 'room', cursor: next })).items).toMatchObject([
+    { topic: 'room/10/Temp' },
+  ])
   await expect(search('room#')).rejects.toThrow('text: ')
   await call(api.retained.deleteAll, { filter: 'room/#' })
   expect((await call(api.topics.list, { parent: 'room' })).items).toMatchObject([{ level: '10' }])

@@ -9,7 +9,9 @@ function start(memoryBytes = Infinity) {
   activity.watch(0)
   const publish = (name: string, payload = Buffer.from('1'), clientId = 'c') =>
     activity.record(
-      new Message(new Topic(name, Buffer.from(name)), 0, false, payload, 0, payload.length, undefined, Infinity, { clientId }),
+      new Message(new Topic(name, Buffer.from(name)), 0, false, payload, 0, payload.length, undefined, Infinity, {
+        clientId,
+      }),
     )
   return { activity, publish, rate: (name: string) => activity.rateOf(activity.ordered.find(name)!) }
 }

@@ -31,7 +31,7 @@ test('the pages of a single node are accessible, and fit narrow screens', async 
   await ui.follow('Topics')
   await ui.expand('plant', 'line-1')
   await ui.expand('plant/line-1', 'valve')
-  await ui.inspect('topics', /21.5\} 1 [1-9]/)
+  await ui.inspect('topics', /21.5\} [\d:]+ 1 [1-9]/)
   await ui.follow('temperature')
   await ui.inspect('topic', 'control-room')
   await ui.follow('Queues and streams')

@@ -124,7 +124,7 @@ export class Dashboard {
   }
 
   /** Expands a level of the topic tree, and waits for a child, as new rows move the buttons below them. */
-  async expand(topic: string, child: string): Promise<void> {
+  async expand(topic: string, child: string | RegExp): Promise<void> {
     await press(this.main, `Topics below ${topic}`)
     await shows(this.main, child)
   }

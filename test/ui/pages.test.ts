@@ -57,10 +57,10 @@ test('topics and diagnostics: tree, subscribers, trace, slow subscribers and eve
   await ui.expand('plant/line-1', 'valve')
   await ui.expand('wide', 'n59')
   await press(ui.main, 'Next')
-  await shows(ui.main, /rooted below the empty level.* wide [\d. ]+ n60 x/)
-  await shows(ui.main, /temperature \{"celsius":21.5\} 1 [1-9]/)
+  await shows(ui.main, /rooted below the empty level.* wide [\d. ]+ n60 x retained/)
+  await shows(ui.main, /temperature \{"celsius":21.5\} [\d:]+ 1 [1-9]/)
   await ui.follow('valve')
-  await shows(ui.main, /open Subscribers .* control-room online plant\/# allowed/)
+  await shows(ui.main, /open .* Subscribers .* control-room online plant\/# allowed/)
 
   await ui.follow('Diagnostics')
   await shows(ui.card('Slow subscribers'), /archiver .* 1 of 1 2/)

@@ -1,0 +1,76 @@
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { api } from '../../api/index.ts'
+import type { RecentValues, TopicValue } from '../../api/topics.ts'
+import { call } from '../api.ts'
+import { type Polled, usePolling } from '../polling.ts'
+
+export type Value = TopicValue & { readonly node?: string; readonly number?: number }
+export type Publisher = RecentValues['publishers'][number] & { readonly node: string }
+
+interface Recent {
+  /** The oldest first. */
+  readonly values: readonly Value[]
+  readonly publishers: readonly Publisher[]
+  /** Some messages were no longer on their node when the page asked for them. */
+  readonly hasGaps: boolean
+  readonly unreachable: readonly string[] | undefined
+}
+
+const mostValues = 5000
+const mostCharacters = 4_000_000
+
+/** Collects the values of a topic from all nodes while the page is open. */
+export function useRecent(topic: string, payload: boolean): Polled<Recent> {
+  const kept = useRef({ values: [] as Value[], hasGaps: false, last: new Map<string, Value>() }).current
+  return usePolling(topic, async () => {
+    const { nodes, unreachable } = await call(api.topics.recent, { topic, payload })
+    const added = nodes.flatMap(({ node, values }) => {
+      const last = kept.last.get(node)
+      if (values.length === 0) return []
+      // After a pause, a node begins again with its latest value as number 1.
+      const known = values.findLastIndex(
+        ({ number, at }) => at === last?.at && (number === last.number || number === 1),
+      )
+      kept.hasGaps ||= known < 0 && last !== undefined && values[0]!.number !== last.number! + 1
+      kept.last.set(node, values.at(-1)!)
+      return values.slice(known + 1).map((value) => ({ ...value, node }))
+    })
+    kept.values = newest([...kept.values, ...added].sort((a, b) => Date.parse(a.at) - Date.parse(b.at)))
+    const publishers = nodes.flatMap(({ node, publishers }) => publishers.map((one) => ({ ...one, node })))
+    return { values: kept.values, hasGaps: kept.hasGaps, publishers, unreachable }
+  })
+}
+
+interface Stored {
+  /** The oldest first. */
+  readonly values: readonly Value[]
+  readonly error?: string
+  /** Undefined: there are no earlier ones, or the page has no room for them. */
+  readonly loadEarlier?: () => void
+}
+
+/** The values of a topic in a stream, up to the time when the page was opened. */
+export function useStored(topic: string, stream: string | undefined, payload: boolean): Stored {
+  const [stored, setStored] = useState<Stored>({ values: [] })
+  const load = (later: readonly Value[], before?: number): void => {
+    if (stream === undefined) return
+    setStored({ values: later })
+    call(api.topics.stored, { topic, stream, payload, before }).then(
+      (page) => {
+        const all = [...page.values, ...later]
+        const values = newest(all)
+        const hasMore = page.next !== undefined && values.length === all.length
+        setStored({ values, loadEarlier: hasMore ? () => load(values, page.next) : undefined })
+      },
+      ({ message }: Error) => setStored({ values: later, error: message, loadEarlier: () => load(later, before) }),
+    )
+  }
+  useEffect(() => load([]), [stream])
+  return stored
+}
+
+function newest(values: Value[]): Value[] {
+  let characters = 0
+  const dropped = values.findLastIndex(({ payload = '' }) => (characters += payload.length) > mostCharacters)
+  return values.slice(dropped + 1).slice(-mostValues)
+}
