@@ -72,7 +72,7 @@ export const paths = {
     list: get('/v1/topics'),
     search: get('/v1/topics/search'),
     recent: get('/v1/topics/recent'),
-    stored: get('/v1/topics/stored'),
+    stored: get('/v1/streams/:name/values'),
   },
   sessionQueue: {
     showByPath: get('/v1/sessions/:id/queue'),

@@ -65,7 +65,6 @@ const recentValues = z.object({
 export type RecentValues = z.infer<typeof recentValues>
 
 const storedQuery = ofTopic.extend({
-  stream: z.string().refine(isDestinationName, `must be ${destinationNameRule}`).describe('Name of the stream.'),
   before: z.coerce.number().int().min(0).optional().describe('`next` of the previous answer.'),
 })
 export type StoredValuesQuery = z.output<typeof storedQuery>
@@ -118,6 +117,7 @@ export const topicContract = contractOf(paths.topics, () => ({
     ...read,
     summary: 'The newest messages of a topic in a stream, the oldest of them first',
     nodes: 'first',
+    parameters: z.object({ name: z.string().refine(isDestinationName, `must be ${destinationNameRule}`) }),
     query: storedQuery,
     answer: storedValues,
   },

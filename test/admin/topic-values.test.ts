@@ -6,7 +6,7 @@ import { RawClient } from '../support/raw.ts'
 
 async function start() {
   const broker = await startBroker({ limits: { sysSeconds: 0 } })
-  const call = localCalls(broker.node.api)
+  const call = localCalls(() => broker.node.api)
   await call(api.topics.list, {})
   const publish = (topic: string, payload: string | Buffer = '1', retain = false) =>
     broker.node.broker.inject({ topic, retain, qos: 0, payload: Buffer.from(payload) })
@@ -58,7 +58,7 @@ test('the values of a topic in a stream are read backwards, each one once', asyn
   const { call, publish } = await start()
   await call(api.streams.set, { name: 'all', filter: 'a/#' })
   for (let at = 0; at < 3300; at++) publish(`a/${at % 3}`, `${at}`)
-  const query = { stream: 'all', topic: 'a/1', payload: true }
+  const query = { name: 'all', topic: 'a/1', payload: true }
   const newer = await call(api.topics.stored, query)
   const older = await call(api.topics.stored, { ...query, before: newer.next })
   expect([newer.values.length, older.next]).toEqual([1000, undefined])

@@ -4,6 +4,7 @@ import type { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { bind, type Route } from '../route.ts'
 import { combineTopics, TopicTree } from '../topics/tree.ts'
 import { recentValues, storedValues } from '../topics/values.ts'
+import { activeNode } from './destinations.ts'
 
 /** The topic explorer. */
 export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly Route[] {
@@ -23,8 +24,8 @@ export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly 
       return recentValues(broker, query.topic, query.payload)
     },
     stored: {
-      hosts: ({ query }) => streams.nodesOf(query.stream).slice(-1),
-      handle: ({ query }) => storedValues(streams.find(query.stream).log, query, broker.parts.clock),
+      hosts: activeNode(streams),
+      handle: ({ path, query }) => storedValues(streams.find(path.name).log, query, broker.parts.clock),
     },
   })
 }

@@ -55,7 +55,7 @@ export function useStored(topic: string, stream: string | undefined, payload: bo
   const load = (later: readonly Value[], before?: number): void => {
     if (stream === undefined) return
     setStored({ values: later })
-    call(api.topics.stored, { topic, stream, payload, before }).then(
+    call(api.topics.stored, { name: stream, topic, payload, before }).then(
       (page) => {
         const all = [...page.values, ...later]
         const values = newest(all)
