@@ -89,7 +89,12 @@ export function Topics({ query }: PageProps): VNode {
                 Some values are left out to limit memory. The page of a topic shows its next ones.
               </p>
             )}
-            <Table columns={columns} rows={rows} rowKey={({ list, item }) => JSON.stringify([list, item?.level])}>
+            <Table
+              isStacked={false}
+              columns={columns}
+              rows={rows}
+              rowKey={({ list, item }) => JSON.stringify([list, item?.level])}
+            >
               {search ? 'No topic matches. ' : 'No topics yet. They appear when a message is published.'}
               {search && !isFilter && <a href={linkTo('topic', { name: search })}>Open this topic</a>}
             </Table>
