@@ -10,6 +10,7 @@ export interface Polled<Data> {
 const leastPauseMs = 2000
 /** A trace ends after 30 seconds without a reader. */
 const mostPauseMs = 20_000
+const mostLivePauseMs = 3000
 /** The pause grows with the time of the request, so that a costly list takes little of the broker's time. */
 const pauseFactor = 20
 
@@ -18,8 +19,12 @@ export function refresh(): void {
   dispatchEvent(new Event('refresh'))
 }
 
-/** Repeats a request while the page is visible. @param key changes when `load` asks for something else */
-export function usePolling<Data>(key: string, load: () => Promise<Data>): Polled<Data> {
+/**
+ * Repeats a request while the page is visible.
+ * @param key changes when `load` asks for something else
+ * @param isLive shortens the longest pause, for a request whose cost the broker limits itself
+ */
+export function usePolling<Data>(key: string, load: () => Promise<Data>, isLive = false): Polled<Data> {
   const [state, setState] = useState<Polled<Data>>({})
   useEffect(() => {
     const listening = new AbortController()
@@ -36,7 +41,7 @@ export function usePolling<Data>(key: string, load: () => Promise<Data>): Polled
       if (turn !== latest || listening.signal.aborted) return
       setState(result)
       const pauseMs = Math.max(leastPauseMs, (performance.now() - startMs) * pauseFactor)
-      timer = window.setTimeout(start, Math.min(mostPauseMs, pauseMs))
+      timer = window.setTimeout(start, Math.min(isLive ? mostLivePauseMs : mostPauseMs, pauseMs))
     }
     const start = (): void => void poll()
     for (const type of ['refresh', 'visibilitychange']) addEventListener(type, start, { signal: listening.signal })

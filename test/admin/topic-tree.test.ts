@@ -47,7 +47,9 @@ test.each(pageSizes)('pages of %i items list each level once and in %s order', a
       listed.push(...items.map(({ level }) => level))
       cursor = next
     } while (cursor !== undefined)
-    const levels = topics.flatMap(([first, second]) => (parent === undefined ? first : parent === first ? second : []))
+    const levels = topics.flatMap(([first, second]) =>
+      parent === undefined ? first! : parent === first ? second! : [],
+    )
     expect(listed).toEqual([...new Set(levels)].sort(sort === 'natural' ? naturalOrder : undefined))
   }
 })

@@ -6,13 +6,14 @@ import { startFleet } from './fleet.ts'
 useBrowser()
 
 test('explores the topics of a cluster: chart a JSON field, search and Back, publish and delete', async () => {
-  const { ui, urls, login } = await startFleet(`streams:\n  readings: { filter: 'plant/+/climate' }`)
+  const { ui, cluster, urls, login } = await startFleet(`streams:\n  readings: { filter: 'plant/+/climate' }`)
   const { page, main } = ui
   const sensor = await device(urls.b, 'sensor', undefined, login)
   const reader = await device(urls.c, 'reader', 'plant/2/valve', login)
   const publish = (topic: string, payload: string | Buffer, retain = false) =>
     sensor.publishAsync(topic, payload, { qos: 1, retain })
   const climate = (celsius: number) => publish('plant/2/climate', `{"air":{"celsius":${celsius}},"note":"<b>ok</b>"}`)
+  await cluster.untilConsistent()
   await climate(-3.25)
   for (const line of [1, 10, 2]) await publish(`plant/${line}/valve`, 'open', true)
 

@@ -99,7 +99,7 @@ function hexOf(bytes: string): string {
   return Array.from(bytes, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(' ')
 }
 
-export interface Change {
+interface Change {
   /** Undefined: the payload is no JSON. */
   readonly path?: string
   /** Undefined: the field was added. */

@@ -22,7 +22,7 @@ const mostCharacters = 4_000_000
 /** Collects the values of a topic from all nodes while the page is open. */
 export function useRecent(topic: string, payload: boolean): Polled<Recent> {
   const kept = useRef({ values: [] as Value[], hasGaps: false, last: new Map<string, Value>() }).current
-  return usePolling(topic, async () => {
+  const load = async (): Promise<Recent> => {
     const { nodes, unreachable } = await call(api.topics.recent, { topic, payload })
     const added = nodes.flatMap(({ node, values }) => {
       const last = kept.last.get(node)
@@ -38,7 +38,8 @@ export function useRecent(topic: string, payload: boolean): Polled<Recent> {
     kept.values = newest([...kept.values, ...added].sort((a, b) => Date.parse(a.at) - Date.parse(b.at)))
     const publishers = nodes.flatMap(({ node, publishers }) => publishers.map((one) => ({ ...one, node })))
     return { values: kept.values, hasGaps: kept.hasGaps, publishers, unreachable }
-  })
+  }
+  return usePolling(topic, load, true)
 }
 
 interface Stored {
