@@ -423,6 +423,7 @@ class BrokerNode implements RunningNode {
       dashboard,
       routes: adminRoutes({
         ...shared,
+        random: this.#host.random,
         ...{ configuration: this.configuration, logLevels: this.#logs },
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),

@@ -88,10 +88,26 @@ export class RequestAudit {
   }
 }
 
-/** Of messages, only the number is kept. */
+/** Leaves out the content of messages, passwords and their hashes, and shortens long lists. */
 function withoutContent(body: object): Fields {
-  const { payload: _, properties: __, ...fields } = body as Fields
-  return Array.isArray(fields['messages']) ? { ...fields, messages: fields['messages'].length } : fields
+  const { payload: _, properties: __, password, ...fields } = body as Fields
+  const entries = Object.entries(fields).flatMap(([name, value]): [string, unknown][] => {
+    if (!Array.isArray(value)) return [[name, value]]
+    if (name === 'messages' || name === 'lines') return [[name, value.length]]
+    const listed = value
+      .slice(0, maxListed)
+      .map((one: unknown) => (name === 'users' ? userChangeOf(one as Fields) : one))
+    return Object.entries({
+      [name]: listed,
+      ...(value.length > maxListed && { [`${name}NotListed`]: value.length - maxListed }),
+    })
+  })
+  return { ...Object.fromEntries(entries), ...(password !== undefined && { newPassword: true }) }
+}
+
+function userChangeOf({ name, user }: Fields): Fields {
+  const { tenant, groups } = Object(user) as Fields
+  return user === undefined ? { name, removed: true } : { name, tenant, groups }
 }
 
 function namesIn({ messages }: { readonly messages?: unknown }): Fields {

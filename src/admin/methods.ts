@@ -9,6 +9,7 @@ import type { BrokerStatus } from '../api/status.ts'
 import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/subscriptions.ts'
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../mqtt/reason.ts'
+import { type AccessMethods, accessMethods } from './access/methods.ts'
 import { type BanMethods, banMethods } from './ban-methods.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
@@ -84,7 +85,7 @@ export interface Explanation extends Verdict {
 }
 
 /** Shows and changes the state of the broker; in a cluster, of all nodes. The methods reject with an `AdminProblem`. */
-export interface AdminMethods {
+export interface AdminMethods extends AccessMethods {
   readonly sessions: {
     list(options?: SessionListOptions): Promise<ListPage<SessionSummary>>
     /** Undefined: there is none. */
@@ -128,6 +129,7 @@ export interface AdminMethods {
 export function adminMethods(server: Api): AdminMethods {
   const call = localCalls(server)
   return {
+    ...accessMethods(call),
     sessions: {
       list: (options = {}) => call(api.sessions.list, options),
       get: (id, owner) => unlessMissing(call(api.sessions.show, { ...owner, id })),

@@ -1,6 +1,8 @@
 import { z } from 'zod'
-import { int } from './fields.ts'
-import { pageQuery, pageSchema } from './pages.ts'
+import { isName } from '../access/identity.ts'
+import { actions, checkTopic } from '../access/rules.ts'
+import { int, pageLimit, parsedText } from './fields.ts'
+import { pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 
@@ -9,10 +11,26 @@ export const userSources = ['users', 'mosquitto'] as const
 const texts = z.array(z.string())
 const effect = z.enum(['allow', 'deny'])
 const place = { source: z.string().optional(), line: int.optional(), column: int.optional() }
-const page = pageQuery.extend({
-  cursor: z.coerce.number().int().min(0).default(0).describe('`next` of the previous page.'),
+const readOnly = z.boolean().describe('It is in a file, so the API cannot change it.')
+const unused = z.string().optional().describe('Why the configuration of this node allows no stored entries.')
+
+const page = z.object({
+  limit: pageLimit.describe('Most items in the answer.'),
+  cursor: z
+    .string()
+    .regex(/^\d{1,15}(:|$)/, 'must be `next` of an earlier answer')
+    .default('0')
+    .describe('`next` of the previous page.'),
 })
 export type AccessRange = z.output<typeof page>
+
+const search = page.extend({
+  search: z.string().default('').describe('Part of the name, or of the rule, in any letter case.'),
+})
+const ruleSearch = search.extend({ stored: z.stringbool().default(false).describe('Leave out the entries of files.') })
+export type RuleListQuery = z.output<typeof ruleSearch>
+const userSearch = ruleSearch.extend({ group: z.string().optional().describe('Only the members of this group.') })
+export type UserSearch = z.output<typeof userSearch>
 
 const userPage = pageSchema(
   z.object({
@@ -21,18 +39,80 @@ const userPage = pageSchema(
     scram: z.boolean(),
     tenant: z.string().nullable(),
     groups: texts,
-    source: z.enum(userSources),
+    source: z.enum([...userSources, 'stored']),
+    readOnly,
   }),
-).extend({ methods: texts.describe('Log-in methods in order.') })
+).extend({ methods: texts.describe('Log-in methods in order.'), unused })
 export type UserPage = z.input<typeof userPage>
+
+const groupPage = pageSchema(
+  z.object({ name: z.string(), users: int, readOnlyUsers: int.describe('Those of them that are in a file.') }),
+)
+export type GroupPage = z.input<typeof groupPage>
+
+const name = z.string().refine(isName, 'must have 1 to 256 characters, and no control characters')
+const names = z.array(z.string().min(1)).min(1, 'must name one, or be left out').optional()
+const yes = z.literal(true).optional()
+const clients = z.strictObject({ everybody: yes, anonymous: yes, users: names, groups: names, clientIds: names })
 
 const rulePage = pageSchema(
   z.object({
-    number: int.nullable().describe('Null for a line of an acl_file.'),
-    ...{ effect, who: z.string(), actions: texts, topics: texts, ...place },
+    number: int.nullable().describe('Null for a line of an acl_file, and for a stored rule.'),
+    id: z.string().optional().describe('Of a stored rule.'),
+    clients: clients.optional().describe('Of a stored rule: `who` as it was given.'),
+    ...{ effect, who: z.string(), actions: texts, topics: texts, ...place, readOnly },
   }),
-)
+).extend({ unused })
 export type RulePage = z.input<typeof rulePage>
+
+const newRule = z.strictObject({
+  effect,
+  who: clients
+    .refine((who) => Object.keys(who).length > 0, 'must name users, groups, clientIds, anonymous or everybody')
+    .describe('The clients that at least one of these fields names.'),
+  actions: z.array(z.enum(actions)).min(1, 'must list an action'),
+  topics: z.array(parsedText('must be a topic filter', checkTopic)).min(1, 'must list a topic filter'),
+})
+
+const password = z
+  .string()
+  .min(1, 'is empty')
+  .refine((text) => Buffer.byteLength(text) <= 65_535, 'has more than 65535 bytes')
+const groups = z.array(name).max(1000)
+const userWithHashes = z.strictObject({
+  password: z.string().optional().describe('A password hash.'),
+  scram: z.string().optional().describe('A SCRAM verifier.'),
+  tenant: z.string().optional(),
+  groups: groups.optional(),
+})
+
+const entryChanges = z.strictObject({
+  users: z
+    .array(z.strictObject({ name, user: userWithHashes.optional().describe('Absent: removes the user.') }))
+    .max(1000)
+    .default([]),
+  rules: z
+    .array(z.strictObject({ id: name, rule: newRule.optional().describe('Absent: removes the rule.') }))
+    .max(1000)
+    .default([]),
+})
+export type EntryChanges = z.output<typeof entryChanges>
+
+const preview = z.object({
+  disconnected: int.describe('Connected clients that must log in again.'),
+  clients: texts.describe('The client ids of some of them.'),
+  subscriptions: int.describe('Subscriptions that are no longer allowed.'),
+  restricted: texts.describe('The client ids of some of their sessions.'),
+  unreachable: texts.optional().describe('Nodes that did not answer: their clients are missing.'),
+})
+/** What a change of users or rules would do to the clients of all nodes. */
+export type AccessPreview = z.output<typeof preview>
+
+const dryRun = z.boolean().default(false).describe('Change nothing, and answer with `preview`.')
+const changed = z.object({ changed: int.describe('Users and rules.'), preview: preview.optional() })
+const generated = z.string().optional().describe('A generated password. No later answer has it.')
+const change = { scope: 'admin', answer: changed } as const
+const bodyBytes = 4 * 1024 * 1024
 
 export const ruleQuestion = z.object({
   action: z.enum(['pub', 'sub']),
@@ -54,20 +134,95 @@ export const ruleVerdict = z.object({
 export const accessContract = contractOf(paths.access, () => ({
   users: {
     scope: 'admin',
-    summary: 'Users of the users file and of a password_file, without their hashes',
-    query: page.extend({ search: z.string().default('').describe('Part of the name, in any letter case.') }),
+    summary: 'Users of files, then stored users by name, without their hashes',
+    query: userSearch,
     answer: userPage,
+  },
+  addUser: {
+    scope: 'admin',
+    summary: 'Stores a new user; without a password, one is generated',
+    body: z.strictObject({ name, password: password.optional(), tenant: name.optional(), groups: groups.optional() }),
+    answer: z.object({ name: z.string(), password: generated }),
+  },
+  updateUser: {
+    scope: 'admin',
+    summary: 'Changes the given fields of a stored user',
+    body: z.strictObject({
+      name,
+      password: password.optional(),
+      generatePassword: z.boolean().default(false),
+      tenant: name.nullable().optional().describe('Null: none.'),
+      groups: groups.optional(),
+      dryRun,
+    }),
+    answer: changed.extend({ password: generated }),
+  },
+  deleteUser: { ...change, summary: 'Removes a stored user', body: z.strictObject({ name, dryRun }) },
+  importUsers: {
+    ...change,
+    summary: 'Stores the users of up to 1,000 lines of a password_file of Mosquitto, all or none',
+    bodyBytes,
+    body: z.strictObject({
+      lines: texts.max(1000),
+      firstLine: int.min(1).default(1).describe('Its number in the file, for error messages.'),
+      replace: z.boolean().default(false).describe('Replace the passwords of users who exist already.'),
+      dryRun,
+    }),
+  },
+  exportUsers: {
+    scope: 'admin',
+    summary: 'A page of stored users with their hashes, for `godwit defs export`',
+    body: page.strict(),
+    answer: pageSchema(z.object({ name: z.string(), user: userWithHashes })),
+  },
+  groups: { scope: 'admin', summary: 'Groups that have users', query: search, answer: groupPage },
+  updateGroup: {
+    ...change,
+    summary: 'Adds stored users to a group, or removes them from it',
+    bodyBytes,
+    body: z.strictObject({ name, add: groups.default([]), remove: groups.default([]), dryRun }),
+  },
+  deleteGroup: {
+    ...change,
+    summary: 'Removes all stored users from a group; rules that name it are kept',
+    slow: true,
+    body: z.strictObject({ name, dryRun }),
   },
   rules: {
     scope: 'admin',
-    summary: 'Permission rules; without any, everything is allowed',
-    query: page,
+    summary: 'Permission rules of files, then stored rules; without any, everything is allowed',
+    query: ruleSearch,
     answer: rulePage,
   },
+  addRule: {
+    scope: 'admin',
+    summary: 'Stores a rule; the same rule always gets the same id',
+    body: newRule.extend({ replaces: name.optional().describe('Id of a stored rule to remove.'), dryRun }),
+    answer: changed.extend({ id: z.string() }),
+  },
+  deleteRule: { ...change, summary: 'Removes a stored rule', body: z.strictObject({ id: name, dryRun }) },
   test: {
     scope: 'admin',
     summary: 'Whether a client may publish or subscribe, and which rule decides',
     query: ruleQuestion,
     answer: ruleVerdict,
+  },
+  apply: {
+    ...change,
+    summary: 'Sets or removes up to 1,000 stored users and rules each, for `godwit defs import`',
+    bodyBytes,
+    body: entryChanges.extend({ dryRun }),
+  },
+  preview: {
+    scope: 'admin',
+    summary: 'Clients that such changes would disconnect, or take subscriptions from',
+    nodes: 'all',
+    combined: true,
+    bodyBytes,
+    body: entryChanges.extend({
+      withoutGroup: name.optional().describe('Also remove all stored users from this group.'),
+      dryRun: z.literal(true).default(true),
+    }),
+    answer: preview,
   },
 }))

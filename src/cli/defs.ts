@@ -1,30 +1,32 @@
 import { Command } from 'commander'
+import { otherBroker, storeDataHelp, type StoreFlags, storeFlags } from './access/flags.ts'
 import { ConfigOption } from './config-option.ts'
-import { applyHelp, commandGroup, type CommonFlags } from './flags.ts'
+import { applyHelp, commandGroup } from './flags.ts'
 import { showFlags, type ShowFlags } from './output.ts'
 import type { Io } from './io.ts'
 
-export interface DefsFlags extends CommonFlags, ShowFlags {
-  readonly config?: string
-  readonly data?: string
+export interface DefsFlags extends StoreFlags, ShowFlags {
   readonly prune?: true
 }
 
-/** `godwit defs`: copies definitions between the configurations of brokers. */
+/** `godwit defs`: copies definitions between brokers. */
 export function defsCommand(io: Io): Command {
-  return commandGroup('defs', 'export, import and compare definitions: users, permissions, tenants, queues and streams')
+  return commandGroup('defs', 'export, import and compare definitions: users, rules, bans, tenants, queues and streams')
     .addCommand(exportCommand(io))
     .addCommand(importCommand(io))
     .addCommand(diffCommand(io))
 }
 
 function command(name: string, description: string): Command {
-  return new Command(name).description(description).addOption(new ConfigOption('configuration file of the broker'))
+  return storeFlags(new Command(name))
+    .description(description)
+    .addOption(new ConfigOption('configuration file of the broker', otherBroker))
 }
 
 function exportCommand(io: Io): Command {
   return command('export', 'write the definitions as JSON, including password hashes')
     .argument('[file]', 'file to write, or - for stdout', '-')
+    .option('--data <directory>', storeDataHelp)
     .option('--yes', 'replace an existing file without asking')
     .action(async (file: string, flags: DefsFlags) =>
       (await import('./defs/actions.ts')).exportDefinitions(file, flags, io),
@@ -36,7 +38,7 @@ Named entries, such as users, are added or replaced one by one; the list of perm
 is changed if a definition is invalid. A running broker gets the changes at once.`
 
 function importCommand(io: Io): Command {
-  return showFlags(command('import', 'write definitions to the configuration file and the users file'))
+  return showFlags(command('import', 'write definitions to the configuration file, the users file and the store'))
     .argument('<file>', 'file of godwit defs export, or - for stdin')
     .option('--data <directory>', applyHelp)
     .option('--prune', 'also remove definitions that are not in the file')
@@ -50,6 +52,7 @@ function importCommand(io: Io): Command {
 
 function diffCommand(io: Io): Command {
   return showFlags(command('diff', 'list the changes from the configuration to a file; exit code 1 if there are any'))
+    .option('--data <directory>', storeDataHelp)
     .argument('<file>', 'file of godwit defs export, or - for stdin')
     .action(async (file: string, flags: DefsFlags) =>
       (await import('./defs/actions.ts')).diffDefinitions(file, flags, io),

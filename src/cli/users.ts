@@ -1,24 +1,37 @@
-import { Command } from 'commander'
+import { Command, Option } from 'commander'
+import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from './access/flags.ts'
+import { adminCommand } from './admin/client.ts'
+import type { ListFlags } from './admin/list.ts'
 import { ConfigOption } from './config-option.ts'
-import { applyHelp, commandGroup, repeated, type CommonFlags } from './flags.ts'
+import { applyHelp, commandGroup, integer, repeated } from './flags.ts'
 import type { Io } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
 
-/** `godwit users`: manages the users file of a broker. */
+/** `godwit users`: manages the users in the users file or the store of a broker. */
 export function usersCommand(io: Io): Command {
-  return commandGroup('users', 'manage the users file of a broker')
+  return commandGroup('users', 'manage users, in the users file or in the store of a running broker')
     .addCommand(addCommand(io))
     .addCommand(passwdCommand(io))
+    .addCommand(editCommand(io))
     .addCommand(removeCommand(io))
     .addCommand(listCommand(io))
     .addCommand(importCommand(io))
+    .addCommand(groupsCommand(io))
 }
 
-/** Flags that select the users file. */
-export interface FileFlags extends CommonFlags {
+/** Flags that select the users file or the store. */
+export interface FileFlags extends StoreFlags {
   readonly file?: string
-  readonly config?: string
-  readonly data?: string
+}
+
+export interface ListUsersFlags extends FileFlags, Pick<ListFlags, keyof ShowFlags | 'limit'> {
+  readonly search?: string
+  readonly group?: string
+}
+
+export interface EditUserFlags extends Omit<StoreFlags, 'tenant'> {
+  readonly tenant?: string | false
+  readonly group?: readonly string[] | false
 }
 
 export interface PasswordFlags {
@@ -28,6 +41,7 @@ export interface PasswordFlags {
 export interface AddUserFlags extends FileFlags, PasswordFlags {
   readonly group?: readonly string[]
   readonly scram?: true
+  readonly generate?: true
 }
 
 export interface ImportUsersFlags extends FileFlags {
@@ -35,10 +49,10 @@ export interface ImportUsersFlags extends FileFlags {
 }
 
 function command(name: string, description: string): Command {
-  return new Command(name)
+  return storeFlags(new Command(name))
     .description(description)
     .option('--file <file>', 'users file (default: GODWIT_USERS_FILE)')
-    .addOption(new ConfigOption('configuration file that names the users file', otherUsersFile))
+    .addOption(new ConfigOption('configuration file of the broker', otherUsersFile))
 }
 
 function changingCommand(name: string, description: string): Command {
@@ -46,48 +60,115 @@ function changingCommand(name: string, description: string): Command {
 }
 
 async function otherUsersFile(flags: FileFlags, env: Io['env']): Promise<string | undefined> {
+  if (namesStore(flags)) return otherBroker(flags, env)
   const file = flags.file ?? env['GODWIT_USERS_FILE']
   if (!file || (await import('./users/file.ts')).isLocalUsersFile(file)) return undefined
   return flags.file === undefined ? 'GODWIT_USERS_FILE' : '--file'
 }
 
 // argon2 and YAML are slow to load, so only the actions load them.
+async function actionsFor(flags: FileFlags, { env }: Io) {
+  const [{ usesStore }, { hasUsersFile }] = await Promise.all([import('./access/store.ts'), import('./users/file.ts')])
+  return (await usesStore(flags, () => hasUsersFile(flags, env), env)) ? stored() : import('./users/actions.ts')
+}
+
+const stored = () => import('./users/stored.ts')
+
+const generateOption = (): Option =>
+  new Option('--generate', 'generate the password, and print it once').conflicts('passwordFile')
+const scramHelp = 'also let the user log in by SCRAM-SHA-256; stored users always can if auth.scram is set'
+const previewHelp = 'change nothing; for stored users, show which clients would be affected'
+const yesHelp = 'do not ask for confirmation'
 
 const passwordHelp = `
 The command asks for the password on a terminal, or reads one line from stdin. A password is never an argument,
 because other users could see it in the list of processes. A running broker gets the change at once.`
 
 function addCommand(io: Io): Command {
-  return changingCommand('add', 'add a user; creates the users file if it does not exist')
+  return changingCommand('add', 'add a user; creates a named users file if it does not exist')
     .argument('<name>', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
     .option('--tenant <name>', 'tenant of the user')
     .option('--group <name>', 'group of the user; may be repeated', repeated)
-    .option('--scram', 'also let the user log in by SCRAM-SHA-256')
+    .addOption(generateOption())
+    .option('--scram', scramHelp)
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddUserFlags) => (await import('./users/actions.ts')).add(name, flags, io))
+    .action(async (name: string, flags: AddUserFlags) => (await actionsFor(flags, io)).add(name, flags, io))
 }
 
 function passwdCommand(io: Io): Command {
   return changingCommand('passwd', 'change the password of a user')
+    .option('--yes', 'do not ask before clients of a stored user are disconnected')
     .argument('<name>', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
-    .option('--scram', 'also let the user log in by SCRAM-SHA-256')
+    .addOption(generateOption())
+    .option('--scram', scramHelp)
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddUserFlags) => (await import('./users/actions.ts')).passwd(name, flags, io))
+    .action(async (name: string, flags: AddUserFlags) => (await actionsFor(flags, io)).passwd(name, flags, io))
+}
+
+/** A command for stored users only. */
+function storeCommand(name: string, description: string, ...examples: string[]): Command {
+  return adminCommand(name, description).addHelpText('after', ['\nExamples:', ...examples].join('\n  '))
+}
+
+function confirmed(command: Command): Command {
+  return command.option('--dry-run', previewHelp).option('--yes', yesHelp)
+}
+
+function editCommand(io: Io): Command {
+  const description = 'change the groups or the tenant of a stored user'
+  return confirmed(storeCommand('edit', description, 'godwit users edit lamp-7 --group lamps --group north'))
+    .argument('<name>', 'user name')
+    .option('--group <name>', 'replaces its groups; may be repeated', (name, before?: readonly string[] | false) =>
+      repeated(name, before || []),
+    )
+    .option('--no-group', 'remove it from all groups')
+    .option('--tenant <name>', 'its new tenant')
+    .option('--no-tenant', 'remove it from its tenant')
+    .action(async (name: string, flags: EditUserFlags) => (await stored()).edit(name, { ...flags, stored: true }, io))
+}
+
+function groupsCommand(io: Io): Command {
+  const list = showFlags(storeCommand('ls', 'list the groups that have users', 'godwit users groups ls'))
+    .option('--search <text>', 'only groups with this text in their name')
+    .option('--limit <count>', 'most lines', integer(1, 1e9))
+    .action(async (flags: ListFlags) => (await stored()).listGroups(flags, io))
+  const add = confirmed(storeCommand('add', 'add stored users to a group', 'godwit users groups add lamps lamp-7'))
+    .argument('<group>', 'group name')
+    .argument('<users...>', 'user names')
+    .action(async (name: string, users: string[], flags: FileFlags) =>
+      (await stored()).addMembers(name, users, flags, io),
+    )
+  const remove = confirmed(
+    storeCommand('rm', 'remove stored users from a group', 'godwit users groups rm lamps lamp-7'),
+  )
+    .argument('<group>', 'group name')
+    .argument('[users...]', 'user names (default: all)')
+    .action(async (name: string, users: string[], flags: FileFlags) =>
+      (await stored()).removeMembers(name, users, flags, io),
+    )
+  return commandGroup('groups', 'manage the groups of a running broker')
+    .addCommand(list)
+    .addCommand(add)
+    .addCommand(remove)
 }
 
 function removeCommand(io: Io): Command {
   return changingCommand('rm', 'remove a user')
     .argument('<name>', 'user name')
-    .option('--yes', 'do not ask for confirmation')
-    .action(async (name: string, flags: FileFlags) => (await import('./users/actions.ts')).remove(name, flags, io))
+    .option('--dry-run', previewHelp)
+    .option('--yes', yesHelp)
+    .action(async (name: string, flags: FileFlags) => (await actionsFor(flags, io)).remove(name, flags, io))
 }
 
 function listCommand(io: Io): Command {
-  return showFlags(command('ls', 'list the users')).action(async (flags: FileFlags & ShowFlags) =>
-    (await import('./users/actions.ts')).list(flags, io),
-  )
+  return showFlags(command('ls', 'list the users; with --stored all that the broker has'))
+    .option('--data <directory>', storeDataHelp)
+    .option('--search <text>', 'only users with this text in their name')
+    .option('--group <name>', 'only members of this group')
+    .option('--limit <count>', 'most lines (default: all, but 100 with --stored on a terminal)', integer(1, 1e9))
+    .action(async (flags: ListUsersFlags) => (await actionsFor(flags, io)).list(flags, io))
 }
 
 const importHelp = `
@@ -99,8 +180,7 @@ function importCommand(io: Io): Command {
     .argument('<password-file>', 'password_file of Mosquitto')
     .option('--replace', 'replace the passwords of users who exist already')
     .option('--dry-run', 'show what would be imported, and change nothing')
+    .option('--yes', 'do not ask before clients of stored users are disconnected')
     .addHelpText('after', importHelp)
-    .action(async (from: string, flags: ImportUsersFlags) =>
-      (await import('./users/actions.ts')).importUsers(from, flags, io),
-    )
+    .action(async (from: string, flags: ImportUsersFlags) => (await actionsFor(flags, io)).importUsers(from, flags, io))
 }

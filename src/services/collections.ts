@@ -54,6 +54,8 @@ export class Collections {
   whenConfirmed(then: () => void): void {
     let left = 2
     const done = (): void => void (--left === 0 && then())
+    // With a lower durability, rows alone cause no sync.
+    this.#store.sync()
     this.#store.whenDurable(this.lsn, done)
     if (this.copier) this.copier.whenApplied(done)
     else done()

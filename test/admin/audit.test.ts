@@ -6,6 +6,7 @@ const lamp = { id: 'lamp' }
 const jobs = { name: 'jobs' }
 const log = { name: 'log' }
 const group = { ...log, group: 'g' }
+const rule = { effect: 'deny', actions: ['publish'], topics: ['a'] }
 const topics = { messages: 1, topics: ['door/open'] }
 
 type Change = readonly [request: string, body: object | undefined, outcome: string, target: object]
@@ -19,6 +20,22 @@ const changes: readonly Change[] = [
   ['POST /v1/trace', { kind: 'client', value: 'lamp' }, 'done', { value: 'lamp' }],
   ['POST /v1/config/reload', { dryRun: true }, 'dry-run', {}],
   ['POST /v1/config/apply', { changes: [{ part: 'users', file: '/other.yaml' }] }, 'failed', {}],
+  ['POST /v1/users', { name: 'u', password: 'sesame' }, 'failed', { name: 'u', newPassword: true }],
+  ['POST /v1/users/update', { name: 'u', password: 'sesame' }, 'failed', { name: 'u', newPassword: true }],
+  ['POST /v1/users/delete', { name: 'u' }, 'failed', { name: 'u' }],
+  ['POST /v1/users/import', { lines: ['u:sesame'] }, 'failed', { lines: 1 }],
+  ['POST /v1/users/export', {}, 'done', { cursor: '0' }],
+  ['POST /v1/groups/update', { name: 'g', add: ['u'] }, 'failed', { name: 'g', add: ['u'] }],
+  ['POST /v1/groups/delete', { name: 'g' }, 'failed', { name: 'g' }],
+  ['POST /v1/permissions', { ...rule, who: { users: ['u'] } }, 'failed', rule],
+  ['POST /v1/permissions/delete', { id: 'r' }, 'failed', { id: 'r' }],
+  [
+    'POST /v1/access/apply',
+    { users: [{ name: 'u', user: { password: 'sesame' } }] },
+    'failed',
+    { users: [{ name: 'u' }] },
+  ],
+  ['POST /v1/access/preview', { users: [{ name: 'u' }] }, 'dry-run', { users: [{ name: 'u', removed: true }] }],
   ['PUT /v1/log-level', { level: 'warn' }, 'done', { level: 'warn' }],
   ['POST /v1/sessions/lamp/queue', { messages: [message] }, 'done', { ...lamp, ...topics }],
   ['POST /v1/session/queue/add', { ...lamp, messages: [message] }, 'done', { ...lamp, ...topics }],

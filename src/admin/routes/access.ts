@@ -1,18 +1,14 @@
 import type { z } from 'zod'
-import { actionsOf, type Policy, type Statement, whoText } from '../../access/rules.ts'
-import { type SliceClock, Slices } from '../../access/steps.ts'
+import type { Policy } from '../../access/rules.ts'
+import type { SliceClock } from '../../access/steps.ts'
 import type { StoredAccess } from '../../access/stored-access.ts'
-import { type ListedUser, userSummary } from '../../access/user-summary.ts'
-import {
-  accessContract,
-  type AccessRange,
-  type RulePage,
-  type ruleQuestion,
-  type ruleVerdict,
-  type UserPage,
-  userSources,
-} from '../../api/access.ts'
+import type { ListedUser } from '../../access/user-summary.ts'
+import { sumOfPreviews } from '../../api/access-changes.ts'
+import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../../api/access.ts'
+import type { Random } from '../../host.ts'
 import { answerOf, answerRecord } from '../../publish/admission/rule-test.ts'
+import { AccessAdmin } from '../access/changes.ts'
+import { AccessLists } from '../access/lists.ts'
 import { malformed, parseField } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 
@@ -25,55 +21,38 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly stored: StoredAccess
 }
 
-/** Users and permissions, in the order of their files. */
-export function accessRoutes(access: () => AccessInUse, clock: SliceClock): readonly Route[] {
+/** Users, groups and permission rules. */
+export function accessRoutes(access: () => AccessInUse, clock: SliceClock, random: Random): readonly Route[] {
+  const lists = new AccessLists(access, clock)
+  const admin = new AccessAdmin(access, clock, random)
   return bind(accessContract, {
-    users: ({ query }) => listUsers(access(), query, query.search.toLowerCase(), new Slices(clock)),
-    rules: ({ query }) => listRules(access(), query),
+    users: ({ query }) => lists.users(query),
+    addUser: (request) => admin.addUser(request),
+    updateUser: (request) => admin.updateUser(request),
+    deleteUser: (request) => admin.deleteUser(request),
+    importUsers: (request) => admin.importUsers(request),
+    exportUsers: ({ body }) => lists.usersWithHashes(body),
+    groups: ({ query }) => lists.groups(query),
+    updateGroup: (request) => admin.updateGroup(request),
+    deleteGroup: (request) => admin.deleteGroup(request),
+    rules: ({ query }) => lists.rules(query),
+    addRule: (request) => admin.addRule(request),
+    deleteRule: (request) => admin.deleteRule(request),
     test: ({ query }) => testRules(access(), query),
+    apply: (request) => admin.apply(request),
+    preview: { handle: (request) => admin.preview(request), combine: sumOfPreviews },
   })
 }
 
-async function listUsers(access: AccessInUse, range: AccessRange, search: string, slices: Slices): Promise<UserPage> {
-  const items: UserPage['items'] = []
-  let total = 0
-  for (const source of userSources)
-    for (const name of access[source]?.keys() ?? []) {
-      if (name.toLowerCase().includes(search) && total++ >= range.cursor && items.length < range.limit)
-        items.push({ ...userSummary([name, access[source]!.get(name)!]), source })
-      if (slices.isOver()) await slices.next()
-    }
-  return { items, total, ...nextOf(range, total), methods: [...access.methods] }
-}
-
-function listRules({ policies, numbered }: AccessInUse, range: AccessRange): RulePage {
-  const items: RulePage['items'] = []
-  let total = 0
-  for (const stage of policies.flatMap(({ stages }) => stages)) {
-    for (let at = Math.max(0, range.cursor - total); at < stage.size && items.length < range.limit; at++)
-      items.push(ruleItem(stage.statementAt(at), total + at < numbered ? total + at + 1 : null))
-    total += stage.size
-  }
-  return { items, total, ...nextOf(range, total) }
-}
-
-function ruleItem({ allows, who, actions, patterns, place }: Statement, number: number | null): RulePage['items'][0] {
-  const topics = patterns.map(({ text }) => text)
-  return { number, effect: allows ? 'allow' : 'deny', who: whoText(who), actions: actionsOf(actions), topics, ...place }
-}
-
-function nextOf({ cursor, limit }: AccessRange, total: number): { next?: string } {
-  return cursor + limit < total ? { next: String(cursor + limit) } : {}
-}
-
 function testRules(
-  { policies, users }: AccessInUse,
+  { policies, users, mosquitto, stored }: AccessInUse,
   query: z.output<typeof ruleQuestion>,
 ): z.input<typeof ruleVerdict> {
   const { user, action, client, retain, will } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
-  const subject = { user, groups: users?.get(user)?.groups ?? [], clientId: client }
-  const hasTenant = users?.get(user)?.tenant !== undefined
+  const known = users?.get(user) ?? mosquitto?.get(user) ?? stored.users.get(user)
+  const subject = { user, groups: known?.groups ?? [], clientId: client }
+  const hasTenant = known?.tenant !== undefined
   const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant }))
   return answerRecord(query, subject, answer)
 }

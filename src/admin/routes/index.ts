@@ -1,6 +1,7 @@
 import { messageContract } from '../../api/messages.ts'
 import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
+import type { Random } from '../../host.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { historyRoutes } from '../history/history.ts'
@@ -40,6 +41,7 @@ export interface AdminParts extends ScrapedNode, OverviewParts {
   readonly logLevels?: LogLevels | undefined
   readonly dashboard: Dashboard
   readonly access: () => AccessInUse
+  readonly random: Random
   /** The name of this node. */
   readonly name: string
 }
@@ -76,7 +78,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...topicRoutes(new DestinationAdmin('stream', broker, node.name)),
-    ...accessRoutes(node.access, broker.parts.clock),
+    ...accessRoutes(node.access, broker.parts.clock, node.random),
     ...historyRoutes(node.dashboard.history, broker.parts.clock),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock: broker.parts.clock, name: node.name, version }),

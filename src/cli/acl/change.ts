@@ -17,7 +17,7 @@ interface RulesFile extends ConfigFile {
   readonly rules: readonly Rule[]
 }
 
-interface RuleArguments {
+export interface RuleArguments {
   readonly effect: string
   readonly actions: readonly string[]
   readonly topics: readonly string[]
@@ -28,10 +28,11 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const written = { effect, who: whoOf(flags), ...rest }
   const rule = parseRule(written)
   const file = readRulesFile(flags, io)
+  const replaced = flags.rule as number | undefined
   const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
-  if (same >= 0 && flags.rule === undefined) return note(io, `rule ${same + 1} is the same, so nothing was changed`)
-  const old = flags.rule === undefined ? undefined : describeRule(file, flags.rule)
-  const at = flags.rule === undefined ? file.rules.length : flags.rule - 1
+  if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is the same, so nothing was changed`)
+  const old = replaced === undefined ? undefined : describeRule(file, replaced)
+  const at = replaced === undefined ? file.rules.length : replaced - 1
   const text = withRule(file.text, at, written)
   verify(file, text, file.rules.toSpliced(at, 1, rule))
   if (file.rules.length === 0 && !hasAclFile(file))
@@ -61,7 +62,7 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
   await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
 
-function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
+export function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
   const who = definedOnly({ anonymous, users: user, groups: group, clientIds: client })
   const isNamed = Object.keys(who).length > 0
   if (isNamed === (everybody ?? false))
@@ -69,7 +70,7 @@ function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): stri
   return isNamed ? who : 'everybody'
 }
 
-function parseRule(written: object): Rule {
+export function parseRule(written: object): Rule {
   const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
   if (data) return data as Rule
   const issue = error.issues[0]!

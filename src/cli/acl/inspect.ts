@@ -1,15 +1,16 @@
 import { readAclFile } from '../../access/acl-file.ts'
 import type { LineError } from '../../access/mosquitto-passwords.ts'
 import { actionsOf, whoText, type Policy, type Statement } from '../../access/rules.ts'
+import type { AnswerOf, api } from '../../api/index.ts'
 import { type Config, loadConfig } from '../../config/config.ts'
 import { faultText } from '../../config/files.ts'
 import { policiesOf } from '../../config/permissions.ts'
 import { ConfigError } from '../../config/problem.ts'
 import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../publish/admission/rule-test.ts'
-import type { AclFlags, AclTestFlags } from '../acl.ts'
+import type { AclFlags, AclListFlags, AclTestFlags } from '../acl.ts'
 import { checkUsage } from '../flags.ts'
 import { note, usageError, type Io } from '../io.ts'
-import { jsonLines, printRecord, rowsText, type Column, type ShowFlags } from '../output.ts'
+import { jsonLines, printRecord, rowsText, type Column } from '../output.ts'
 import { readTextFile } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 
@@ -40,13 +41,16 @@ function readRules({ config: name, aclFile }: AclFlags, { env }: Io): Rules {
 }
 
 /** `godwit acl ls`. */
-export function listRules(flags: AclFlags & ShowFlags, io: Io): void {
+export function listRules(flags: AclListFlags, io: Io): void {
   const { policies, config } = readRules(flags, io)
   const numbered = config?.permissions?.length ?? 0
+  const search = flags.search?.toLowerCase()
+  const isFound = ({ text }: Statement): boolean => search === undefined || text.toLowerCase().includes(search)
   const rules = policies
     .flatMap(({ stages }) => stages)
     .flatMap(({ statements }) => statements)
-    .map((statement, at) => rowOf(statement, at < numbered ? at + 1 : null))
+    .flatMap((statement, at) => (isFound(statement) ? rowOf(statement, at < numbered ? at + 1 : null) : []))
+    .slice(0, flags.limit)
   io.stdout.write(flags.json ? jsonLines([{ rules }]) : rowsText(rules, columns, flags, io))
   if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
 }
@@ -84,14 +88,16 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
     answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
   )
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
-  else {
-    io.stdout.write(text(question, answer))
-    for (const line of answer.unusable) note(io, `note: ${escapeControls(line)}`)
-  }
+  else showAnswer(question, answer, io)
   return answer.allowed
 }
 
-function text({ user, action, topic }: Question, { allowed, decisions, receiving }: RuleAnswer): string {
+export function showAnswer(
+  { user, action, topic }: Question,
+  answer: RuleAnswer | AnswerOf<typeof api.access.test>,
+  io: Io,
+): void {
+  const { allowed, decisions, receiving, unusable } = answer
   const who = user === '' ? 'an anonymous client' : user
   const may = `${allowed ? 'may' : 'may not'} ${action === 'pub' ? 'publish' : 'subscribe'} to ${topic}`
   const lines = [
@@ -99,5 +105,6 @@ function text({ user, action, topic }: Question, { allowed, decisions, receiving
     ...decisions.map(({ action, why }) => `  ${action}: ${why}`),
     ...(receiving ? [`  receive: ${receiving.delivered} of the messages: ${receiving.why}`] : []),
   ]
-  return lines.map((line) => `${escapeControls(line)}\n`).join('')
+  io.stdout.write(lines.map((line) => `${escapeControls(line)}\n`).join(''))
+  for (const line of unusable) note(io, `note: ${escapeControls(line)}`)
 }

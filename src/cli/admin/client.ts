@@ -36,7 +36,7 @@ export function adminCommand(name: string, description: string, hasOwnC = false)
     .option('--context <name>', 'node as named by godwit context add (default: GODWIT_CONTEXT)')
 }
 
-function otherNode(flags: Readonly<Record<string, unknown>>, env: Io['env']): string | undefined {
+export function otherNode(flags: Readonly<Record<string, unknown>>, env: Io['env']): string | undefined {
   const given = anyOf('--data', '--admin', '--context', 'GODWIT_DATA', 'GODWIT_CONTEXT')(flags, env)
   return given ?? (readContexts(env).current === undefined ? undefined : 'a current context')
 }

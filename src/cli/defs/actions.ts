@@ -1,20 +1,27 @@
 import { statSync } from 'node:fs'
 import { changeOwned } from '../../platform/files/owned-file.ts'
+import { affectsClients, showPreview, storeCalls } from '../access/store.ts'
 import { applyChanges, definitionsChange, usersChange } from '../admin/apply.ts'
 import { withFileFaults } from '../errors.ts'
 import { type Column, printRows, type ShowFlags } from '../output.ts'
 import { confirm } from '../confirm.ts'
 import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, note, usageError, type Io } from '../io.ts'
+import { Progress } from '../progress.ts'
 import { plural } from '../text.ts'
 import { escapeControlsInLines } from '../terminal.ts'
-import { changesBetween, type DefinitionChange, detailOf } from './definitions.ts'
-import { prepareChanges, readDefinitions, readInstallation } from './files.ts'
+import { type DefinitionChange, detailOf } from './definitions.ts'
+import { prepareChanges } from './files.ts'
+import { compare, filesOf, storedBesideFiles } from './sources.ts'
+import { changeStored, readStored } from './stored.ts'
 
 /** `godwit defs export`. */
 export async function exportDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { config, definitions } = readInstallation(flags.config, false, io)
-  if (config.values.auth?.mosquitto) note(io, 'the users and rules in the files of auth.mosquitto are not exported')
+  const files = await filesOf(flags, false, io)
+  const stored = files ? await storedBesideFiles(flags, io) : await readStored(await storeCalls(flags, io))
+  const definitions = { ...files?.definitions, ...stored }
+  if (files?.config.values.auth?.mosquitto)
+    note(io, 'the users and rules in the files of auth.mosquitto are not exported')
   const text = escapeControlsInLines(`${JSON.stringify({ schemaVersion: 1, ...definitions }, undefined, 2)}\n`)
   if (file === '-') return void io.stdout.write(text)
   await withFileFaults(`write ${file}`, async () => {
@@ -28,8 +35,8 @@ export async function exportDefinitions(file: string, flags: DefsFlags, io: Io):
 
 /** `godwit defs diff`. */
 export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { definitions } = readInstallation(flags.config, true, io)
-  const changes = changesBetween(definitions, await readDefinitions(file, io))
+  const { ofFiles, ofStore } = await compare(file, flags, io)
+  const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) return note(io, 'no differences')
   print(changes, flags, io)
   throw new CliError(Exit.failure, '')
@@ -37,22 +44,29 @@ export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): P
 
 /** `godwit defs import`. */
 export async function importDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const installation = readInstallation(flags.config, true, io)
-  const all = changesBetween(installation.definitions, await readDefinitions(file, io))
-  const changes = flags.prune ? all : all.filter(({ action }) => action !== 'remove')
+  const { files, call, ...all } = await compare(file, flags, io)
+  const isWanted = ({ action }: DefinitionChange): boolean => flags.prune === true || action !== 'remove'
+  const [ofFiles, ofStore] = [all.ofFiles.filter(isWanted), all.ofStore.filter(isWanted)]
+  const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) return note(io, 'nothing to change')
-  const write = prepareChanges(installation, changes)
+  const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
+  const preview = call && (await changeStored(call, ofStore, true, new Progress(io)))
+  const isFelt = preview !== undefined && affectsClients(preview)
   print(changes, flags, io)
+  if (isFelt) showPreview(preview, io)
   if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
   const lost = changes.filter(({ action }) => action !== 'add').length
   if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
-  await withFileFaults('import the definitions', write)
+  else if (isFelt) await confirm(io, `Add ${plural(changes.length, 'definition')}?`, flags.yes)
+  if (write) await withFileFaults('import the definitions', write)
+  if (call) await changeStored(call, ofStore, false, new Progress(io))
   note(io, `made ${plural(changes.length, 'change')}`)
-  const users = changes.filter(({ section }) => section === 'users').map(({ name }) => name!)
-  const sections = changes.map(({ section }) => section).filter((section) => section !== 'users')
+  if (!files || !write) return
+  const users = ofFiles.filter(({ section }) => section === 'users').map(({ name }) => name!)
+  const sections = ofFiles.map(({ section }) => section).filter((section) => section !== 'users')
   const parts = [
-    ...(users.length > 0 ? [usersChange(installation.usersFile!, users)] : []),
-    ...(sections.length > 0 ? [definitionsChange(installation.config, sections)] : []),
+    ...(users.length > 0 ? [usersChange(files.usersFile!, users)] : []),
+    ...(sections.length > 0 ? [definitionsChange(files.config, sections)] : []),
   ]
   await applyChanges(parts, flags, io)
 }

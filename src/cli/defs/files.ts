@@ -18,11 +18,12 @@ import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { configSections, isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
+import { storedProblems } from './stored.ts'
 import { characterFault } from '../../platform/typed-text.ts'
 import { yamlText } from '../../platform/typed-yaml.ts'
 
 /** The files of a broker, and the definitions in them. */
-interface Installation {
+export interface Installation {
   readonly config: ConfigFile
   readonly usersFile: string | undefined
   readonly definitions: DefinitionsFile
@@ -51,7 +52,10 @@ export async function readDefinitions(file: string, io: Io): Promise<Definitions
   const { schemaVersion, ...definitions } = json
   if (schemaVersion !== 1)
     throw new CliError(Exit.config, `${source}: schemaVersion must be 1, as godwit defs export writes it`)
-  const problems = userProblems(source, definitions['users'] ?? {})
+  const problems = [
+    ...['users', 'storedUsers'].flatMap((section) => userProblems(source, section, definitions[section] ?? {})),
+    ...storedProblems(source, definitions),
+  ]
   for (const key of Object.keys(definitions))
     if (!sections.some((section) => section === key))
       problems.push({ source, key, message: `unknown key${didYouMean(key, sections)}` })
@@ -114,13 +118,13 @@ const userSchema = z
   })
   .refine(({ password, scram }) => password ?? scram, 'has neither password nor scram')
 
-function userProblems(source: string, users: unknown): Problem[] {
-  if (!isRecord(users)) return [{ source, key: 'users', message: 'must be a map of users' }]
+function userProblems(source: string, section: string, users: unknown): Problem[] {
+  if (!isRecord(users)) return [{ source, key: section, message: 'must be a map of users' }]
   return Object.entries(users).flatMap(([name, user]) => {
     const issues = isName(name)
       ? userSchema.safeParse(user).error?.issues
       : [{ path: [], message: 'is not a valid user name' }]
-    return (issues ?? []).map(({ path, message }) => ({ source, key: ['users', name, ...path].join('.'), message }))
+    return (issues ?? []).map(({ path, message }) => ({ source, key: [section, name, ...path].join('.'), message }))
   })
 }
 

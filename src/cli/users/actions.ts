@@ -1,3 +1,4 @@
+import { generatePassword } from '../../access/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
 import { hashPassword } from '../../access/password-hash.ts'
 import { makeVerifier } from '../../access/scram.ts'
@@ -11,22 +12,27 @@ import { blockingHasher } from '../../platform/passwords/password-work.ts'
 import { applyChanges, usersChange } from '../admin/apply.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../io.ts'
-import { type Column, printRecord, rowsText, type ShowFlags } from '../output.ts'
+import { type Column, printRecord, rowsText } from '../output.ts'
 import { readTextPieces, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
-import type { AddUserFlags, FileFlags, ImportUsersFlags } from '../users.ts'
+import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, readUsers, throwIfFaults, userMissing } from './file.ts'
-import { newPassword } from './password.ts'
+import { newPassword, showGenerated } from './password.ts'
 
 /** `godwit users ls`. */
-export function list(flags: FileFlags & ShowFlags, io: Io): void {
-  const users = [...readUsers(fileOf(flags, io))].map(userSummary)
+export function list(flags: ListUsersFlags, io: Io): void {
+  const { search = '', group, limit } = flags
+  const users = [...readUsers(fileOf(flags, io))]
+    .map(userSummary)
+    .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
+    .filter(({ groups }) => group === undefined || groups.includes(group))
+    .slice(0, limit)
   if (flags.json) return printRecord(io, { users })
   io.stdout.write(rowsText(users, columns, flags, io))
 }
 
-const columns: readonly Column<UserSummary>[] = [
+export const columns: readonly Column<UserSummary>[] = [
   { head: 'USER', plain: ({ name }) => name },
   { head: 'PASSWORD', plain: ({ password }) => password ?? '-' },
   { head: 'SCRAM', plain: ({ scram }) => scram, shown: ({ scram }) => (scram ? 'yes' : 'no') },
@@ -44,12 +50,14 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   groups?.forEach((group) => checkName(group, 'group'))
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
-  const secrets = await secretsOf(await newPassword(flags, io), flags.scram ?? false)
+  const generated = flags.generate && generatePassword(random)
+  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), flags.scram ?? false)
   await changeUsers(file, (users) => {
     if (users.users.has(name)) throw userExists(name, file)
     users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
   })
   note(io, `${escapeControls(name)} was added`)
+  showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
@@ -60,12 +68,14 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
   if (!user) throw userMissing(name, file)
   // An existing SCRAM verifier belongs to the old password, so it is replaced, too.
   const scram = flags.scram ?? user.scram !== undefined
-  const secrets = await secretsOf(await newPassword(flags, io), scram)
+  const generated = flags.generate && generatePassword(random)
+  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), scram)
   await changeUsers(file, (users) => {
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, { scram: null, ...secrets })
   })
   note(io, `the password of ${escapeControls(name)} was changed`)
+  showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
@@ -73,6 +83,7 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
 export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
+  if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
   await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
   await changeUsers(file, (users) => {
     if (!users.users.has(name)) throw userMissing(name, file)
@@ -100,7 +111,7 @@ function userExists(name: string, file: string): CliError {
 /** `godwit users import PASSWORD_FILE`. Imports all users or none. */
 export async function importUsers(from: string, flags: ImportUsersFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  const found = foundIn(from, io)
+  const found = readPasswordFile(from, io).users
   const check = (existing: { has(name: string): boolean }): void => {
     const duplicates = [...found.keys()].filter((name) => existing.has(name))
     if (duplicates.length === 0 || flags.replace) return
@@ -120,7 +131,8 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
   await applyChanges([usersChange(file, [...found.keys()])], flags, io)
 }
 
-function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPasswords> {
+/** @throws CliError, ConfigError */
+export function readPasswordFile(from: string, io: Io) {
   let guesses = 0
   const text = readWith(from, (path) => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
   if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text))
@@ -135,5 +147,5 @@ function foundIn(from: string, io: Io): ReturnType<typeof parseMosquittoPassword
   if (guesses > 0) note(io, `${from} ${guessedText}`)
   for (const line of firstProblems(warnings.map((warning) => ({ source: from, ...warning }))))
     note(io, escapeControls(line))
-  return users
+  return { text, users }
 }

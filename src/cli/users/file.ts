@@ -22,6 +22,13 @@ export function fileOf({ file, config }: FileFlags, { env }: Io): string {
   throw usageError('name the users file: --file FILE, or --config FILE of a broker that has one')
 }
 
+/** Whether the flags or the environment lead to a users file. @throws ConfigError */
+export function hasUsersFile({ file, config }: FileFlags, env: Io['env']): boolean {
+  if (file !== undefined || (config === undefined && env['GODWIT_USERS_FILE'])) return true
+  const source = config ?? env['GODWIT_CONFIG']
+  return !!source && usersFileOf(readConfigFile(source)) !== undefined
+}
+
 /** Whether this is the users file of the configuration in the working directory. */
 export function isLocalUsersFile(file: string): boolean {
   try {
@@ -33,7 +40,13 @@ export function isLocalUsersFile(file: string): boolean {
 }
 
 function usersFileIn(config: string): string {
-  const file = usersFileOf(readConfigFile(config))
+  const parsed = readConfigFile(config)
+  const file = usersFileOf(parsed)
+  if (file === undefined && parsed.values.auth?.stored)
+    throw new CliError(
+      Exit.failure,
+      `the users of ${config} are in the store: start its broker, with an admin listener`,
+    )
   if (file === undefined) throw new CliError(Exit.config, `${config} names no users file: auth: { users: FILE }`)
   return file
 }

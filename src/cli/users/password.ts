@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { wholeInput } from '../input.ts'
-import { CliError, Exit, usageError, type Io } from '../io.ts'
+import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'
 import type { PasswordFlags } from '../users.ts'
 
@@ -18,6 +18,13 @@ export async function newPassword(flags: PasswordFlags, io: Io): Promise<string>
   if (Buffer.byteLength(password) > maxPasswordBytes)
     throw usageError(`a password has at most ${maxPasswordBytes} bytes`)
   return password
+}
+
+/** On stdout, so that a script can take it. */
+export function showGenerated(password: string | undefined, io: Io): void {
+  if (password === undefined) return
+  note(io, 'this is its password, which is shown only once:')
+  io.stdout.write(`${password}\n`)
 }
 
 async function readPassword({ passwordFile }: PasswordFlags, io: Io): Promise<string> {

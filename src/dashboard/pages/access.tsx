@@ -1,31 +1,14 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
-import type { RulePage, UserPage } from '../../api/access.ts'
+import { useEffect, useState } from 'preact/hooks'
 import { type AnswerOf, api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { Badge, Card, Code } from '../components/display.tsx'
+import { Badge, Card } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
-import { type Column, PagedTable, Table } from '../components/table.tsx'
+import { type Column, Table } from '../components/table.tsx'
 import { visible } from '../format.ts'
-
-const userColumns: Column<UserPage['items'][number]>[] = [
-  { head: 'Name', cell: (row) => row.name },
-  { head: 'Groups', cell: (row) => row.groups.join(', ') },
-  { head: 'Tenant', cell: (row) => row.tenant ?? '' },
-  { head: 'Password hash', cell: (row) => row.password ?? '' },
-  { head: 'SCRAM', cell: (row) => row.scram },
-  { head: 'Source', cell: (row) => row.source },
-]
-
-type Rule = RulePage['items'][number]
-
-const ruleColumns: Column<Rule>[] = [
-  { head: 'Effect', cell: (row) => <Badge state={row.effect} /> },
-  { head: 'Who', cell: (row) => row.who },
-  { head: 'Actions', cell: (row) => row.actions.join(', ') },
-  { head: 'Topics', cell: (row) => <Code text={row.topics.join(', ')} /> },
-  { head: 'Source', cell: placeOf },
-]
+import { Groups } from './access/groups.tsx'
+import { Rules } from './access/rules.tsx'
+import { Users } from './access/users.tsx'
 
 const decisionColumns: Column<AnswerOf<typeof api.access.test>['decisions'][number]>[] = [
   { head: 'Action', cell: (row) => row.action },
@@ -34,9 +17,17 @@ const decisionColumns: Column<AnswerOf<typeof api.access.test>['decisions'][numb
 ]
 
 export function Access(): VNode {
-  const [search, setSearch] = useState<Values>({})
+  const [lists, setLists] = useState<readonly { total: number; unused?: string }[]>([])
+  useEffect(() => {
+    // The cards show errors.
+    Promise.all([call(api.access.users, { limit: 1 }), call(api.access.rules, { limit: 1 })]).then(setLists, () => {})
+  }, [])
   return (
     <>
+      {lists.map(({ unused }) => unused && <p class="notice warn">Read-only: {visible(unused)}.</p>)}
+      <Users />
+      <Rules />
+      <Groups isCheap={(lists[0]?.total ?? Infinity) <= 20_000} />
       <Card title="Rule test">
         <Form submit="Test" run={testRules}>
           <Field label="User" name="user" placeholder="anonymous" />
@@ -46,25 +37,8 @@ export function Access(): VNode {
           <Field label="Retain" name="retain" type="checkbox" />
         </Form>
       </Card>
-      <Card title="Rules">
-        <PagedTable route={api.access.rules} columns={ruleColumns}>
-          No rules. Add <code>permissions</code> to the configuration to limit what clients may do.
-        </PagedTable>
-      </Card>
-      <Card title="Users">
-        <Form submit="Search" run={setSearch}>
-          <Field label="Name" name="search" />
-        </Form>
-        <PagedTable route={api.access.users} query={search} columns={userColumns}>
-          No users found. Add one with <code>godwit users add NAME</code>, and reload the configuration.
-        </PagedTable>
-      </Card>
     </>
   )
-}
-
-function placeOf({ source, line }: Rule): string | undefined {
-  return line === undefined ? source : `${source}:${line}`
 }
 
 async function testRules({ action, topic = '', user, client, retain }: Values): Promise<VNode> {

@@ -17,7 +17,7 @@ test('lists users without hashes, and rules, in pages', async () => {
   const { get } = await start()
   const { items, ...page } = await get('users?limit=1')
   expect(items).toEqual([
-    { name: 'ann', password: 'argon2id', scram: false, tenant: null, groups: ['ops'], source: 'users' },
+    { name: 'ann', password: 'argon2id', scram: false, tenant: null, groups: ['ops'], source: 'users', readOnly: true },
   ])
   expect(page).toMatchObject({ total: 2, next: '1', methods: ['users'] })
   for (const query of ['cursor=1', 'search=bO'])

@@ -1,0 +1,255 @@
+import { generatePassword } from '../../access/generated-password.ts'
+import { type LineError, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
+import { type SliceClock, Slices } from '../../access/steps.ts'
+import {
+  AccessChangeError,
+  type AccessChanges,
+  ruleId,
+  type StoredAccess,
+  type StoredRule,
+  type StoredUser,
+} from '../../access/stored-access.ts'
+import { batchLength, sumOfPreviews } from '../../api/access-changes.ts'
+import { type accessContract, type AccessPreview, type EntryChanges, userSources } from '../../api/access.ts'
+import { api, type ApiCall } from '../../api/index.ts'
+import type { Random } from '../../host.ts'
+import { definedOnly } from '../../platform/defined-only.ts'
+import { AdminProblem, malformed, missing } from '../problem.ts'
+import type { RouteHandling } from '../route.ts'
+import type { AccessInUse } from '../routes/access.ts'
+
+type Contract = typeof accessContract
+type Request<Name extends keyof Contract> = Parameters<RouteHandling<Contract[Name]>['handle']>[0]
+type UserChange = readonly [name: string, user: StoredUser | undefined]
+
+interface ChangeRequest {
+  readonly body: { readonly dryRun: boolean }
+  readonly call: ApiCall
+}
+
+interface Changed {
+  readonly changed: number
+  readonly preview?: AccessPreview
+}
+
+/**
+ * Turns requests into changes of stored users and rules, and makes or previews them. Requests read and change users one
+ * after the other, so that they do not undo each other.
+ */
+export class AccessAdmin {
+  readonly #access: () => AccessInUse
+  readonly #clock: SliceClock
+  readonly #random: Random
+  #last: Promise<unknown> = Promise.resolve()
+
+  constructor(access: () => AccessInUse, clock: SliceClock, random: Random) {
+    this.#access = access
+    this.#clock = clock
+    this.#random = random
+  }
+
+  async addUser({ body }: Request<'addUser'>): Promise<{ name: string; password?: string }> {
+    const { name, password = generatePassword(this.#random), tenant, groups } = body
+    this.#checkWritable(name)
+    const secrets = await this.#secretsOf(password)
+    await this.#inTurn(() => {
+      if (this.#stored.users.has(name)) throw exists(name)
+      return this.#change({ users: [[name, { ...secrets, ...affiliation(tenant, groups) }]] })
+    })
+    return { name, ...(body.password === undefined && { password }) }
+  }
+
+  async updateUser(request: Request<'updateUser'>): Promise<Changed & { password?: string }> {
+    const { name, generatePassword: generates, dryRun, ...given } = request.body
+    if (generates && given.password !== undefined) throw malformed('password: leave it out with generatePassword')
+    const password = generates ? generatePassword(this.#random) : given.password
+    const secrets = password === undefined ? undefined : await this.#secretsOf(password)
+    const result = await this.#run(request, () => {
+      const { tenant, groups, ...oldSecrets } = this.#user(name)
+      const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
+      return { users: [[name, { ...(secrets ?? oldSecrets), ...next }]] }
+    })
+    return { ...result, ...(generates && !dryRun && { password: password! }) }
+  }
+
+  deleteUser(request: Request<'deleteUser'>): Promise<Changed> {
+    const { name } = request.body
+    // A stored user can be removed although a file has got the same name.
+    if (!this.#stored.users.has(name)) this.#user(name)
+    return this.#run(request, () => ({ users: [[name, undefined]] }))
+  }
+
+  importUsers(request: Request<'importUsers'>): Promise<Changed> {
+    const { lines, firstLine, replace } = request.body
+    const faults: LineError[] = []
+    const broken = lines.findIndex((line) => line.includes('\n'))
+    if (broken >= 0) throw malformed(`lines.${broken}: must be one line`)
+    const found = parseMosquittoPasswords(lines.join('\n'), faults)
+    if (faults[0]) throw malformed(`line ${faults[0].line + firstLine - 1}: ${faults[0].message}`)
+    const users = () =>
+      [...found].flatMap(([name, { password }]): UserChange[] => {
+        this.#checkWritable(name)
+        const old = this.#stored.users.get(name)
+        if (old?.password === password.text) return []
+        if (old && !replace) throw exists(name, ' with another password; the option replace changes it')
+        return [[name, { password: password.text, ...affiliation(old?.tenant, old?.groups) }]]
+      })
+    return this.#run(request, () => ({ users: users() }))
+  }
+
+  updateGroup(request: Request<'updateGroup'>): Promise<Changed> {
+    const { name: group, add, remove } = request.body
+    if (add.length + remove.length > batchLength) throw malformed(`add and remove: at most ${batchLength} users`)
+    const users = () =>
+      [...new Set([...add, ...remove])].flatMap((name) =>
+        membership(name, this.#user(name), group, !remove.includes(name)),
+      )
+    return this.#run(request, () => ({ users: users() }))
+  }
+
+  async deleteGroup({ body: { name, dryRun }, call }: Request<'deleteGroup'>): Promise<Changed> {
+    const members = await this.#without(name)
+    if (members.length === 0)
+      throw new AdminProblem(404, 'no-such-group', `no stored user is in the group ${JSON.stringify(name)}`)
+    const changed = members.length
+    if (dryRun) return { changed, preview: await call(api.access.preview, { withoutGroup: name }) }
+    for (let at = 0; at < changed; at += batchLength) {
+      const batch = members.slice(at, at + batchLength)
+      const users = () => batch.flatMap(([user]) => membership(user, this.#stored.users.get(user), name, false))
+      await this.#inTurn(() => this.#change({ users: users() }))
+    }
+    return { changed }
+  }
+
+  async addRule(request: Request<'addRule'>): Promise<Changed & { id: string }> {
+    const { replaces, dryRun: _, ...given } = request.body
+    const rule = given as StoredRule
+    const id = ruleId(rule)
+    if (replaces !== undefined) this.#checkRule(replaces)
+    const added = this.#stored.rules.has(id) ? [] : [[id, rule] as const]
+    const removed = replaces === undefined || replaces === id ? [] : [[replaces, undefined] as const]
+    return { id, ...(await this.#run(request, () => ({ rules: [...added, ...removed] }))) }
+  }
+
+  deleteRule(request: Request<'deleteRule'>): Promise<Changed> {
+    this.#checkRule(request.body.id)
+    return this.#run(request, () => ({ rules: [[request.body.id, undefined]] }))
+  }
+
+  apply(request: Request<'apply'>): Promise<Changed> {
+    return this.#run(request, () => changesOf(request.body))
+  }
+
+  /** For the clients of this node. */
+  async preview({ body }: Request<'preview'>) {
+    const { users, rules } = changesOf(body)
+    const members = body.withoutGroup === undefined ? [] : await this.#without(body.withoutGroup)
+    return this.#stored.preview({ users: users.concat(members), rules }).catch(refusal)
+  }
+
+  get #stored(): StoredAccess {
+    return this.#access().stored
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#last.then(work)
+    this.#last = done.catch(() => {})
+    return done
+  }
+
+  #run(request: ChangeRequest, plan: () => AccessChanges): Promise<Changed> {
+    const run = async (): Promise<Changed> => this.#runNow(request, plan())
+    return request.body.dryRun ? run() : this.#inTurn(run)
+  }
+
+  async #runNow(request: ChangeRequest, changes: AccessChanges): Promise<Changed> {
+    const { users = [], rules = [] } = changes
+    const changed = users.length + rules.length
+    this.#check(changes)
+    if (!request.body.dryRun) return this.#change(changes).then(() => ({ changed }))
+    // A new user has no clients.
+    const known = users.filter(([name]) => this.#stored.users.has(name))
+    if (known.length + rules.length === 0) return { changed, preview: sumOfPreviews([]) }
+    const preview = await request.call(api.access.preview, {
+      users: known.map(([name, user]) => ({ name, user })),
+      rules: rules.map(([id, rule]) => ({ id, rule })),
+    })
+    return { changed, preview }
+  }
+
+  /** So that a dry run is refused as the change would be. */
+  #check(changes: AccessChanges): void {
+    for (const kind of ['users', 'rules'] as const) {
+      const why = changes[kind]?.some(([, value]) => value !== undefined) ? this.#stored.unused(kind) : undefined
+      if (why !== undefined) throw new AdminProblem(409, 'not-possible', why)
+    }
+    for (const [name, user] of changes.users ?? []) {
+      const fault = user && this.#stored.userFault(name, user)
+      if (fault !== undefined) throw malformed(`user ${JSON.stringify(name)}: ${fault}`)
+    }
+  }
+
+  #change(changes: AccessChanges): Promise<void> {
+    return this.#stored.change(changes).catch(refusal)
+  }
+
+  #secretsOf(password: string): ReturnType<StoredAccess['secretsOf']> {
+    return this.#stored.secretsOf(password).catch(refusal)
+  }
+
+  /** The stored members of a group, as they would be without it. */
+  async #without(group: string): Promise<UserChange[]> {
+    const slices = new Slices(this.#clock)
+    const changes: UserChange[] = []
+    for (const [name, user] of this.#stored.users.entries()) {
+      changes.push(...membership(name, user, group, false))
+      if (slices.isOver()) await slices.next()
+    }
+    return changes
+  }
+
+  #user(name: string): StoredUser {
+    this.#checkWritable(name)
+    const user = this.#stored.users.get(name)
+    if (!user) throw missing('user', name)
+    return user
+  }
+
+  #checkWritable(name: string): void {
+    if (userSources.some((source) => this.#access()[source]?.has(name)))
+      throw new AdminProblem(409, 'read-only', `the user ${JSON.stringify(name)} is in a file: change it there`)
+  }
+
+  #checkRule(id: string): void {
+    if (!this.#stored.rules.has(id)) throw missing('rule', id)
+  }
+}
+
+function changesOf({ users, rules }: EntryChanges) {
+  return {
+    users: users.map(({ name, user }): UserChange => [name, user && definedOnly(user)]),
+    rules: rules.map(({ id, rule }) => [id, rule as StoredRule | undefined] as const),
+  }
+}
+
+function affiliation(tenant: string | undefined, groups: readonly string[] = []): StoredUser {
+  return { ...(tenant !== undefined && { tenant }), ...(groups.length > 0 && { groups: [...new Set(groups)] }) }
+}
+
+/** The change that makes a user a member or not, if one is needed. */
+function membership(name: string, user: StoredUser | undefined, group: string, isMember: boolean): UserChange[] {
+  if (!user || (user.groups?.includes(group) ?? false) === isMember) return []
+  const { tenant, groups = [], ...secrets } = user
+  const next = isMember ? [...groups, group] : groups.filter((one) => one !== group)
+  return [[name, { ...secrets, ...affiliation(tenant, next) }]]
+}
+
+function exists(name: string, more = ''): AdminProblem {
+  return new AdminProblem(409, 'exists', `the user ${JSON.stringify(name)} exists already${more}`)
+}
+
+function refusal(error: Error): never {
+  if (error.name === 'BusyError') throw new AdminProblem(503, 'busy', 'too many passwords are being hashed: try again')
+  if (!(error instanceof AccessChangeError)) throw error
+  throw error.kind === 'invalid' ? malformed(error.message) : new AdminProblem(409, 'not-possible', error.message)
+}

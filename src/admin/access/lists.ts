@@ -1,0 +1,193 @@
+import { parseHash } from '../../access/password-hash.ts'
+import { actionsOf, ruleText, type Statement, whoText } from '../../access/rules.ts'
+import { ShardedMap } from '../../access/sharded-map.ts'
+import { type SliceClock, Slices } from '../../access/steps.ts'
+import type { StoredRule, StoredUser } from '../../access/stored-access.ts'
+import { userSummary } from '../../access/user-summary.ts'
+import {
+  type AccessRange,
+  type GroupPage,
+  type RulePage,
+  type RuleListQuery,
+  type UserPage,
+  type UserSearch,
+  userSources,
+} from '../../api/access.ts'
+import type { ListPage } from '../../api/pages.ts'
+import type { DeepReadonly } from '../../api/route.ts'
+import type { AccessInUse } from '../routes/access.ts'
+import { type NameList, NamePages } from './name-pages.ts'
+
+type UserItem = UserPage['items'][number]
+type RuleItem = DeepReadonly<RulePage['items'][number]>
+
+/** The entries of one file. */
+interface FilePart<Key, Item> {
+  readonly size: number
+  readonly keys: Iterable<Key>
+  /** Undefined: all. */
+  readonly where: ((key: Key) => boolean) | undefined
+  item(key: Key): Item
+}
+
+interface SortedPart<Item> extends NameList {
+  /** Undefined: it was removed during the scan. */
+  item(name: string): Item | undefined
+}
+
+/**
+ * Pages of users, groups and rules: first the entries of files in their order, then the stored ones, sorted.
+ * A cursor is the number of earlier items, followed by `:NAME` of the last one if that is a stored entry.
+ */
+export class AccessLists {
+  readonly #access: () => AccessInUse
+  readonly #clock: SliceClock
+  readonly #pages: NamePages
+
+  constructor(access: () => AccessInUse, clock: SliceClock) {
+    this.#access = access
+    this.#clock = clock
+    this.#pages = new NamePages(clock)
+  }
+
+  async users(query: UserSearch): Promise<DeepReadonly<UserPage>> {
+    const access = this.#access()
+    const { search, group } = query
+    const isFound = searchFor(search)
+    const whereIn = (users: { get(name: string): Pick<StoredUser, 'groups'> | undefined }) =>
+      group === undefined
+        ? isFound
+        : (name: string) => isFound?.(name) !== false && users.get(name)?.groups?.includes(group) === true
+    const files = (query.stored ? [] : userSources).flatMap((source) => {
+      const users = access[source]
+      if (!users) return []
+      const item = (name: string): UserItem => ({ ...userSummary([name, users.get(name)!]), source, readOnly: true })
+      return { size: users.size, keys: users.keys(), where: whereIn(users), item }
+    })
+    const { users } = access.stored
+    const page = await this.#page(query, files, {
+      id: JSON.stringify(['users', search, group]),
+      names: () => selected(users.keys(), whereIn(users)),
+      item: (name) => storedUserItem(name, users.get(name)),
+    })
+    return { ...page, methods: access.methods, unused: access.stored.unused('users') }
+  }
+
+  usersWithHashes(range: AccessRange): Promise<ListPage<{ name: string; user: StoredUser }>> {
+    const { users } = this.#access().stored
+    const item = (name: string) => (users.has(name) ? { name, user: users.get(name)! } : undefined)
+    return this.#page(range, [], { id: 'export', names: () => users.keys(), item })
+  }
+
+  async groups(query: AccessRange & { readonly search: string }): Promise<DeepReadonly<GroupPage>> {
+    const { users, stored } = this.#access()
+    const groups = new ShardedMap<GroupPage['items'][number]>()
+    const slices = new Slices(this.#clock)
+    for (const source of [users, stored.users])
+      for (const [, user] of source?.entries() ?? []) {
+        for (const name of new Set(user.groups)) {
+          if (!groups.has(name)) groups.set(name, { name, users: 0, readOnlyUsers: 0 })
+          groups.get(name)!.users++
+          if (source === users) groups.get(name)!.readOnlyUsers++
+        }
+        if (slices.isOver()) await slices.next()
+      }
+    return this.#page(query, [], {
+      id: JSON.stringify(['groups', query.search]),
+      names: () => selected(groups.keys(), searchFor(query.search)),
+      item: (name) => groups.get(name),
+    })
+  }
+
+  async rules(query: RuleListQuery): Promise<DeepReadonly<RulePage>> {
+    const { policies, numbered, stored } = this.#access()
+    const isFound = searchFor(query.search)
+    // The rules of the configuration are the first stage.
+    const files = (query.stored ? [] : policies.flatMap(({ stages }) => stages)).map((stage, index) => ({
+      size: stage.size,
+      keys: numbersBelow(stage.size),
+      where: isFound && ((at: number) => isFound(stage.statementAt(at).text)),
+      item: (at: number) => fileRuleItem(stage.statementAt(at), index === 0 && at < numbered ? at + 1 : null),
+    }))
+    const page = await this.#page(query, files, {
+      id: JSON.stringify(['rules', query.search]),
+      *names() {
+        // Sorted by their clients, as ids are in no useful order.
+        for (const [id, rule] of stored.rules.entries())
+          yield isFound?.(`${id} ${ruleText(rule)}`) === false ? undefined : `${sortText(rule)}\t${id}`
+      },
+      item(key) {
+        const id = key.slice(key.lastIndexOf('\t') + 1)
+        return storedRuleItem(id, stored.rules.get(id))
+      },
+    })
+    return { ...page, unused: stored.unused('rules') }
+  }
+
+  async #page<Key, Item>(
+    { cursor, limit }: AccessRange,
+    files: readonly FilePart<Key, Item>[],
+    sorted: SortedPart<Item>,
+  ): Promise<ListPage<Item>> {
+    const position = Number.parseInt(cursor)
+    const after = cursor.includes(':') ? cursor.slice(cursor.indexOf(':') + 1) : undefined
+    const first = after === undefined ? position : Infinity
+    const slices = new Slices(this.#clock)
+    const items: Item[] = []
+    let inFiles = 0
+    for (const file of files) {
+      const { size, keys, where } = file
+      const end = inFiles + size
+      for (const key of keys) {
+        if (!where && (first >= end || items.length === limit)) break
+        if (where?.(key) !== false && inFiles++ >= first && items.length < limit) items.push(file.item(key))
+        if (slices.isOver()) await slices.next()
+      }
+      if (!where) inFiles = end
+    }
+    const range = { after, position: Math.max(0, position - inFiles), limit: limit - items.length }
+    const { names, total, hasMore } = await this.#pages.page(sorted, range)
+    const next = `${position + limit}${names.length > 0 ? `:${names.at(-1)}` : ''}`
+    return {
+      items: [...items, ...names.flatMap((name) => sorted.item(name) ?? [])],
+      total: inFiles + total,
+      ...((hasMore || first + limit < inFiles) && { next }),
+    }
+  }
+}
+
+function searchFor(search: string): ((text: string) => boolean) | undefined {
+  const part = search.toLowerCase()
+  return part === '' ? undefined : (text) => text.toLowerCase().includes(part)
+}
+
+function* selected(names: Iterable<string>, where?: (name: string) => boolean): Iterable<string | undefined> {
+  for (const name of names) yield where?.(name) === false ? undefined : name
+}
+
+function* numbersBelow(count: number): Iterable<number> {
+  for (let at = 0; at < count; at++) yield at
+}
+
+/** Short enough for a cursor. */
+function sortText({ who }: StoredRule): string {
+  return [...whoText(who).slice(0, 200)].slice(0, 100).join('')
+}
+
+function storedUserItem(name: string, user: StoredUser | undefined): UserItem | undefined {
+  if (!user) return undefined
+  const { password = '', scram, ...affiliation } = user
+  const hash = parseHash(password)
+  const summary = userSummary([name, { ...affiliation, password: typeof hash === 'string' ? undefined : hash }])
+  return { ...summary, scram: scram !== undefined, source: 'stored', readOnly: false }
+}
+
+function fileRuleItem({ allows, who, actions, patterns, place }: Statement, number: number | null): RuleItem {
+  const effect = allows ? 'allow' : 'deny'
+  const topics = patterns.map(({ text }) => text)
+  return { number, effect, who: whoText(who), actions: actionsOf(actions), topics, ...place, readOnly: true }
+}
+
+function storedRuleItem(id: string, rule: StoredRule | undefined): RuleItem | undefined {
+  return rule && { number: null, id, ...rule, who: whoText(rule.who), clients: rule.who, readOnly: false }
+}

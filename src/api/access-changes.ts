@@ -1,0 +1,85 @@
+import type { AccessPreview } from './access.ts'
+import { api, type ApiCall } from './index.ts'
+
+// What the commands, the library and the dashboard share for changes of stored users and rules.
+
+/** Most users or rules in one request. */
+export const batchLength = 1000
+const maxListedClients = 20
+
+export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]): AccessPreview {
+  const all = previews.filter((one) => one !== undefined)
+  const sum = (key: 'disconnected' | 'subscriptions'): number => all.reduce((total, one) => total + one[key], 0)
+  const some = (key: 'clients' | 'restricted' | 'unreachable'): string[] =>
+    [...new Set(all.flatMap((one) => one[key] ?? []))].slice(0, maxListedClients)
+  const unreachable = some('unreachable')
+  return {
+    ...{ disconnected: sum('disconnected'), clients: some('clients') },
+    ...{ subscriptions: sum('subscriptions'), restricted: some('restricted') },
+    ...(unreachable.length > 0 && { unreachable }),
+  }
+}
+
+/** A sentence for each effect. */
+export function previewLines(preview: AccessPreview): string[] {
+  const { disconnected, clients, subscriptions, restricted, unreachable = [] } = preview
+  const line = (count: number, noun: string, effect: string, ids: readonly string[]): string[] =>
+    count === 0 ? [] : [`${count} ${noun}${count === 1 ? '' : 's'} would be ${effect} ${ids.join(', ')}`]
+  const effects = [
+    ...line(disconnected, 'client', disconnected > clients.length ? 'disconnected, such as' : 'disconnected:', clients),
+    ...line(subscriptions, 'subscription', 'no longer allowed, of clients such as', restricted),
+  ]
+  return [
+    ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
+    ...unreachable.map((node) => `Node ${node} did not answer, so its clients are not included`),
+  ]
+}
+
+export interface UserImportOptions {
+  /** Replace the passwords of users who exist already. */
+  readonly replace?: boolean | undefined
+  /** Only check the file. */
+  readonly dryRun?: boolean | undefined
+  /** Called after each request, with a number from 0 to 1. */
+  readonly progress?: (share: number, step: 'check' | 'import') => void
+  /** Called after the check. If it rejects, nothing is imported. */
+  readonly confirm?: (checked: UserImport) => Promise<void>
+}
+
+export interface UserImport {
+  /** Users who are new, or get another password. */
+  readonly changed: number
+  readonly preview: AccessPreview
+}
+
+/** Stores the users of a password_file of Mosquitto. All lines are checked first. An interrupted import can be repeated. */
+export async function importPasswordFile(call: ApiCall, text: string, options: UserImportOptions): Promise<UserImport> {
+  const lines = withoutRepeatedUsers(text.replace(/^\ufeff/, '').split('\n'))
+  const send = async (dryRun: boolean): Promise<UserImport> => {
+    let result = { changed: 0, preview: sumOfPreviews([]) }
+    for (let at = 0; at < lines.length; at += batchLength) {
+      const batch = { lines: lines.slice(at, at + batchLength), firstLine: at + 1, replace: options.replace, dryRun }
+      const { changed, preview } = await call(api.access.importUsers, batch).catch((error: Error) => {
+        if (!dryRun && at > 0) error.message += `; the first ${at} lines are imported`
+        throw error
+      })
+      result = { changed: result.changed + changed, preview: sumOfPreviews([result.preview, preview]) }
+      options.progress?.(Math.min(1, (at + batchLength) / lines.length), dryRun ? 'check' : 'import')
+    }
+    return result
+  }
+  const checked = await send(true)
+  if (options.dryRun || checked.changed === 0) return checked
+  await options.confirm?.(checked)
+  return { ...(await send(false)), preview: checked.preview }
+}
+
+/** As in Mosquitto, the last line of a user counts. Earlier ones become empty, so that line numbers stay right. */
+function withoutRepeatedUsers(lines: string[]): string[] {
+  const seen = new Set<string>()
+  for (let at = lines.length - 1; at >= 0; at--) {
+    const colon = lines[at]!.indexOf(':')
+    if (colon > 0 && seen.size === seen.add(lines[at]!.slice(0, colon).trim()).size) lines[at] = ''
+  }
+  return lines
+}

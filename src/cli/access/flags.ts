@@ -1,0 +1,29 @@
+import { type Command, Option } from 'commander'
+import type { AdminFlags } from '../admin/client.ts'
+import type { Io } from '../io.ts'
+
+/** Flags of commands that work on files or on the store of a running broker. */
+export interface StoreFlags extends AdminFlags {
+  readonly config?: string
+  readonly stored?: true
+}
+
+export function storeFlags(command: Command): Command {
+  const option = (flags: string, text: string): Option => new Option(flags, text).conflicts(['file', 'aclFile'])
+  return command
+    .addOption(option('--stored', 'use the store of the running broker and its cluster (default without a file)'))
+    .addOption(option('--admin <host:port>', 'admin listener of the broker; implies --stored'))
+    .addOption(option('--context <name>', 'broker as named by godwit context add; implies --stored'))
+    .option('--token-file <file>', 'file with the admin token (default: that in the data directory)')
+}
+
+export const storeDataHelp = 'data directory of the running broker (default: that of the configuration)'
+
+export function namesStore({ stored, admin, context }: StoreFlags): boolean {
+  return (stored ?? admin ?? context) !== undefined
+}
+
+/** What names the broker in place of a configuration file, as for other admin commands. */
+export async function otherBroker(flags: StoreFlags, env: Io['env']): Promise<string | undefined> {
+  return namesStore(flags) ? (await import('../admin/client.ts')).otherNode({ ...flags }, env) : undefined
+}

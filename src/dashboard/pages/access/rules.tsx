@@ -1,0 +1,112 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import type { RulePage } from '../../../api/access.ts'
+import { api } from '../../../api/index.ts'
+import { call } from '../../api.ts'
+import { Badge, Card, Code } from '../../components/display.tsx'
+import { Field, Form, Select, TextArea, type Values } from '../../components/form.tsx'
+import { type Column, PagedTable } from '../../components/table.tsx'
+import { Change, namesOf, ReadOnly } from './shared.tsx'
+
+type Rule = RulePage['items'][number]
+
+const actions = ['publish', 'subscribe', 'receive', 'retain', 'will', 'shared'] as const
+const lists = [
+  ['users', 'Users'],
+  ['groups', 'Groups'],
+  ['clientIds', 'Client ids'],
+] as const
+
+const columns: Column<Rule>[] = [
+  { head: 'Effect', cell: (row) => <Badge state={row.effect} /> },
+  { head: 'Who', cell: (row) => row.who },
+  { head: 'MQTT actions', cell: (row) => row.actions.join(', ') },
+  { head: 'Topics', cell: (row) => <Code text={row.topics.join(', ')} /> },
+  { head: 'Source', cell: placeOf, wide: true },
+  { head: 'Actions', cell: (row) => (row.readOnly ? <ReadOnly /> : <RuleActions rule={row} />), right: true },
+]
+
+export function Rules(): VNode {
+  const [search, setSearch] = useState<Values>({})
+  return (
+    <Card title="Rules" actions={<SaveRule />}>
+      <Form submit="Search" run={setSearch}>
+        <Field label="User, group or topic" name="search" />
+      </Form>
+      <PagedTable route={api.access.rules} query={search} columns={columns} rowKey={(row) => JSON.stringify(row)}>
+        No rules found. Without any rule, everything is allowed.
+      </PagedTable>
+    </Card>
+  )
+}
+
+function placeOf({ source = 'stored', line }: Rule): VNode {
+  return <span title={source}>{source.split(/[/\\]/).at(-1) + (line === undefined ? '' : `:${line}`)}</span>
+}
+
+function RuleActions({ rule }: { rule: Rule }): VNode {
+  return (
+    <div class="buttons-of-entry">
+      <SaveRule rule={rule} />
+      <Change
+        label="Remove"
+        danger
+        question={`Remove this rule: ${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')} for ${rule.who}?`}
+        send={(_, dryRun) => call(api.access.deleteRule, { id: rule.id!, dryRun })}
+        done={() => 'Removed the rule.'}
+      />
+    </div>
+  )
+}
+
+/** Adds a rule, or replaces the given one. */
+function SaveRule({ rule }: { rule?: Rule }): VNode {
+  const who = rule?.clients ?? {}
+  const send = (values: Values, dryRun: boolean) => {
+    const named = lists.map(([key]) => [key, namesOf(values[key], who[key])] as const)
+    return call(api.access.addRule, {
+      effect: values.effect as Rule['effect'],
+      who: {
+        ...Object.fromEntries(named.filter(([, names]) => names.length > 0)),
+        ...(values.anonymous && { anonymous: true }),
+        ...(values.everybody && { everybody: true }),
+      },
+      actions: actions.filter((action) => values[action]),
+      topics: values.topics?.split(/\r?\n/).filter(Boolean) ?? [],
+      ...{ replaces: rule?.id, dryRun },
+    })
+  }
+  return (
+    <Change
+      label={rule ? 'Edit' : 'Add rule'}
+      submit={rule ? 'Save' : 'Add rule'}
+      primary={!rule}
+      question="A rule that denies wins. A subscriber needs subscribe and receive. Separate names by commas."
+      send={send}
+      done={({ changed }) => (changed === 0 ? 'This rule exists already.' : 'Saved the rule.')}
+    >
+      <Select label="Effect" name="effect" options={['allow', 'deny']} defaultValue={rule?.effect ?? 'allow'} />
+      {lists.map(([key, label]) => (
+        <Field label={label} name={key} defaultValue={who[key]?.join(', ') ?? ''} />
+      ))}
+      <fieldset class="choices">
+        <legend>Further clients</legend>
+        <Field label="Anonymous clients" name="anonymous" type="checkbox" defaultChecked={who.anonymous === true} />
+        <Field label="Everybody" name="everybody" type="checkbox" defaultChecked={who.everybody === true} />
+      </fieldset>
+      <fieldset class="choices">
+        <legend>Actions</legend>
+        {actions.map((name, at) => (
+          <Field label={name} name={name} type="checkbox" defaultChecked={rule?.actions.includes(name) ?? at < 3} />
+        ))}
+      </fieldset>
+      <TextArea
+        label="Topic filters"
+        name="topics"
+        required
+        placeholder="One on each line. %u is the user name, %c the client id."
+        defaultValue={rule?.topics.join('\n') ?? ''}
+      />
+    </Change>
+  )
+}

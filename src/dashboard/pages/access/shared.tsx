@@ -1,0 +1,44 @@
+import type { VNode } from 'preact'
+import { previewLines } from '../../../api/access-changes.ts'
+import type { AccessPreview } from '../../../api/access.ts'
+import { Action } from '../../components/action.tsx'
+import type { Parent } from '../../components/display.tsx'
+import type { Values } from '../../components/form.tsx'
+import { visible } from '../../format.ts'
+import '../../styles/access.css'
+
+interface ChangeProps<Answer> extends Parent {
+  readonly label: string
+  readonly question: string
+  readonly submit?: string
+  readonly primary?: boolean
+  readonly danger?: boolean
+  readonly send: (values: Values, dryRun: boolean) => Promise<Answer>
+  readonly done: (answer: Answer) => string | VNode
+}
+
+/** An action with a preview of the clients that it affects. */
+export function Change<Answer extends { readonly preview?: AccessPreview }>(props: ChangeProps<Answer>): VNode {
+  const { send, done, ...action } = props
+  const preview = async (values: Values): Promise<VNode> => {
+    const effects = (await send(values, true)).preview!
+    const isHarmless = effects.disconnected + effects.subscriptions === 0 && !effects.unreachable
+    return (
+      <>
+        {previewLines(effects).map((line) => (
+          <p class={`notice ${isHarmless ? 'good' : 'warn'}`}>{visible(line)}.</p>
+        ))}
+      </>
+    )
+  }
+  return <Action {...action} scope="admin" preview={preview} run={async (values) => done(await send(values, false))} />
+}
+
+export function ReadOnly(): VNode {
+  return <span class="badge">read-only</span>
+}
+
+/** Names that are separated by commas. @param before kept if the text is unchanged, as a name may contain a comma */
+export function namesOf(text = '', before: readonly string[] = []): readonly string[] {
+  return text === before.join(', ') ? before : text.split(',').flatMap((name) => name.trim() || [])
+}

@@ -1,0 +1,144 @@
+import { createRef, type VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import { importPasswordFile, type UserImport } from '../../../api/access-changes.ts'
+import type { UserPage } from '../../../api/access.ts'
+import { api } from '../../../api/index.ts'
+import { call } from '../../api.ts'
+import { Action } from '../../components/action.tsx'
+import { Card } from '../../components/display.tsx'
+import { Field, Form, type Values } from '../../components/form.tsx'
+import { type Column, PagedTable } from '../../components/table.tsx'
+import { many, visible } from '../../format.ts'
+import { Change, namesOf, ReadOnly } from './shared.tsx'
+
+type User = UserPage['items'][number]
+
+const sources = { users: 'users file', mosquitto: 'password_file', stored: 'stored' }
+
+const columns: Column<User>[] = [
+  { head: 'Name', cell: (row) => row.name },
+  { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
+  { head: 'Tenant', cell: (row) => row.tenant ?? '', wide: true },
+  { head: 'Log-in', cell: (row) => [row.password, row.scram && 'SCRAM'].filter(Boolean).join(', '), wide: true },
+  { head: 'Source', cell: (row) => sources[row.source], wide: true },
+  { head: 'Actions', cell: (row) => (row.readOnly ? <ReadOnly /> : <UserActions user={row} />), right: true },
+]
+
+export function Users(): VNode {
+  const [search, setSearch] = useState<Values>({})
+  const actions = (
+    <div class="buttons-of-entry">
+      <Import />
+      <Action label="Add user" question="It can log in on all nodes at once." scope="admin" primary run={addUser}>
+        <Field label="Name" name="name" required />
+        <Password hint="Empty: one is generated." />
+        <Affiliation />
+      </Action>
+    </div>
+  )
+  return (
+    <Card title="Users" actions={actions}>
+      <Form submit="Search" run={setSearch}>
+        <Field label="Name" name="search" />
+        <Field label="Group" name="group" />
+      </Form>
+      <PagedTable route={api.access.users} query={search} columns={columns} rowKey={(row) => row.source + row.name}>
+        No users found.
+      </PagedTable>
+    </Card>
+  )
+}
+
+async function addUser({ name = '', password, tenant, groups }: Values): Promise<string | VNode> {
+  const added = await call(api.access.addUser, { name, password, tenant, groups: namesOf(groups) })
+  return withPassword(`Added the user ${name}.`, added.password)
+}
+
+function UserActions({ user }: { user: User }): VNode {
+  const { name } = user
+  const update = ({ password, generate, tenant, groups }: Values, dryRun: boolean) =>
+    call(api.access.updateUser, {
+      ...{ name, password, dryRun, generatePassword: generate !== undefined },
+      ...{ tenant: tenant ?? null, groups: namesOf(groups, user.groups) },
+    })
+  return (
+    <div class="buttons-of-entry">
+      <Change
+        label="Edit"
+        submit="Save"
+        question={`A new password or tenant disconnects the clients of ${name}.`}
+        send={update}
+        done={({ password }) => withPassword(`Changed the user ${name}.`, password)}
+      >
+        <Affiliation user={user} />
+        <Password hint="Empty: it stays the same." />
+        <Field label="Generate a new password" name="generate" type="checkbox" />
+      </Change>
+      <Change
+        label="Remove"
+        danger
+        question={`Remove the user ${name}? Its sessions, and rules that name it, are kept.`}
+        send={(_, dryRun) => call(api.access.deleteUser, { name, dryRun })}
+        done={() => `Removed the user ${name}.`}
+      />
+    </div>
+  )
+}
+
+function Password({ hint }: { hint: string }): VNode {
+  return <Field label="Password" name="password" type="password" autocomplete="new-password" hint={hint} />
+}
+
+function Affiliation({ user }: { user?: User }): VNode {
+  return (
+    <>
+      <Field label="Groups" name="groups" defaultValue={user?.groups.join(', ') ?? ''} hint="Separated by commas." />
+      <Field label="Tenant" name="tenant" defaultValue={user?.tenant ?? ''} />
+    </>
+  )
+}
+
+function withPassword(text: string, password: string | undefined): string | VNode {
+  if (password === undefined) return text
+  return (
+    <>
+      <p>{visible(text)} Copy its password now: it is shown only once.</p>
+      <code class="generated-password">{password}</code>
+    </>
+  )
+}
+
+const bar = createRef<HTMLProgressElement>()
+
+function Import(): VNode {
+  return (
+    <Change
+      label="Import"
+      question="Adds the users of a password_file of Mosquitto. All lines are checked first."
+      send={importFile}
+      done={({ changed }) => `Imported ${many(changed, 'user')}.`}
+    >
+      <Field label="File" name="file" type="file" required />
+      <Field label="Replace the passwords of existing users" name="replace" type="checkbox" />
+      <progress ref={bar} class="import-progress" aria-label="Progress" hidden />
+    </Change>
+  )
+}
+
+async function importFile({ file, replace }: Values, dryRun: boolean): Promise<UserImport> {
+  const progress = (share: number, step: string): void => {
+    const value = dryRun ? share : (share + Number(step === 'import')) / 2
+    if (bar.current) Object.assign(bar.current, { value, hidden: false })
+  }
+  const bytes = new Uint8Array(await (file as unknown as File).arrayBuffer())
+  return importPasswordFile(call, textOf(bytes), { replace: replace !== undefined, dryRun, progress })
+}
+
+function textOf(bytes: Uint8Array): string {
+  const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8'
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r\n?/g, '\n')
+  } catch {
+    throw new Error('The file is not text in UTF-8 or UTF-16. Save it as UTF-8.')
+  }
+}

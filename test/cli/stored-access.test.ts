@@ -1,0 +1,68 @@
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { hash, storingBroker } from '../support/stored-access.ts'
+import { cells } from './administered.ts'
+
+const words = (line: string): string[] => line.split(' ')
+
+test('without a file, users and acl change the store, and ask before clients are affected', async () => {
+  const { run, connect, files } = await storingBroker()
+  const added = await run(words('users add lamp --generate --group lamps'))
+  const lamp = await connect('lamp', added.out.trim())
+  const id = /rule (\S+)/.exec((await run(words('acl set allow subscribe l/# --group lamps'))).err)![1]!
+  await lamp.subscribe('l/1', 0)
+  expect(cells((await run(words('acl ls --search lamps'))).out)[1]).toEqual([
+    id,
+    'allow',
+    'group lamps',
+    'subscribe',
+    'l/#',
+    'stored',
+  ])
+  expect(await run(words('acl test lamp sub l/1'))).toMatchObject({ code: 0 })
+  for (const [command, effect] of [
+    [`acl rm ${id}`, '1 subscription'],
+    ['acl set deny subscribe l/# --everybody', '1 subscription'],
+    ['users edit lamp --no-group', '1 subscription'],
+    ['users groups rm lamps', '1 subscription'],
+    ['users passwd lamp --generate', 'disconnected: lamp-1'],
+    ['users rm lamp', 'disconnected: lamp-1'],
+  ] as const) {
+    const { code, err } = await run(words(command))
+    expect([code, err.includes(effect), err.includes('--yes')], `${command}: ${err}`).toEqual([2, true, true])
+  }
+  await lamp.expectQuiet()
+  await run(words('users rm lamp --yes'))
+  await lamp.expect('disconnect')
+  expect((await run(['users', 'import', files.write('passwd', `fan:${hash}\n`)])).err).toContain('1 user imported')
+  await run(words('users groups add ops fan'))
+  expect(cells((await run(words('users groups ls'))).out)[1]).toEqual(['ops', '2', '1'])
+  expect(cells((await run(words('users ls --no-headers'))).out)).toEqual([
+    ['ann', 'argon2id', 'false', '-', 'ops', 'file, read-only'],
+    ['fan', 'sha512', 'false', '-', 'ops', 'stored'],
+  ])
+})
+
+test('defs copies stored users, rules and bans, and prunes only the parts that a file has', async () => {
+  const [from, to] = [await storingBroker(), await storingBroker()]
+  await from.run(words('users add lamp --group lamps'), { input: 'secret' })
+  await from.run(words('acl set allow subscribe,publish l/# --group lamps --user x'))
+  await from.node.api.call('POST', '/v1/bans', { client: 'loop', seconds: 600 })
+  await to.node.api.call('POST', '/v1/bans', { user: 'old' })
+  const input = (await from.run(words('defs export'))).out
+  const config = ['-c', join(to.files.folder, 'godwit.yaml')]
+  const onlyFiles = (await to.run(['defs', 'export', ...config])).out.replace(/,\s*"storedUsers".*/s, '}')
+  const { out } = await to.run([...words('defs import - --prune --yes --no-headers'), ...config], { input })
+  expect(cells(out).map(([action, section]) => `${action} ${section}`)).toEqual([
+    'add storedUsers',
+    'add storedRules',
+    'remove bans',
+    'add bans',
+  ])
+  await (await to.connect('lamp', 'secret')).subscribe('l/1', 0)
+  expect(await to.run(words('defs diff -'), { input })).toMatchObject({ code: 0 })
+  expect((await to.run([...words('defs import - --prune'), ...config], { input: onlyFiles })).err).toContain(
+    'nothing to change',
+  )
+  expect(await to.run(words('defs import -'), { input: input.replace('l/#', '#/l') })).toMatchObject({ code: 3 })
+})
