@@ -79,7 +79,9 @@ export class AccessAdmin {
     return this.#run(request, () => ({ users: [[name, undefined]] }))
   }
 
-  importUsers(request: Request<'importUsers'>): Promise<Changed> {
+  async importUsers(request: Request<'importUsers'>): Promise<Changed> {
+    // The checks of a host program wait for no I/O, so clients would not be served between them.
+    await new Slices(this.#clock).next()
     const { lines, firstLine, replace } = request.body
     const faults: LineError[] = []
     const broken = lines.findIndex((line) => line.includes('\n'))
