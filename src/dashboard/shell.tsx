@@ -1,10 +1,10 @@
 import type { VNode } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { alarmsOf } from '../api/alarm-kinds.ts'
 import { api } from '../api/index.ts'
 import type { Scope } from '../api/scopes.ts'
 import { call, loggedOut } from './api.ts'
 import { Actions } from './components/action.tsx'
+import { distinctAlarms } from './components/alarms.tsx'
 import { Empty, Problem } from './components/display.tsx'
 import { Icon } from './components/icon.tsx'
 import { many, visible } from './format.ts'
@@ -142,7 +142,7 @@ function Connection(): VNode {
   const { isLost, sample } = useLive()
   const isCluster = sample?.nodes.some(({ links }) => links.length > 0)
   const live = isCluster ? `Live · node ${node}` : 'Live'
-  const alarms = alarmsOf(sample ?? { nodes: [] })
+  const alarms = distinctAlarms(sample ?? { nodes: [] })
   return (
     <>
       {alarms.length > 0 && (

@@ -23,7 +23,8 @@ test('bans a device that is connected to another node, and lists a reconnect loo
       .poll(() => visit(url, 'lamp-7').catch(({ code }: { code: number }) => code), { timeout: 20_000 })
       .toBe(0x8a)
 
-  await ui.follow('Bans')
+  await shows(ui.main, /Banned until .*: client lamp-7\./)
+  await ui.follow('Show the bans')
   await ui.act(ui.main, 'Add ban', 'Banned address 192.0.2.0/24.', { 'Address or range': '192.0.2.9/24' })
   await shows(ui.card('Reconnect loops'), /fan-2 operator .* 4 Ban/)
   await ui.inspect('bans', 'floods the broker')

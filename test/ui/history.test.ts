@@ -66,6 +66,11 @@ test('history after a reload, ranges in the URL, from an alarm to its cause, and
   const red = ui.card('Nodes').locator('tr.bad')
   await shows(red, /^c (unreachable|dead) –/)
   await ui.inspect('overview-dead-node', 'no history from node c')
+  await shows(ui.main, 'as it does not answer: node c.')
+  if (bySize(false, false, true)) {
+    await shows(ui.card('Active alarms'), /node c is not reachable What to do: .* on node a, b/)
+    expect(await ui.card('Active alarms').getByText('node c is not reachable').count()).toBe(1)
+  }
   await ui.follow('Node c')
   await shows(page.locator('h1'), 'Cluster')
   await shows(red, /^c (unreachable|dead) –/)

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import type { NodeAlarm } from '../../api/alarm-kinds.ts'
+import { alarmsOf, type NodeAlarm } from '../../api/alarm-kinds.ts'
 import { time, visible, words } from '../format.ts'
 import { linkTo } from '../router.ts'
 import { Card } from './display.tsx'
@@ -15,6 +15,19 @@ const pagesOfKinds: Readonly<Record<string, Link>> = {
   ...{ disk: nodes, memory: nodes, replica: nodes, 'disk-filling': queues, overtaken: queues },
   'dead-letters': ['Dead letters', linkTo('queues')],
   limit: ['Limits', linkTo('configuration')],
+}
+
+/** Each node reports a node that is down, with its own count of waiting messages. These alarms become one. */
+export function distinctAlarms(status: Parameters<typeof alarmsOf>[0]): NodeAlarm[] {
+  const all = alarmsOf(status)
+  const down = all.filter(({ alarm }) => alarm === 'node-down')
+  return all.flatMap((one) => {
+    const name = one.alarm === 'node-down' ? one.names?.node : undefined
+    const same = name === undefined ? [] : down.filter(({ names }) => names?.node === name)
+    if (same.length < 2) return [one]
+    const node = same.map(({ node }) => node).join(', ')
+    return one === same[0] ? [{ ...one, node, text: `node ${name} is not reachable` }] : []
+  })
 }
 
 /** @param showsNodes says on which node each alarm is */

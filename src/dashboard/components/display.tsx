@@ -90,7 +90,10 @@ export function Problem({ text }: { text: string | undefined }): VNode | null {
 
 export function Unreachable({ nodes = [] }: { nodes?: readonly string[] }): VNode | null {
   return nodes.length === 0 ? null : (
-    <p class="notice warn">Not included, as they do not answer: nodes {nodes.join(', ')}.</p>
+    <p class="notice warn">
+      Not included, as {nodes.length === 1 ? 'it does not answer: node' : 'they do not answer: nodes'}{' '}
+      {nodes.join(', ')}.
+    </p>
   )
 }
 

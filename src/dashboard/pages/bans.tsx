@@ -6,7 +6,9 @@ import { Action } from '../components/action.tsx'
 import { Card, ClientLink } from '../components/display.tsx'
 import { Field, Select, type Values } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { time } from '../format.ts'
+import { time, visible } from '../format.ts'
+import { useAnswer } from '../polling.ts'
+import { linkTo } from '../router.ts'
 
 type BanTarget = Partial<Record<'client' | 'user' | 'address' | 'tenant', string | undefined>>
 
@@ -89,6 +91,19 @@ export function BanClient({ client, user, address, tenant }: BanTarget): VNode {
       <Select label="Whom" name="target" options={Object.keys(names)} labels={Object.fromEntries(names.entries())} />
       <Terms />
     </Action>
+  )
+}
+
+/** Names a ban of this client id. A client with a clean session has no other details after its ban. */
+export function BanNotice({ client, tenant = '' }: { client: string; tenant: string | undefined }): VNode | null {
+  const { data } = useAnswer(api.bans.list, { search: client })
+  const found = data?.items.find((ban) => ban.client === client && (ban.tenant ?? tenant) === tenant)
+  if (!found) return null
+  const until = found.expiresAt === undefined ? 'the ban is removed' : time(found.expiresAt)
+  return (
+    <p class="notice warn">
+      Banned until {until}: {visible(targetText(found))}. <a href={linkTo('bans')}>Show the bans</a>
+    </p>
   )
 }
 

@@ -14,7 +14,7 @@ import { bytes, duration, many, number, payloadText, time, visible, words } from
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
-import { BanClient } from './bans.tsx'
+import { BanClient, BanNotice } from './bans.tsx'
 import { DeleteSession, Disconnect } from './clients.tsx'
 
 const filterColumns: Column<SubscriptionOptions>[] = [
@@ -55,6 +55,7 @@ export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
   const payload = useScope('operate')
   return (
     <>
+      <BanNotice client={id} tenant={tenant} />
       <Loaded from={useAnswer(api.sessions.show, name)}>
         {(session) => (
           <>

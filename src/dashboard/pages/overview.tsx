@@ -1,8 +1,7 @@
 import type { VNode } from 'preact'
-import { alarmsOf } from '../../api/alarm-kinds.ts'
 import type { LiveEvent, LiveNode } from '../../api/dashboard.ts'
 import type { NodeAccount } from '../../api/status.ts'
-import { AlarmList } from '../components/alarms.tsx'
+import { AlarmList, distinctAlarms } from '../components/alarms.tsx'
 import { Card, Facts, Loaded } from '../components/display.tsx'
 import { History, type Panel } from '../components/history.tsx'
 import { listenerColumn, Nodes } from '../components/nodes.tsx'
@@ -20,7 +19,7 @@ const panels: readonly Panel[] = [
   ['Drops / s', { 'dropped copies': 'dropped', 'refused messages': 'refused' }],
   ['Connections', { clients: 'clients', sessions: 'sessions' }],
   ['Traffic / s', { in: 'bytesIn', out: 'bytesOut' }, bytes],
-  ['Queue depth', { messages: 'queued' }],
+  ['Queued for clients', { messages: 'queued' }],
   ['Commit latency, ms', { mean: 'commitMeanMs', p99: 'commitP99Ms' }],
   ['Event loop delay, ms', { max: 'delayMaxMs' }],
   ['Memory', { resident: 'residentBytes' }, bytes],
@@ -44,7 +43,7 @@ export function Overview(): VNode {
 
 function Alarms({ sample }: { sample: LiveEvent }): VNode {
   const { nodes } = sample
-  const alarms = alarmsOf(sample)
+  const alarms = distinctAlarms(sample)
   if (alarms.length > 0) return <AlarmList alarms={alarms} showsNodes={nodes.some(({ links }) => links.length > 0)} />
   const isUnused = nodes.every(({ sessions }) => sessions === 0)
   return (
@@ -65,7 +64,7 @@ function Totals({ nodes }: OfNodes): VNode {
     Subscriptions: sum(nodes, (node) => node.subscriptions),
     'Messages in / s': sum(nodes, (node) => node.rates.messagesIn),
     'Messages out / s': sum(nodes, (node) => node.rates.messagesOut),
-    'Queued messages': sum(nodes, (node) => node.messages.queued),
+    'Queued for clients': sum(nodes, (node) => node.messages.queued),
     'Retained messages': Math.max(0, ...nodes.map((node) => node.retainedMessages)),
   }
   return <Facts large of={totals} />
