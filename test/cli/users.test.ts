@@ -285,7 +285,7 @@ describe('users import', () => {
     expect(await users(['import', bad])).toEqual({
       code: 3,
       out: '',
-      err: `${bad}:1:1: the value for "a" is not a password hash\nerror: a mistake in the configuration\n`,
+      err: `${bad}:1:1: the value for "a" is not a password hash\nerror: nothing was imported, as 1 line cannot be used\n`,
     })
     expect(text()).toBe(before)
     expect((await users(['import', 'test/access/mosquitto-pbkdf2.txt', '--replace'])).code).toBe(0)

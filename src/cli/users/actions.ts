@@ -17,7 +17,7 @@ import { readTextPieces, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
-import { changeUsers, checkName, fileOf, readUsers, throwIfFaults, userMissing } from './file.ts'
+import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
 import { newPassword, showGenerated } from './password.ts'
 
 /** `godwit users ls`. */
@@ -143,9 +143,14 @@ export function readPasswordFile(from: string, io: Io) {
   const faults: LineError[] = []
   const warnings: LineError[] = []
   const users = parseMosquittoPasswords(text, faults, warnings)
-  throwIfFaults(from, faults)
+  const show = (problems: readonly LineError[]): void => {
+    for (const line of firstProblems(problems.map((problem) => ({ source: from, ...problem }))))
+      note(io, escapeControls(line))
+  }
+  show(faults)
+  if (faults.length > 0)
+    throw new CliError(Exit.config, `nothing was imported, as ${plural(faults.length, 'line')} cannot be used`)
   if (guesses > 0) note(io, `${from} ${guessedText}`)
-  for (const line of firstProblems(warnings.map((warning) => ({ source: from, ...warning }))))
-    note(io, escapeControls(line))
+  show(warnings)
   return { text, users }
 }

@@ -78,7 +78,7 @@ export async function changeUsers(file: string, change: (users: UsersText) => vo
 }
 
 /** @throws ConfigError when there are any */
-export function throwIfFaults(source: string, faults: readonly LineError[]): void {
+function throwIfFaults(source: string, faults: readonly LineError[]): void {
   if (faults.length > 0) throw new ConfigError(faults.map((error) => ({ source, ...error })))
 }
 

@@ -62,7 +62,8 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
   const call = await storeCalls(flags, io)
   const { replace, dryRun } = flags
   const progress = new Progress(io)
-  const { changed, preview } = await importPasswordFile(call, readPasswordFile(from, io).text, {
+  const file = readPasswordFile(from, io)
+  const { changed, preview } = await importPasswordFile(call, file.text, {
     ...{ replace, dryRun },
     progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
     async confirm({ changed, preview }) {
@@ -75,6 +76,8 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
   if (dryRun) showPreview(preview, io)
   const users = plural(changed, 'user')
   note(io, dryRun ? `would import ${users} into the store` : `${users} imported into the store`)
+  const existing = file.users.size - changed
+  if (existing > 0) note(io, `${plural(existing, 'user')} already in the store with the same password`)
 }
 
 export function listGroups(flags: ListFlags & { readonly search?: string }, io: Io): Promise<void> {
