@@ -27,8 +27,8 @@ export function backupCommand(io: Io): Command {
 }
 
 const createHelp = `
-The backup contains all stored data that the node had acknowledged when the command began. The command prints its
-path. If the store is damaged, the backup is kept and the exit code is 1.`
+The backup contains all stored data that the node had acknowledged when the command began, including stored users,
+rules and bans. The command prints its path. If the store is damaged, the backup is kept and the exit code is 1.`
 
 function createCommand(io: Io): Command {
   return new Command('create')
@@ -72,6 +72,7 @@ export function restoreCommand(io: Io): Command {
     .option('--replace', 'replace an existing store; it is moved to replaced-TIME in the data directory')
     .option('--dry-run', 'check the backup and the data directory, and change nothing')
     .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', '\nStored users, rules and bans are restored together with sessions and messages.')
     .action(async (backup: string, flags: RestoreFlags) =>
       (await import('./backup/restore.ts')).restore(backup, flags, io),
     )

@@ -23,11 +23,16 @@ function command(name: string, description: string): Command {
     .addOption(new ConfigOption('configuration file of the broker', otherBroker))
 }
 
+const exportHelp = `
+Only the queues and streams of the configuration file are exported. Those that were created at run time are not; they
+are part of a backup.`
+
 function exportCommand(io: Io): Command {
   return command('export', 'write the definitions as JSON, including password hashes')
     .argument('[file]', 'file to write, or - for stdout', '-')
     .option('--data <directory>', storeDataHelp)
     .option('--yes', 'replace an existing file without asking')
+    .addHelpText('after', exportHelp)
     .action(async (file: string, flags: DefsFlags) =>
       (await import('./defs/actions.ts')).exportDefinitions(file, flags, io),
     )

@@ -10,8 +10,10 @@ export interface AdministeredBroker extends TestBroker {
   readonly start: (args: readonly string[], given?: Given) => Godwit
 }
 
-export async function startAdministered(options: TestBrokerOptions = {}): Promise<AdministeredBroker> {
-  const data = temporaryFolder()
+export async function startAdministered(
+  options: TestBrokerOptions = {},
+  data = temporaryFolder(),
+): Promise<AdministeredBroker> {
   const admin = { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined }
   const broker = await startBroker({ ...options, data, config: { ...options.config, admin } })
   return {

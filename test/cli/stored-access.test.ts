@@ -1,7 +1,9 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { temporaryFolder } from '../support/broker.ts'
 import { hash, storingBroker } from '../support/stored-access.ts'
 import { cells } from './administered.ts'
+import { godwit } from './godwit.ts'
 
 const words = (line: string): string[] => line.split(' ')
 
@@ -35,6 +37,9 @@ test('without a file, users and acl change the store, and ask before clients are
   await run(words('users rm lamp --yes'))
   await lamp.expect('disconnect')
   expect((await run(['users', 'import', files.write('passwd', `fan:${hash}\n`)])).err).toContain('1 user imported')
+  expect((await run(['users', 'import', join(files.folder, 'passwd')])).err).toBe(
+    '0 users imported into the store\n1 user already in the store with the same password\n',
+  )
   await run(words('users groups add ops fan'))
   expect(cells((await run(words('users groups ls'))).out)[1]).toEqual(['ops', '2', '1'])
   expect(cells((await run(words('users ls --no-headers'))).out)).toEqual([
@@ -65,4 +70,18 @@ test('defs copies stored users, rules and bans, and prunes only the parts that a
     'nothing to change',
   )
   expect(await to.run(words('defs import -'), { input: input.replace('l/#', '#/l') })).toMatchObject({ code: 3 })
+})
+
+test('a backup contains stored users, rules and bans', async () => {
+  const from = await storingBroker()
+  await from.run(words('users add lamp --group lamps'), { input: 'secret' })
+  await from.run(words('acl set allow subscribe l/# --group lamps'))
+  await from.run(words('bans add --client loop'))
+  const backup = (await from.run(['backup', 'create', temporaryFolder()])).out.trim()
+  const data = temporaryFolder()
+  expect(await godwit(['restore', backup, '--data', data])).toMatchObject({ code: 0 })
+  const to = await storingBroker(data)
+  await (await to.connect('lamp', 'secret')).subscribe('l/1', 0)
+  expect(await to.run(words('acl test lamp sub l/1'))).toMatchObject({ code: 0 })
+  expect((await to.run(words('bans ls'))).out).toContain('loop')
 })

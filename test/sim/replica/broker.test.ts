@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { Collections } from '../../../src/services/collections.ts'
 import { DurabilityRules } from '../../../src/services/durability.ts'
 import { copiedFolders } from '../../../src/replica/watched-disk.ts'
 import { Deployment } from './deployment.ts'
@@ -90,6 +91,19 @@ describe('a start', () => {
     }
     site.deliver()
     expect(a.exits).toEqual([])
+  })
+
+  test('restores stored users, rules and bans', () => {
+    const { site, a } = loaded()
+    const before = new Collections(a.store, a.process)
+    for (const [at, collection] of before.all.entries()) collection.set('key', { at })
+    let isConfirmed = false
+    before.whenConfirmed(() => (isConfirmed = true))
+    site.until(() => isConfirmed)
+    site.destroy('a')
+    const after = new Collections(site.boot('a').store, a.process)
+    const names = ['stored-users', 'stored-rules', 'bans'] as const
+    expect(names.map((name) => after.of(name).get('key'))).toEqual([{ at: 0 }, { at: 1 }, { at: 2 }])
   })
 
   test('fences the owner within a second, which returns only after its replacement has stopped', () => {
