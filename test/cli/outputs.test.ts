@@ -157,7 +157,8 @@ test('any node of a cluster answers for an output', async () => {
   await run('outputs pause readings')
   await publish(b.broker, 'plant/1', '1')
   expect(await outputs.why({ topic: 'plant/1' })).toMatchObject([{ node: 'b', answer: 'queued' }])
-  expect((await outputs.preview('readings')).preview).toEqual(['row 1'])
+  // An output reads a message when it is synced, which may be after its acknowledgement.
+  await expect.poll(async () => (await outputs.preview('readings')).preview, patient).toEqual(['row 1'])
   await b.broker.node.close()
   expect(await outputs.why({ topic: 'plant/1' })).toMatchObject([{ text: 'it waits for node b, which has the output' }])
 })
