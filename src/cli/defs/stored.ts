@@ -3,7 +3,7 @@ import type { Rule } from '../../access/rules.ts'
 import { ruleId, type StoredUser } from '../../access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../api/access-changes.ts'
 import type { AccessPreview } from '../../api/access.ts'
-import * as contracts from '../../api/contracts.ts'
+import { banContract } from '../../api/bans.ts'
 import { api, type ApiCall, type InputOf } from '../../api/index.ts'
 import { permissionsSchema } from '../../config/permissions.ts'
 import type { Problem } from '../../config/problem.ts'
@@ -62,7 +62,7 @@ function byTarget(bans: readonly ExportedBan[]): Record<string, ExportedBan> {
 
 export function storedProblems(source: string, { storedRules, bans }: DefinitionsFile): Problem[] {
   const mapOf = (entry: z.ZodType) => z.record(z.string(), entry, 'must be a map').optional()
-  const schema = z.object({ storedRules: mapOf(permissionsSchema.element), bans: mapOf(contracts.bans.add.body) })
+  const schema = z.object({ storedRules: mapOf(permissionsSchema.element), bans: mapOf(banContract.add.body) })
   const issues = schema.safeParse({ storedRules, bans }).error?.issues ?? []
   return issues.map(({ path, message }) => ({ source, key: path.join('.'), message }))
 }
