@@ -41,7 +41,7 @@ import { ClientBans } from './connect/client-bans.ts'
 import { ConnectHandshake } from './connect/connect.ts'
 import { DisconnectHistory } from './monitoring/disconnects.ts'
 import { readStats } from './monitoring/stats.ts'
-import type { BrokerCoreOptions } from './options.ts'
+import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import { Presence } from './presence/presence.ts'
 import type { MessageRouter } from '../publish/message-router.ts'
@@ -65,15 +65,6 @@ export interface OwnMessage {
   readonly payload: Uint8Array
   readonly qos: QoS
   readonly retain: boolean
-}
-
-/** What a reload of the configuration changes besides log-ins and permissions. */
-export interface BrokerSettings extends Pick<
-  BrokerCoreOptions,
-  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'presence' | 'reconnectLoops' | 'destinations'
-> {
-  /** Default: unlimited. */
-  readonly memoryLimitBytes?: number | undefined
 }
 
 /**

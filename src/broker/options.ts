@@ -58,3 +58,12 @@ export interface BrokerCoreOptions {
   /** Connections that listeners have refused, for `$SYS`. Default: 0. */
   readonly connectionsRefused?: () => number
 }
+
+/** What a reload of the configuration changes besides log-ins and permissions. */
+export interface BrokerSettings extends Pick<
+  BrokerCoreOptions,
+  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'presence' | 'reconnectLoops' | 'destinations'
+> {
+  /** Default: unlimited. */
+  readonly memoryLimitBytes?: number | undefined
+}

@@ -39,6 +39,7 @@ function callsOf(names: readonly string[], groups: string): string[] {
 }
 
 test('the package installs, runs within the limits of its unit, upgrades and is purged', async (context) => {
+  // The package is installed into an overlay, so that the machine stays unchanged. CI runs as root.
   context.skip(!canMount, 'mount namespaces need root')
   tool('systemd-analyze', context)
   const [scratch, shared] = [temporary(), temporary()]
