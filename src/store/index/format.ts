@@ -49,8 +49,9 @@ export const IndexRecord = {
  *   4   segments of the log may have any size, and the index has its own files
  *   5   tables; recipients may have an arrival time and a note
  *   6   buffers of outputs; messages may have a sender note; sessions may name a listener
+ *   7   owners of stored data; further tables
  */
-export const format = 6
+export const format = 7
 
 export interface Meta {
   readonly format: number

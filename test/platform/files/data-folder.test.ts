@@ -114,12 +114,12 @@ describe('a data directory', () => {
     expect(names().sort()).toEqual(before)
   })
 
-  test('of format 3 reports its index until that is removed, and then has format 6', async () => {
+  test('of format 3 reports its index until that is removed, and then has format 7', async () => {
     cpSync(golden, data, { recursive: true })
     const opened = await openDataFolder(data, false)
     expect([...opened.lmdb!].length).toBeGreaterThan(10)
     await opened.close()
-    expect(JSON.parse(readFileSync(join(data, 'store.json'), 'utf8'))).toMatchObject({ format: 6 })
+    expect(JSON.parse(readFileSync(join(data, 'store.json'), 'utf8'))).toMatchObject({ format: 7 })
     rmSync(join(data, 'index'), { recursive: true })
     const again = await openDataFolder(data, false)
     expect(again.lmdb).toBeUndefined()
