@@ -1,4 +1,5 @@
 import { clearingMessage, type Tombstone } from '../../retain/tombstones.ts'
+import { maxAheadMs } from '../../services/hybrid-clock.ts'
 import { lowerDurability } from '../../store/port.ts'
 import { bucketOf } from './buckets.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -30,7 +31,9 @@ export class TombstoneCollector {
     const { clock, tombstoneSeconds } = this.#parts.options
     const { name, stamp, expired, retiredAt } = tombstone
     if (retiredAt === 0) {
-      if (expired || clock.wall() - stamp.ms >= tombstoneSeconds * 1000) this.#parts.buckets.retire(tombstone)
+      // Without the tombstone, a node with a slow clock could give a later message an older stamp, which other nodes would ignore.
+      const keptMs = expired ? maxAheadMs : tombstoneSeconds * 1000
+      if (clock.wall() - stamp.ms >= keptMs) this.#parts.buckets.retire(tombstone)
       return
     }
     const bucket = bucketOf(name)

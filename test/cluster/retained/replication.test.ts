@@ -81,6 +81,24 @@ describe('after any faults, all nodes retain the latest message', () => {
   searchSeeds('random faults', [12, 12, 60], (seed) => expect(live(seed)).toEqual([]))
 })
 
+test('a node with a slow clock replaces an expired message at any time after its restart', () => {
+  for (let seed = 0; seed < 4; seed++)
+    for (let afterMs = 2000; afterMs < 80_000; afterMs += afterMs < 15_000 ? 500 : 5000) {
+      const cluster = new RetainedCluster(seed, { nodes: 3, tombstoneSeconds })
+      const [fast, slow] = cluster.replicas
+      slow!.skewMs = -50_000
+      cluster.heal()
+      cluster.publish(fast!, 't/0', 'old', 1)
+      cluster.run(afterMs)
+      cluster.stop(slow!, 'kill')
+      cluster.heal()
+      cluster.publish(slow!, 't/0', 'new')
+      cluster.run(10_000)
+      const texts = cluster.replicas.map((replica) => replica.content().get('t/0'))
+      expect([seed, afterMs, ...texts, ...cluster.faults()]).toEqual([seed, afterMs, 'new', 'new', 'new'])
+    }
+})
+
 describe('planted bugs are found', () => {
   const wrong = /^(later )?t\/\d+: /
   const mutants: readonly (readonly [what: string, sign: RegExp, plant: () => () => void])[] = [
