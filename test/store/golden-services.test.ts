@@ -1,0 +1,138 @@
+// @run slow alone
+import { cpSync, existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { expect, test } from 'vitest'
+import { loadConfig } from '../../src/config/config.ts'
+import { defaultStore } from '../../src/config/store.ts'
+import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
+import { startAdministered } from '../cli/administered.ts'
+import { eventually, scriptedRemote } from '../outputs/bridge/kit.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { connectPacket, RawClient } from '../support/raw.ts'
+
+// Stores with the state that needs a whole node: a bridge, the mark of another broker's bridge, an output to a topic, presence, and
+// stored users, rules and bans. Release 5f7f5628 has written state-6/services.
+// To add a new format: MAKE_GOLDEN=state-8 npx vitest run test/store/golden-services.test.ts
+
+const here = fileURLToPath(new URL('golden/', import.meta.url))
+const never = 0xffff_ffff
+const persistent = { clean: false, properties: { sessionExpiryInterval: never } }
+const numbering = { properties: { userProperties: { 'producer-offset': '1' } } }
+const incoming = { cmd: 'publish', topic: 'down/a', qos: 2, retain: false, dup: false } as const
+
+const made = process.env.MAKE_GOLDEN
+if (made !== undefined) test(`make ${made}`, () => makeServices(join(here, made, 'services')))
+
+test('a new store has the same content as the stored ones', async () => {
+  const folder = temporaryFolder()
+  await makeServices(folder)
+  await expectServices(folder)
+})
+
+test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'services'))))('%s', async (name) => {
+  const clientId = await expectServices(join(here, name, 'services'))
+  expect([name, clientId]).toEqual([name, bridgeClientIds[name]])
+})
+
+/** With which the remote broker knows the session of the bridge. */
+const bridgeClientIds: Record<string, string> = {
+  'state-6': 'godwit-cloud-ce200d07d9c4',
+}
+
+async function startSite(data: string, filters: readonly string[]) {
+  const remote = await scriptedRemote()
+  remote.granted = () => 2
+  const file = {
+    auth: { stored: true },
+    permissions: [{ effect: 'deny', who: 'everybody', actions: ['publish'], topics: ['secret'] }],
+    presence: true,
+    outputs: { copy: { filter: 'raw/#', to: 'topic', topic: "'copy/' + levels[1]" } },
+    bridges: { cloud: { url: remote.url, out: ['up/#'], in: filters.map((filter) => ({ filter, qos: 2 })) } },
+  }
+  const readFile = (): string => JSON.stringify(file)
+  const loaded = loadConfig({ flags: { config: 'godwit.yaml' }, env: {}, readFile })
+  const { auth, permissions, presence, outputs, destinations } = loaded
+  const store = { ...defaultStore, segmentBytes: 16_384 }
+  const config = { auth, permissions, presence, outputs, destinations, store }
+  const site = await startAdministered(
+    { hasher: blockingHasher, limits: { sessionExpirySeconds: never }, config },
+    data,
+  )
+  await eventually(() => remote.of('subscribe').length + remote.of('unsubscribe').length).toBeGreaterThan(0)
+  const logIn = (username: string, clientId: string) => ({ clientId, username, password: Buffer.from('secret') })
+  return {
+    ...{ site, remote },
+    run: async (line: string) =>
+      expect(await site.run(line.split(' '), { input: 'secret' })).toMatchObject({ code: 0 }),
+    connect: (clientId: string, more = {}) => RawClient.connect(site, 5, { ...logIn('ann', clientId), ...more }),
+    answerTo: async (username: string, clientId: string) => {
+      const client = await RawClient.open(site)
+      return (await client.send(connectPacket(5, logIn(username, clientId))).expect('connack')).reasonCode
+    },
+  }
+}
+
+/** Writes a store as a kill leaves it. */
+async function makeServices(to: string): Promise<void> {
+  const data = temporaryFolder()
+  const filters = ['down/#', 'removed/#']
+  const { site, run } = await startSite(data, filters)
+  for (const user of ['ann', 'deleted', 'banned']) await run(`users add ${user} --group staff`)
+  await run('users rm deleted --yes')
+  await run('acl set allow publish,retain,subscribe,receive # $events/# --group staff')
+  await run('bans add --user banned')
+  await run('bans add --client loop')
+  await site.node.close()
+
+  // What follows is only in the log.
+  const { remote, connect } = await startSite(data, filters)
+  const inbox = await connect('inbox', persistent)
+  for (const filter of ['down/#', 'copy/#', 'edge/#', '$events/disconnected/online']) await inbox.subscribe(filter, 2)
+  await inbox.disconnect()
+  const online = await connect('online', numbering)
+  await online.subscribe('copy/#', 0)
+  await publish(online, 'edge/a', 'numbered 1', offset(1))
+  await publish(online, 'raw/a', 'copied')
+  await online.expect('publish')
+  remote.send({ ...incoming, payload: 'not released', messageId: 7 })
+  await eventually(() => remote.of('pubrec')).toHaveLength(1)
+  remote.answer = () => 'silent'
+  await publish(online, 'up/a', 'not confirmed')
+  await eventually(() => remote.of('publish')).toHaveLength(1)
+  for (const part of ['store.json', 'log', 'index']) cpSync(join(data, part), join(to, part), { recursive: true })
+}
+
+/** @returns the client id of the bridge */
+async function expectServices(golden: string): Promise<string> {
+  const data = temporaryFolder()
+  cpSync(golden, data, { recursive: true })
+  const { remote, connect, answerTo } = await startSite(data, ['down/#'])
+  expect([await answerTo('deleted', 'a'), await answerTo('banned', 'a'), await answerTo('ann', 'loop')]).toEqual([
+    0x86, 0x8a, 0x8a,
+  ])
+  await eventually(() => remote.accepted).toEqual(['not confirmed'])
+  await eventually(() => remote.of('unsubscribe')).toMatchObject([{ unsubscriptions: ['removed/#'] }])
+  remote.send({ ...incoming, payload: 'not released', messageId: 7, dup: true })
+  remote.send({ ...incoming, payload: 'new', messageId: 8 })
+  await eventually(() => remote.of('pubrec')).toHaveLength(2)
+  const edge = await connect('edge', numbering)
+  for (const n of [1, 2]) await publish(edge, 'edge/a', `numbered ${n}`, offset(n))
+  await publish(edge, 'raw/a', 'last')
+
+  const inbox = await connect('inbox', persistent)
+  const texts: string[] = []
+  while (texts.at(-1) !== 'last') texts.push(String((await inbox.expect('publish')).payload))
+  const crashed: unknown = expect.stringMatching(/"user":"ann".*"broker-crashed"/)
+  expect(texts).toEqual(['numbered 1', 'copied', 'not released', crashed, 'new', 'numbered 2', 'last'])
+  return remote.of('connect')[0]!.clientId
+}
+
+function offset(n: number): object {
+  return { properties: { userProperties: { 'producer-offset': `${n} ${1_700_000_000_000 + n} edge` } } }
+}
+
+async function publish(client: RawClient, topic: string, text: string, more: object = {}): Promise<void> {
+  const { reasonCode } = await client.publish(topic, text, { qos: 1, messageId: 1, ...more }).expect('puback')
+  expect(reasonCode).toBeLessThan(0x80)
+}
