@@ -20,7 +20,9 @@ export async function answerJoin(socket: TLSSocket, directory: ClusterDirectory 
     log.warn({ remote, err: (error as Error).message }, 'the certificate request of a node could not be answered')
   }
   socket.end()
-  socket.setTimeout(timeoutMs, () => socket.destroy())
+  // Not `socket.setTimeout`, which further bytes of the peer would extend.
+  const timer = setTimeout(() => socket.destroy(), timeoutMs).unref()
+  socket.once('close', () => clearTimeout(timer))
 }
 
 async function answerTo(

@@ -1,8 +1,9 @@
+import { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
-import type { PeerCertificate } from '../../host.ts'
+import type { Bytes, PeerCertificate } from '../../host.ts'
 import type { PendingConnection } from './pending-connections.ts'
 
 /** What a stream needs of its pending connection. */
@@ -15,22 +16,26 @@ export const lingerMs = 2000
 export abstract class BaseStream<S extends Socket | WebSocket> {
   readonly openedMs: number | undefined
   protected readonly socket: S
+  protected readonly transport: Duplex
   readonly #pending: StreamOrigin | undefined
+  /** A copy, because the broker handles a client for some time after Node.js has freed its TLS state. */
+  readonly #certificate: Bytes | undefined
   #ending = false
 
-  constructor(socket: S, pending: StreamOrigin | undefined) {
+  /** @param transport the TCP or TLS socket */
+  constructor(socket: S, transport: Duplex, pending: StreamOrigin | undefined) {
     this.socket = socket
+    this.transport = transport
+    // Null for a closed socket, and an empty object without a certificate.
+    this.#certificate = transport instanceof TLSSocket ? transport.getPeerCertificate()?.raw : undefined
     this.#pending = pending
     this.openedMs = pending?.openedMs
   }
 
   /** The peer's certificate; undefined when it has sent none. */
   get certificate(): PeerCertificate | undefined {
-    const { transport } = this
-    if (!(transport instanceof TLSSocket)) return undefined
-    const presented = transport.getPeerCertificate()
-    // Node returns an empty object when there is none.
-    return presented.valid_to === undefined ? undefined : { ...presented, authorized: transport.authorized }
+    const raw = this.#certificate
+    return raw && { ...new X509Certificate(raw).toLegacyObject(), authorized: (this.transport as TLSSocket).authorized }
   }
 
   identified(): void {
@@ -53,9 +58,6 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
   }
 
   abstract destroy(): void
-
-  /** The TCP or TLS socket. */
-  protected abstract readonly transport: Duplex
 
   /** Tells the peer that no more data follows. */
   protected abstract startClose(): void

@@ -4,6 +4,7 @@ import { WebSocket } from 'ws'
 import type { ByteStream, StreamEvents } from '../../host.ts'
 import { definedOnly } from '../defined-only.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
+import { guardTls } from '../tls/guard.ts'
 import { SocketStream } from './socket-stream.ts'
 import { WebSocketStream } from './websocket-stream.ts'
 
@@ -34,7 +35,9 @@ export function dialBroker(
   const host = url.hostname.replace(/^\[|\]$/g, '')
   const port = Number(url.port || defaultPorts[url.protocol])
   const isTls = url.protocol === 'mqtts:' || url.protocol === 'wss:'
-  const socket: Socket = isTls ? connectTls({ host, port, ...tlsOptionsOf(tls, host) }) : connect({ host, port })
+  const socket: Socket = isTls
+    ? guardTls(connectTls({ host, port, ...tlsOptionsOf(tls, host) }))
+    : connect({ host, port })
   let isOver = false
   const fail = (error: Error): void => {
     if (isOver) return

@@ -13,6 +13,7 @@ import { readProxyHeader } from './trusted-proxies.ts'
 import { SocketStream } from './socket-stream.ts'
 import { underlyingSocket, type TlsContexts } from '../tls/contexts.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
+import { guardTls } from '../tls/guard.ts'
 import { loadOpenSsl } from '../tls/openssl.ts'
 import { listenOnPath, unixPeer } from './unix-socket.ts'
 import { checkUpgrade } from './upgrade-check.ts'
@@ -80,6 +81,7 @@ class ConnectionAcceptor {
     this.#isSecure = isSecure(options)
     this.#isHttp = upgraded !== undefined
     this.#protocolServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
+    this.#protocolServer?.prependListener('secureConnection', guardTls)
     this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
   }
 

@@ -12,7 +12,7 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
 
   /** @param pending undefined for links between nodes */
   constructor(socket: Socket, pending?: PendingConnection) {
-    super(socket, pending)
+    super(socket, socket, pending)
     this.remote = pending?.remote ?? `${socket.remoteAddress ?? 'unknown'}:${socket.remotePort ?? 0}`
     this.protocol = socket instanceof TLSSocket ? 'tls' : 'tcp'
   }
@@ -46,10 +46,6 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
 
   destroy(): void {
     this.socket.destroy()
-  }
-
-  protected get transport(): Socket {
-    return this.socket
   }
 
   protected startClose(): void {

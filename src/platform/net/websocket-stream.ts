@@ -9,13 +9,11 @@ import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
 export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream {
   readonly remote: string
   readonly protocol: string
-  protected readonly transport: Duplex
   readonly #unwritten: (() => void)[] = []
 
   /** @param below the TCP or TLS socket of the WebSocket */
   constructor(socket: WebSocket, below: Duplex, pending: StreamOrigin) {
-    super(socket, pending)
-    this.transport = below
+    super(socket, below, pending)
     this.remote = pending.remote
     this.protocol = below instanceof TLSSocket ? 'wss' : 'ws'
   }

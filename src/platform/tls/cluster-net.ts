@@ -10,6 +10,7 @@ import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import { SocketStream } from '../net/socket-stream.ts'
 import { listening, splitAddress } from '../net/sockets.ts'
 import { underlyingSocket } from './contexts.ts'
+import { guardTls } from './guard.ts'
 
 export interface TlsNetOptions {
   readonly identity: NodeIdentity
@@ -59,7 +60,7 @@ export class TlsNet implements Net {
       // The node name comes from the certificate; the address does not matter.
       checkServerIdentity: () => undefined,
     })
-    this.#track(socket)
+    this.#track(guardTls(socket))
     let fault: Error | undefined
     const late = (what: string) => () =>
       socket.destroy(Object.assign(new Error(`${what} in time`), { code: 'ETIMEDOUT' }))
@@ -111,7 +112,7 @@ export class TlsNet implements Net {
     })
     server.on('secureConnection', (socket) => {
       handshakes--
-      this.#accept(socket, accept)
+      this.#accept(guardTls(socket), accept)
     })
     server.on('tlsClientError', (error, socket) => {
       handshakes--
@@ -149,7 +150,7 @@ export class TlsNet implements Net {
     if (node !== undefined && socket.alpnProtocol === alpn.link) return open(socket, node, accept)
     const why: unknown = socket.authorizationError ?? 'its certificate names no node of this cluster'
     this.#logFailure(socket, 'a connection to the cluster port was refused', String(why))
-    socket.on('error', () => {}).destroy()
+    socket.destroy()
   }
 
   /** Repeated failures of one address are combined into one line. */

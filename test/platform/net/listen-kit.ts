@@ -78,7 +78,7 @@ export async function listen(setup: Setup = {}) {
     await expect.poll(() => accepted.length, { interval: 1 }).toBe(count + 1)
     return [socket, accepted[count]!, plain]
   }
-  return { server, pending: options.pending, threads: options.threads, pair }
+  return { server, accepted, pending: options.pending, threads: options.threads, pair }
 }
 
 export const textOf = (chunks: readonly Uint8Array[]): string => Buffer.concat(chunks).toString()
