@@ -453,35 +453,42 @@ class BrokerNode implements RunningNode {
     // Reads all files first: on an error nothing has changed.
     const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
-    changeListeners()
-    this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
-    this.#pending.limits = next.limits
-    this.redefine(next, () => this.#outputs.configure(outputs))
+    this.redefine(next, () => {
+      changeListeners()
+      this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
+      this.#pending.limits = next.limits
+      this.#outputs.configure(outputs)
+    })
     await this.#parts.replication?.reload(next)
   }
 
   /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
   redefine(next: Config, afterSettings?: () => void): void {
     const { broker } = this
-    // Before the log-ins: clients of removed tenants are disconnected, too.
-    broker.reload({
-      limits: next.limits,
-      durabilityPolicy: durabilityPolicyOf(next),
-      rates: next.rates,
-      tenants: next.tenants,
-      deadLetters: next.deadLetters,
-      presence: next.presence,
-      reconnectLoops: next.reconnectLoops,
-      destinations: next.destinations,
-      memoryLimitBytes: next.memory?.limitBytes,
-    })
-    afterSettings?.()
-    const disconnect = broker.reviewLogIns(this.#parts.access.reload(next))
-    this.#stored.configure(next)
+    const changeLogIns = this.#parts.access.prepareReload(next)
     const policySet = policySetOf(next, this.#hooks, this.#stored.view)
-    broker.replacePermissions(policySet)
-    this.#accessInUse = accessInUse(next, policySet.policies, this.#stored)
-    disconnect()
+    try {
+      // Before the log-ins: clients of removed tenants are disconnected, too.
+      broker.reload({
+        limits: next.limits,
+        durabilityPolicy: durabilityPolicyOf(next),
+        rates: next.rates,
+        tenants: next.tenants,
+        deadLetters: next.deadLetters,
+        presence: next.presence,
+        reconnectLoops: next.reconnectLoops,
+        destinations: next.destinations,
+        memoryLimitBytes: next.memory?.limitBytes,
+      })
+      afterSettings?.()
+    } finally {
+      // A failure of another setting must not leave a revoked client connected.
+      const disconnect = broker.reviewLogIns(changeLogIns())
+      this.#stored.configure(next)
+      broker.replacePermissions(policySet)
+      this.#accessInUse = accessInUse(next, policySet.policies, this.#stored)
+      disconnect()
+    }
   }
 
   /** What a reload of this configuration would do to clients. */

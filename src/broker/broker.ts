@@ -184,7 +184,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
       computeRights: (session, before) =>
-        isInternalSession(session) ? undefined : this.parts.permissions.renewed(session, before),
+        isInternalSession(session)
+          ? undefined
+          : this.parts.permissions.renewedOrNone(session, before, this.parts.host.log),
       joinTenant: (key) => this.tenants.join(key),
       leaveTenant: (tenant) => this.tenants.leave(tenant),
     }

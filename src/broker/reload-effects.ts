@@ -2,6 +2,7 @@ import type { CredentialSource, Identity, IdentityReview } from '../access/ident
 import type { Holder } from '../access/permissions.ts'
 import { itemsPerStep, type Steps } from '../access/steps.ts'
 import type { AccessEffects } from '../access/stored-access.ts'
+import { attempt } from '../platform/attempt.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { parseFilter } from '../mqtt/topic.ts'
@@ -40,9 +41,10 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
   let steps = 0
   for (const client of [...parts.watchdogs.keys()]) {
     if (++steps % itemsPerStep === 0) yield
-    const outcome = nextIdentity(client, parts, next)
-    if (outcome === false) toDisconnect.add(client)
-    else if (outcome) identities.set(client, outcome)
+    // A client that cannot be checked is disconnected by the reload, and must not prevent it.
+    const outcome = attempt(() => nextIdentity(client, parts, next) ?? 'anonymous')
+    if (!outcome) toDisconnect.add(client)
+    else if (outcome !== 'anonymous') identities.set(client, outcome)
   }
   const permissions = new SessionPermissions(next.policySet, {
     holderOf: (client): Holder | undefined => identities.get(client) ?? parts.identities.holderOf(client),
@@ -53,7 +55,7 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
     if (++steps % itemsPerStep === 0) yield
     // The cluster's own sessions begin with a zero character.
     if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Client)) continue
-    const refused = refusedSubscriptions(session, permissions)
+    const refused = attempt(() => refusedSubscriptions(session, permissions)) ?? session.subscriptions.size
     subscriptions += refused
     if (refused > 0 && restricted.length < maxListedClients) restricted.push(clientIdOf(session.clientId))
   }

@@ -452,8 +452,8 @@ export class Connection<S> implements StreamEvents {
   /** Closes the connection because of an error of the client (`MqttError`) or of the broker, and logs it. */
   fail(error: Error): void {
     if (this.#state === 'closed') return
-    const fields = { client: this.clientId, remote: this.remote }
     if (error instanceof MqttError) {
+      const fields = { client: this.clientId, remote: this.remote }
       const { clause, reason, message } = error
       const writeLine = (more: object): void =>
         this.#context.log.warn({ ...fields, clause, reason: reasonName(reason), ...more }, message)
@@ -466,10 +466,16 @@ export class Connection<S> implements StreamEvents {
         )
       this.#sendRefusal(error.reason, error.peerMessage)
     } else {
-      this.#context.log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
+      this.logFailure(error)
       this.#sendRefusal(Reason.unspecifiedError, undefined)
     }
     this.#finish(error)
+  }
+
+  /** Logs an error of the broker, because of which the connection ends. */
+  logFailure(err: unknown): void {
+    const fields = { client: this.clientId, remote: this.remote, err }
+    this.#context.log.error(fields, 'the broker failed; the connection is closed')
   }
 
   /** Closes the connection with a reason code: in CONNACK before the client is accepted, else in DISCONNECT (v5). */
@@ -534,7 +540,12 @@ export class Connection<S> implements StreamEvents {
     this.#topicAliases = undefined
     this.#frames?.close()
     this.output.end()
-    this.#context.events.closed(this, error)
+    try {
+      this.#context.events.closed(this, error)
+    } catch (failure) {
+      // The caller may have further clients to close.
+      this.logFailure(failure)
+    }
   }
 }
 

@@ -72,7 +72,7 @@ export class NodeAccess {
     this.#file = config.audit && openAuditFile(config.audit, data, host.log)
     this.access.audit = this.#file && new Audit(this.#file, () => timeText(host.clock.wall()))
     this.#stopFlushing = host.clock.every(flushMs, () => this.access.audit?.flush())
-    this.#use(config)
+    this.#prepare(config)()
   }
 
   /** Gives the identity that a connected client would have with another configuration, see `reviewOf`. */
@@ -89,14 +89,18 @@ export class NodeAccess {
         : reviews.get(authName)?.(identity)
   }
 
-  /** Applies the new log-in sources. @returns gives the current identity of a connected client, see `reviewOf` */
-  reload(next: Config): IdentityReview {
-    this.#reopen()
+  /**
+   * Creates the new log-in sources, which may fail, and changes nothing.
+   * @returns applies them, and returns what gives the current identity of a connected client, see `reviewOf`
+   */
+  prepareReload(next: Config): () => IdentityReview {
     const judge = this.judge(next)
-    const old = this.#logIns
-    this.#use(next)
-    old?.close()
-    return judge
+    const use = this.#prepare(next)
+    return () => {
+      this.#reopen()
+      use()
+      return judge
+    }
   }
 
   async close(): Promise<void> {
@@ -120,7 +124,7 @@ export class NodeAccess {
     }
   }
 
-  #use({ auth, listenerAuth, permissions }: Config): void {
+  #prepare({ auth, listenerAuth, permissions }: Config): () => void {
     const auths = [auth, ...(listenerAuth?.values() ?? [])]
     const warnings = [...auths.flatMap((one) => one?.warnings ?? []), ...ruleWarnings({ permissions })]
     if (warnings.length > 0)
@@ -128,13 +132,18 @@ export class NodeAccess {
         { count: warnings.length, warnings: firstProblems(warnings) },
         'the files of users and rules can be used, but have mistakes',
       )
-    this.#auth = auth
-    this.remoteKeys.use(auth?.jwt?.source)
-    this.#logIns = this.access.logIns = auth && openLogIns(auth, this.#host)
-    this.#listenerAuth = listenerAuth
+    const logIns = auth && openLogIns(auth, this.#host)
     // They have no HTTP client, so there is nothing to close.
-    this.access.byListener =
+    const byListener =
       listenerAuth && new Map([...listenerAuth].map(([name, own]) => [name, openLogIns(own, this.#host)]))
+    return () => {
+      this.#logIns?.close()
+      this.#auth = auth
+      this.#listenerAuth = listenerAuth
+      this.remoteKeys.use(auth?.jwt?.source)
+      this.#logIns = this.access.logIns = logIns
+      this.access.byListener = byListener
+    }
   }
 }
 

@@ -30,6 +30,15 @@ export function needsLogIn(
   return methods.some((method) => (method === 'certificate' ? peer.certificate : username) !== undefined)
 }
 
+/** Runs a step for one client. An error closes that client, and does not stop the steps for others. */
+export function checkClient(client: Client, check: () => void): void {
+  try {
+    check()
+  } catch (error) {
+    client.fail(asError(error))
+  }
+}
+
 /** The address by which failed log-ins are counted. */
 export function addressOf({ remote }: Client): string {
   return addressKey(remote.slice(0, Math.max(0, remote.lastIndexOf(':'))))
@@ -51,11 +60,7 @@ export function holdUntilAnswered<T>(
       return then(value)
     }
     // The connection catches errors only while it handles a packet.
-    try {
-      then(value)
-    } catch (error) {
-      client.fail(asError(error))
-    }
+    checkClient(client, () => then(value))
     client.release()
   })
   if (state !== 'asking') return

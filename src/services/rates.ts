@@ -4,7 +4,7 @@ import type { Allowance } from '../mqtt/allowance.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
-import type { Client } from './client.ts'
+import { checkClient, type Client } from './client.ts'
 import type { EventLog } from './monitoring/events.ts'
 import type { Tenants } from './tenants.ts'
 
@@ -61,7 +61,7 @@ export class Throttle {
     this.#accounts = new MessageRates(rates)
     for (const client of clients) {
       const { allowance } = client
-      this.begin(client)
+      checkClient(client, () => this.begin(client))
       allowance?.end()
     }
   }

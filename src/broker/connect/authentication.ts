@@ -426,17 +426,26 @@ export class ClientAuthentication {
   /**
    * Applies new log-in sources to the connected clients.
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again
-   * @returns the clients that must log in again
+   * @returns the clients that must log in again, also those that cannot be checked
    */
   review(judge: IdentityReview, clients: Iterable<Client>): readonly Client[] {
     return [...clients].filter((client) => {
-      const logIn = this.#parts.identities.get(client)
-      if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
-      const identity = judge(logIn.identity, client.listener.authName)
-      if (!identity || this.#tenantRefusal(identity) !== undefined) return true
-      logIn.identity = identity
-      return false
+      try {
+        return this.#mustLogInAgain(client, judge)
+      } catch (error) {
+        client.logFailure(error)
+        return true
+      }
     })
+  }
+
+  #mustLogInAgain(client: Client, judge: IdentityReview): boolean {
+    const logIn = this.#parts.identities.get(client)
+    if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
+    const identity = judge(logIn.identity, client.listener.authName)
+    if (!identity || this.#tenantRefusal(identity) !== undefined) return true
+    logIn.identity = identity
+    return false
   }
 
   /** A log-in that is not complete is checked against the new sources anyway. */

@@ -13,7 +13,7 @@ import { inSlices, type Steps } from '../../access/steps.ts'
 import { ClosedByBroker } from '../../mqtt/connection.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import { Reason } from '../../mqtt/reason.ts'
-import type { Client } from '../../services/client.ts'
+import { checkClient, type Client } from '../../services/client.ts'
 import type { Collection } from '../../services/collections.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -172,7 +172,7 @@ export class ClientBans {
   }
 
   *#sweep(): Steps<void> {
-    const { clock, watchdogs } = this.#parts
+    const { watchdogs } = this.#parts
     while (this.#added.length > 0) {
       // Most bans name a client id. Then the other clients need no lookup.
       const ids = new Set(this.#added.splice(0).map(({ client }) => client))
@@ -180,16 +180,20 @@ export class ClientBans {
       for (const client of watchdogs.keys()) {
         if (++steps % 64 === 0) yield
         if (!client.session || client.state === 'closed' || !(ids.has(undefined) || ids.has(client.clientId))) continue
-        const facts = factsOf(client)
-        const ban = this.index.find(facts, clock.wall())
-        if (!ban) continue
-        this.counts.disconnected++
-        this.#report(client, facts, ban, 'a banned client is disconnected')
-        // 0x8A is not allowed in DISCONNECT.
-        client.close(client.state === 'connected' ? Reason.administrativeAction : Reason.banned, 'banned')
+        checkClient(client, () => this.#disconnectIfBanned(client))
       }
     }
     this.#isSweeping = false
+  }
+
+  #disconnectIfBanned(client: Client): void {
+    const facts = factsOf(client)
+    const ban = this.index.find(facts, this.#parts.clock.wall())
+    if (!ban) return
+    this.counts.disconnected++
+    this.#report(client, facts, ban, 'a banned client is disconnected')
+    // 0x8A is not allowed in DISCONNECT.
+    client.close(client.state === 'connected' ? Reason.administrativeAction : Reason.banned, 'banned')
   }
 }
 

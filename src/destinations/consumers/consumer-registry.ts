@@ -7,7 +7,7 @@ import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { Client } from '../../services/client.ts'
+import { checkClient, type Client } from '../../services/client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { type ConsumerFilterParts, ConsumerFilters } from './consumer-filters.ts'
 import { Feed } from './feed.ts'
@@ -135,9 +135,11 @@ export class ConsumerRegistry {
   #review(client: Client, feeds: ClientFeeds): void {
     const { rulesVersion } = this.#parts.sessions
     if (feeds.rulesVersion === rulesVersion) return
-    if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
-      feeds.rulesVersion = rulesVersion
-    else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+    checkClient(client, () => {
+      if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
+        feeds.rulesVersion = rulesVersion
+      else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+    })
   }
 
   /** On the node of the destination. @throws MqttError */

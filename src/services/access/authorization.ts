@@ -1,5 +1,6 @@
 import { ClientPermissions, type Holder, Permissions } from '../../access/permissions.ts'
 import type { Policy } from '../../access/rules.ts'
+import type { Log } from '../../host.ts'
 import { assert, MqttError, Reason } from '../../mqtt/reason.ts'
 import type { StoredPublisher } from '../stored/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
@@ -78,6 +79,18 @@ export class SessionPermissions {
   renewed(session: Session, before: Rights | undefined): Rights | undefined {
     if (session.connection) return this.of(session.connection)
     return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
+  }
+
+  /** As `renewed`, but never throws: it runs while other clients are served. A failure leaves no permissions until the next log-in. */
+  renewedOrNone(session: Session, before: Rights | undefined, log: Log): Rights | undefined {
+    try {
+      return this.renewed(session, before)
+    } catch (err) {
+      log.error({ client: clientIdOf(session.clientId), err }, 'the permissions of a client cannot be computed')
+      // Nothing more is sent to it, and its session stays unchanged until the stream reports its end.
+      session.connection?.destroy()
+      return untilLogIn
+    }
   }
 
   #ofOffline({ username, clientId: key, authName }: Session): Rights | undefined {
