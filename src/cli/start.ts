@@ -78,6 +78,10 @@ async function openNode(
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
   const config = loadConfig(sources)
+  if (flags.listen ?? io.env['GODWIT_LISTEN']) {
+    const { refuseWithoutLocalFile } = await import('./start/local-file.ts')
+    refuseWithoutLocalFile(config, flags.listen ? '--listen' : 'GODWIT_LISTEN')
+  }
   // Before the start, which may fail, and not in the log, which may be a file.
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   continueAs(config.user)

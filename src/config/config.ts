@@ -18,7 +18,8 @@ import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import type { Listener } from './listener.ts'
 import { type LogDestination, logDestinationsOf } from './log.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
-import { checkTogether, openListener, requestedListeners } from './listeners.ts'
+import { listenerAt } from './listener-overrides.ts'
+import { checkTogether, configuredListeners, openListener } from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import { outputsOf } from './outputs.ts'
@@ -150,7 +151,11 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const file = read && parseFile(read.name, read.text, problems)
   const values = file?.values
 
-  const wanted = requestedListeners(fromFlags.listeners ?? fromEnv.listeners, file)
+  const configured = configuredListeners(file)
+  const publicByOverride = fromFlags.allowPublic ?? fromEnv.allowPublic
+  const replaced = { listeners: configured, isComplete: !file?.omitsListeners, allowPublic: publicByOverride === true }
+  const addresses = fromFlags.listeners ?? fromEnv.listeners
+  const wanted = addresses?.map((address) => listenerAt(address, replaced, problems)) ?? configured
   const replicaUrl = replicaUrlOf(sources)
   const constatsReplica = (replicaUrl.url ?? values?.replica) !== undefined
   const usesReplica = running ? running.config.replica !== undefined : constatsReplica
@@ -161,15 +166,16 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const classes = { override, file, listeners: wanted, constatsReplica, usesReplica }
   const { durability, durabilityByTopic, byListener, onDisk } = durabilitiesOf(classes, problems)
   const listeners = wanted.map((listener, at) => openListener(listener, byListener[at]!, readFile, problems))
-  const allowPublic = fromFlags.allowPublic ?? fromEnv.allowPublic ?? values?.allowPublic ?? false
+  const allowPublic = publicByOverride ?? values?.allowPublic ?? false
   checkTogether(wanted, { allowPublic, auth: values?.auth !== undefined }, problems)
   const cluster = clusterOf(fromFlags.cluster, fromEnv.cluster, file, problems)
   const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
   const asked = { flags: fromFlags.admin, env: fromEnv.admin, file, allowPublic, onDisk, byDefault: adminByDefault }
   const admin = adminListener(asked, problems)
-  const asksForCertificates = wanted.some(({ tls }) => tls?.requestCert)
+  const asksForCertificates = configured.some(({ tls }) => tls?.requestCert)
   const auth = yield* authOf({ file, readFile, readPieces, asksForCertificates }, problems)
-  const listenerAuth = yield* listenerAuthOf(wanted, { file, readFile, readPieces }, problems)
+  // Also of listeners that are not opened: their rules still apply to their stored sessions.
+  const listenerAuth = yield* listenerAuthOf(configured, { file, readFile, readPieces }, problems)
   const permissions = permissionsOf(file)
   const tracing = tracingOf(file, readFile, problems)
   const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)

@@ -28,6 +28,8 @@ export interface ParsedFile {
   readonly written: unknown
   /** Only for a mosquitto.conf: what godwit does not do as it says. */
   readonly notes?: readonly Problem[]
+  /** Only for a mosquitto.conf: some of its listeners are left out. */
+  readonly omitsListeners?: boolean
   where(path: readonly PropertyKey[]): ProblemPlace
 }
 export type ProblemPlace = Pick<Problem, 'source' | 'line' | 'column' | 'key'>

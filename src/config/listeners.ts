@@ -13,7 +13,6 @@ import {
 import { isEncrypted, type KeyPair } from '../platform/tls/contexts.ts'
 import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
-import type { Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 
 /** A requested listener, and its place in the configuration for messages. */
@@ -28,22 +27,15 @@ const defaultAddresses: readonly ListenAddress[] = [
   { transport: 'ws', host: '127.0.0.1', port: 8083, path: '/mqtt', anyPath: true },
 ]
 
-/** Selects the source of the listeners. Lists are not merged: a flag or variable replaces the whole list of the file. */
-export function requestedListeners(
-  named: Overrides['listeners'],
-  file: ParsedFile | undefined,
-): readonly RequestedListener[] {
-  if (named) return named.map(({ address, source }) => plain(address, source))
-  if (!file?.values.listeners) return defaultAddresses.map((address) => plain(address, 'default'))
+/** The listeners of the file, or else the default ones. */
+export function configuredListeners(file: ParsedFile | undefined): readonly RequestedListener[] {
+  if (!file?.values.listeners)
+    return defaultAddresses.map((address) => ({ address, allowAnonymous: false, where: () => ({ source: 'default' }) }))
   return file.values.listeners.map(({ url, ...listener }, at) => ({
     ...listener,
     address: url,
     where: (...path) => file.where(['listeners', at, ...path]),
   }))
-}
-
-function plain(address: ListenAddress, source: string): RequestedListener {
-  return { address, allowAnonymous: false, where: () => ({ source }) }
 }
 
 /**

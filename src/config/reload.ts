@@ -33,10 +33,10 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
   const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? [])
   for (const message of faults) problems.push({ ...file.where(['listeners']), message })
   if (faults.length > 0 || open.every(({ authName }) => authName !== undefined)) return
-  const { allowPublic, listeners = [] } = file.values
+  const { allowPublic } = file.values
   const isIntended = ({ host, port }: Listener): boolean =>
     allowPublic === true ||
-    (isLoopback(host) && listeners.some((now) => now.allowAnonymous && now.url.host === host && now.url.port === port))
+    (isLoopback(host) && next.listeners.some((now) => now.allowAnonymous && now.host === host && now.port === port))
   const opened =
     config.auth && !next.auth ? open.filter((listener) => listener.authName === undefined && !isIntended(listener)) : []
   for (const { url, host } of opened)

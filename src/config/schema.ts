@@ -316,7 +316,9 @@ export const fileSchema = object(
       .array(listenerSchema, 'must be a list')
       .min(1, 'must list a listener, or be left out')
       .optional()
-      .describe('Addresses at which clients connect. A flag or variable replaces the whole list.'),
+      .describe(
+        'Addresses at which clients connect. A flag or variable replaces the addresses, and keeps their log-ins and other settings.',
+      ),
     data: fields.data.optional(),
     mosquittoDb: fileName
       .optional()

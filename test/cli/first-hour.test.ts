@@ -93,6 +93,19 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
   expect((await run('config check -c godwit.yaml')).err).not.toContain('warning')
 })
 
+test('a start with other addresses is refused if it would leave out the log-ins of ./godwit.yaml', async () => {
+  await initialized()
+  const url = 'tcp://127.0.0.1:0'
+  for (const [line, variables] of [
+    [`start --listen ${url}`, { GODWIT_DATA: '' }],
+    [`start --listen ${url} --data state`, {}],
+    ['start', { GODWIT_LISTEN: url, GODWIT_DATA: 'state' }],
+  ] as const) {
+    const { code, err } = await run(line, variables)
+    expect([code === 0, err.includes('the log-ins and permissions of ./godwit.yaml')], line).toEqual([false, true])
+  }
+})
+
 test.for(['godwit.yml', 'Godwit.YAML'])('%s counts as godwit.yaml', async (name) => {
   await initialized()
   renameSync('godwit.yaml', name)

@@ -40,8 +40,8 @@ function listenFault(error: unknown, config: Config, invocation: string): unknow
 function portTaken(url: string, { listeners, allowPublic, file }: Config, invocation: string): string {
   if (file?.converted) return 'another program has this port. If it is Mosquitto, stop it first'
   const words = 'another program has this port. Stop it, or choose another port'
-  // Flags cannot configure certificates, so there is no command to suggest.
-  if (listeners.some(({ tls }) => tls)) return words
+  // A new port does not say which listener's certificates and log-ins it gets.
+  if (listeners.some(({ tls, authName }) => tls ?? authName)) return words
   const used = new Set(listeners.map(({ port }) => port))
   const others = listeners.map((listener) => {
     let { port } = listener
@@ -49,5 +49,6 @@ function portTaken(url: string, { listeners, allowPublic, file }: Config, invoca
     const path = listener.anyPath ? '' : listener.path
     return ` --listen ${shellWord(addressUrl({ ...listener, port, path }))}`
   })
-  return `${words}: ${invocation} start${others.join('')}${allowPublic ? ' --allow-public' : ''}`
+  const config = file ? ` --config ${shellWord(file.name)}` : ''
+  return `${words}: ${invocation} start${config}${others.join('')}${allowPublic ? ' --allow-public' : ''}`
 }

@@ -27,6 +27,7 @@ export class Conversion {
   readonly config: string | undefined
   /** Listeners and bridges that are left out, each at the line to change. */
   readonly leftOut: Problem[] = []
+  readonly omitsListeners: boolean
   /** Defaults of Mosquitto 2.0 that the author of the file may not expect. */
   readonly hints: Problem[] = []
   readonly #source: string
@@ -38,6 +39,7 @@ export class Conversion {
     this.lines = readConf(source, text)
     const { global, listeners, bridges } = sectionsOf(this.lines)
     const kept = this.#usable(listeners.map((section) => new ConfListener(section, global)))
+    this.omitsListeners = this.leftOut.length > 0
     const storage = storageOf(global)
     const values = {
       ...this.#access(kept),

@@ -19,12 +19,12 @@ export function parseConf(
     if (!(error instanceof ConfigError)) throw error
     return void problems.push(...error.problems)
   }
-  const { config, leftOut, notes } = conversion
+  const { config, leftOut, notes, omitsListeners } = conversion
   // One line may be the reason for several listeners.
   if (config === undefined)
     return void problems.push(...new Map(leftOut.map((one) => [`${one.source}:${one.line}`, one])).values())
   const found: Problem[] = []
   const file = parseYaml(source, config, found)
   for (const { key = '', message } of found) problems.push({ ...conversion.placeOf(key), message })
-  return file && { ...file, notes, where: (path) => conversion.placeOf(path.join('.')) }
+  return file && { ...file, notes, omitsListeners, where: (path) => conversion.placeOf(path.join('.')) }
 }
