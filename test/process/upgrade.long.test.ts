@@ -8,19 +8,23 @@ import { Cluster, type Node } from '../support/cluster.ts'
 import { Load } from '../support/load.ts'
 import { main, root, run, temporary } from '../support/program.ts'
 
-/** The last release that writes store format 4. */
-const release = 'b4cd3568'
-/** A shallow clone or an archive does not have it. */
-const hasRelease = spawnSync('git', ['cat-file', '-e', `${release}^{commit}`], { cwd: root }).status === 0
+/** With their store formats. */
+const releases = [
+  ['b4cd3568', 4],
+  ['5f7f5628', 6],
+] as const
+const [[beforeOutputs]] = releases
+/** A shallow clone or an archive does not have them. */
+const hasReleases = spawnSync('git', ['cat-file', '-e', `${beforeOutputs}^{commit}`], { cwd: root }).status === 0
 
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
 
-test.skipIf(!hasRelease)(
-  `a rolling upgrade from ${release} under load loses nothing`,
+test.skipIf(!hasReleases).each(releases)(
+  'a rolling upgrade from %s under load loses nothing',
   { timeout: 600_000 },
-  async () => {
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease() }
+  async (release, oldFormat) => {
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release) }
     const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
     const { nodes } = cluster
     // The clients of each queue and stream are on another node.
@@ -33,7 +37,7 @@ test.skipIf(!hasRelease)(
 
     await progress()
     for (const node of nodes) {
-      expect(formatOf(node)).toBe(4)
+      expect(formatOf(node)).toBe(oldFormat)
       await (node.name === 'b' ? node.kill() : node.stop())
       await load.untilAcknowledged(50)
       node.main = main
@@ -50,14 +54,14 @@ test.skipIf(!hasRelease)(
   },
 )
 
-test.skipIf(!hasRelease)(
-  `an output gets the messages of a node of ${release}, without their publisher`,
+test.skipIf(!hasReleases)(
+  `an output gets the messages of a node of ${beforeOutputs}, without their publisher`,
   { timeout: 300_000 },
   async () => {
     const config = join(temporary(), 'godwit.yaml')
     const output = { filter: 'in/#', to: 'topic', topic: "'out'", payload: "text + ' from ' + client", retain: false }
     writeFileSync(config, JSON.stringify({ outputs: { copy: output } }))
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease() }
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(beforeOutputs) }
     const cluster = await Cluster.start(['old', 'new'], () => place)
     const upgraded = cluster.node('new')
     await upgraded.stop()
@@ -86,7 +90,7 @@ test.skipIf(!hasRelease)(
 )
 
 /** Compiles the release from the history of the repository. @returns its `main.js` */
-async function buildRelease(): Promise<string> {
+async function buildRelease(release: string): Promise<string> {
   const folder = temporary()
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
   const archive = join(folder, 'release.tar')
