@@ -54,3 +54,20 @@ test('as on Windows, the name of an open file is free after its removal, and sec
   const ended = await run(process.execPath, ['--input-type=module', '-e', script], { ...on('win32'), cwd: folder })
   expect(ended).toEqual({ code: 0, err: '', out: 'secret\na,secret old new\n' })
 })
+
+test('as on Windows, folders are synced, except on a drive that refuses it', async () => {
+  const script = `
+    import { NodeDisk } from '${urlOf('dist/platform/files/node-disk.js')}'
+    import { sync } from '${urlOf('dist/platform/files/file-system.js')}'
+    globalThis.syncedFolders = []
+    const disk = new NodeDisk('.')
+    for (const name of ['log', 'network-drive']) {
+      disk.makeFolder(name)
+      sync(name)
+      console.log(await new Promise((resolve) => disk.syncFolder(name, resolve)))
+    }
+    console.log(syncedFolders.join())`
+  const options = { ...on('win32'), cwd: temporary() }
+  const ended = await run(process.execPath, ['--input-type=module', '-e', script], options)
+  expect(ended).toEqual({ code: 0, err: '', out: 'undefined\nundefined\nlog,log\n' })
+})

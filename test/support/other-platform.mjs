@@ -27,7 +27,19 @@ function imitateWindows() {
   const withoutSharing = 0x1000_0000
   // Each file is readable by all.
   process.umask(0)
+  // A folder can be opened for writing, and only then be synced.
+  const writableFolders = new Map()
+  const opensFolder = (path, flags) => flags === 'r+' && real.statSync(path, { throwIfNoEntry: false })?.isDirectory()
+  fs.open = (path, flags, ...rest) => {
+    if (!opensFolder(path, flags)) return real.open(path, flags, ...rest)
+    process.nextTick(rest.at(-1), null, fs.openSync(path, flags))
+  }
   fs.openSync = (path, flags) => {
+    if (opensFolder(path, flags)) {
+      const descriptor = real.openSync(path, 'r')
+      writableFolders.set(descriptor, path)
+      return descriptor
+    }
     if (String(path).endsWith('.lock') && isOpen(path, parseInt(basename(path)))) throw fault('EBUSY', 'open')
     if (typeof flags !== 'number') return real.openSync(path, flags, 0o666)
     // A lock that others may open protects nothing.
@@ -35,9 +47,17 @@ function imitateWindows() {
     return real.openSync(path, flags & ~withoutSharing, 0o666)
   }
   const isFolder = (descriptor) => real.fstatSync(descriptor).isDirectory()
-  fs.fsync = (descriptor, done) => (isFolder(descriptor) ? done(fault('EPERM', 'fsync')) : real.fsync(descriptor, done))
+  const isRefused = (descriptor) => {
+    if (!isFolder(descriptor)) return false
+    const path = writableFolders.get(descriptor)
+    if (!writableFolders.delete(descriptor) || basename(path) === 'network-drive') return true
+    globalThis.syncedFolders?.push(path)
+    return false
+  }
+  fs.fsync = (descriptor, done) =>
+    isRefused(descriptor) ? done(fault('EPERM', 'fsync')) : real.fsync(descriptor, done)
   fs.fsyncSync = (descriptor) => {
-    if (isFolder(descriptor)) throw fault('EPERM', 'fsync')
+    if (isRefused(descriptor)) throw fault('EPERM', 'fsync')
     real.fsyncSync(descriptor)
   }
   // The name of an open file stays in use after it is deleted.

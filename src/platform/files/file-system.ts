@@ -41,15 +41,29 @@ export function rename(from: string, to: string): void {
     }
 }
 
-/** Syncs the entries of a folder. Windows refuses that with EPERM, so there it is left to the journal of the file system. */
+/** Syncs the entries of a folder. */
 export function sync(path: string): void {
-  if (isWindows()) return
-  const descriptor = openSync(path, 'r')
   try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
+    const descriptor = openSync(path, folderSyncFlags())
+    try {
+      fsyncSync(descriptor)
+    } finally {
+      closeSync(descriptor)
+    }
+  } catch (error) {
+    if (!lacksFolderSync(error)) throw error
   }
+}
+
+/** `FlushFileBuffers` needs write access. Other systems do not open a folder for writing. */
+export function folderSyncFlags(): 'r' | 'r+' {
+  return isWindows() ? 'r+' : 'r'
+}
+
+/** Whether Windows has refused to sync a folder at all, as it does on some network and virtual drives. */
+export function lacksFolderSync(error: unknown): boolean {
+  const code = (error as NodeJS.ErrnoException | null)?.code ?? ''
+  return isWindows() && ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'].includes(code)
 }
 
 /** Replaces a file atomically. Only its owner can read it at any time. @param flush syncs the content, but not the folder */

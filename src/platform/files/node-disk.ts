@@ -19,7 +19,7 @@ import {
 import { join } from 'node:path'
 import type { Disk, DiskError, DiskFile } from '../../host.ts'
 import { attempt } from '../attempt.ts'
-import { ifPresent, isWindows, rename } from './file-system.ts'
+import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, rename } from './file-system.ts'
 import { Volume } from './volume.ts'
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
@@ -72,11 +72,10 @@ export class NodeDisk implements Disk {
   }
 
   syncFolder(folder: string, done: (error: DiskError | undefined) => void): void {
-    // See `sync` in file-system.ts.
-    if (isWindows()) return void setImmediate(done, undefined)
-    open(join(this.#root, folder), 'r', (error, descriptor) => {
-      if (error) return done(faultOf(error))
-      fsync(descriptor, (error) => close(descriptor, (closing) => done(faultOf(error ?? closing ?? null))))
+    const end = (error: NodeJS.ErrnoException | null): void => done(lacksFolderSync(error) ? undefined : faultOf(error))
+    open(join(this.#root, folder), folderSyncFlags(), (error, descriptor) => {
+      if (error) return end(error)
+      fsync(descriptor, (error) => close(descriptor, (closing) => end(error ?? closing ?? null)))
     })
   }
 
