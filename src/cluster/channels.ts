@@ -1,10 +1,11 @@
-import type { Channel, ChannelKind, ChannelListener } from '../services/channel.ts'
+import type { Channel, ChannelKind, ChannelListener, ChannelMember } from '../services/channel.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 import type { Forwarding } from './forwarding/forwarding.ts'
 import type { Gossip } from './gossip/gossip.ts'
 import { KeyKind } from './gossip/keys.ts'
 import type { KnownNodes } from './known-nodes.ts'
-import type { ClusterModule, NodeId, Peers } from './transport/peers.ts'
+import type { Links } from './transport/links.ts'
+import type { ClusterModule, NodeId } from './transport/peers.ts'
 import { FrameType } from './transport/wire.ts'
 
 const confirmMs = 5000
@@ -13,17 +14,17 @@ const confirmMs = 5000
  * Frames and table keys of features whose content is opaque to the cluster.
  *
  *   frame   kind (u8) · content
- *   key     q · kind (one digit) · key of the feature; without the last part: the node has the feature
+ *   key     q · kind (one digit of base 36) · key of the feature; without the last part: the node has the feature
  */
 export class Channels implements ClusterModule {
   readonly family = 0x70
-  readonly #peers: Peers
+  readonly #peers: Links
   readonly #gossip: Gossip
   readonly #nodes: KnownNodes
   readonly #forwarding: Forwarding
   readonly #open = new Map<number, { readonly listener: ChannelListener; readonly capable: Set<NodeId> }>()
 
-  constructor(peers: Peers, gossip: Gossip, nodes: KnownNodes, forwarding: Forwarding) {
+  constructor(peers: Links, gossip: Gossip, nodes: KnownNodes, forwarding: Forwarding) {
     this.#peers = peers
     this.#gossip = gossip
     this.#nodes = nodes
@@ -32,13 +33,15 @@ export class Channels implements ClusterModule {
 
   /** Call it before the cluster is restored. */
   open(kind: ChannelKind, listener: ChannelListener): Channel {
-    const prefix = KeyKind.channel + kind
+    const prefix = KeyKind.channel + kind.toString(36)
     const capable = new Set<NodeId>()
     this.#open.set(kind, { listener, capable })
     this.#gossip.own.set(prefix, 1)
     return {
       self: this.#peers.self,
       nodes: () => [...this.#nodes.reachable()].filter((node) => capable.has(node)),
+      members: () => this.#members(capable),
+      unansweredSeeds: () => this.#peers.unansweredSeeds,
       reachesAll: () => this.#reachesAll(),
       knowsAll: () => this.#nodes.knowsAllTables(),
       whenForwarded: (then) => this.#whenForwarded(then),
@@ -56,7 +59,7 @@ export class Channels implements ClusterModule {
   }
 
   tableChanged(node: NodeId, key: string, value: number): void {
-    const channel = this.#open.get(Number(key[1]))
+    const channel = this.#open.get(parseInt(key.charAt(1), 36))
     if (key.length > 2) channel?.listener.announced?.(node, key.slice(2), value)
     else if (value === 0) channel?.capable.delete(node)
     else channel?.capable.add(node)
@@ -72,6 +75,15 @@ export class Channels implements ClusterModule {
 
   unlinked(node: NodeId): void {
     for (const { listener } of this.#open.values()) listener.unlinked?.(node)
+  }
+
+  #members(capable: ReadonlySet<NodeId>): ChannelMember[] {
+    const reachable = new Set(this.#nodes.reachable())
+    return Array.from(this.#nodes.all(), (node) => ({
+      node,
+      isReachable: reachable.has(node),
+      hasFeature: capable.has(node),
+    }))
   }
 
   #reachesAll(): boolean {

@@ -1,6 +1,6 @@
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 
-/** Features that exchange data between nodes. The numbers are on the wire and on disk, and are never reused. */
+/** Features that exchange data between nodes. The numbers, up to 35, are on the wire and on disk, and are never reused. */
 export const ChannelKind = {
   queues: 0,
   deduplication: 1,
@@ -11,8 +11,18 @@ export const ChannelKind = {
   moves: 6,
   transfers: 7,
   collections: 8,
+  creation: 9,
+  keptMessages: 10,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
+
+/** Another node of the cluster. */
+export interface ChannelMember {
+  readonly node: string
+  readonly isReachable: boolean
+  /** False: its release lacks the feature, or its table is not known here. */
+  readonly hasFeature: boolean
+}
 
 /** Connects a feature with the same feature on the other nodes of the cluster. */
 export interface Channel {
@@ -20,6 +30,10 @@ export interface Channel {
   readonly self: string
   /** The other nodes that are reachable and have this feature. */
   nodes(): readonly string[]
+  /** All other nodes, reachable or not. */
+  members(): readonly ChannelMember[]
+  /** The number of `join` addresses at which no node has answered since the start. */
+  unansweredSeeds(): number
   /** Whether all nodes of the cluster are reachable. */
   reachesAll(): boolean
   /** False: a node has been down since this one joined, so what it has announced is not known here. */
@@ -53,6 +67,8 @@ export type OpenChannel = (kind: ChannelKind, listener: ChannelListener) => Chan
 export const noChannel: Channel = {
   self: '',
   nodes: () => [],
+  members: () => [],
+  unansweredSeeds: () => 0,
   reachesAll: () => true,
   knowsAll: () => true,
   whenForwarded: (then) => then(),

@@ -62,6 +62,10 @@ export class Dialer {
     }
   }
 
+  get seeds(): number {
+    return this.#seeds.size
+  }
+
   addSeed(address: string): void {
     if (this.#seeds.has(address)) return
     const seed = this.#createTarget(undefined, address, 0)

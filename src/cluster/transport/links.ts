@@ -142,6 +142,11 @@ export class Links implements Peers, LinkOwner {
     if (!this.#isStopped) this.#dialer.addSeed(address)
   }
 
+  /** The number of addresses of `join` at which no node has answered. */
+  get unansweredSeeds(): number {
+    return this.#dialer.seeds
+  }
+
   /** Closes the link to `node`, and does not dial it again. The node may still connect. */
   forget(node: NodeId): void {
     this.#dialer.remove(node)

@@ -43,6 +43,15 @@ export const tableNumbers = {
   'transfer-receipts': 41,
   /** Which stream each group and persistent reader of the cluster has read. */
   'known-readers': 35,
+  /** Up to where each stream of the cluster may have used offsets, also after it was deleted or lost. */
+  'stream-ranges': 110,
+  /** Streams that the admin API has defined, and that wait for a majority. */
+  'pending-streams': 111,
+  /** Whether this node votes on new streams, and which nodes may have created those that are not known here. */
+  'stream-voter': 112,
+  'stream-creators': 113,
+  /** Messages that a new queue or stream has got from nodes that may also have kept them for it. */
+  'early-messages': 114,
   /** How far each output has read its buffer or stream. */
   'output-positions': 50,
   /** The last message that each output to a topic has published. */
