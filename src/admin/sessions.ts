@@ -18,6 +18,7 @@ import { parseFilter } from '../mqtt/topic.ts'
 import { timeText } from '../platform/host.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf, sessionKey } from '../sessions/client-key.ts'
+import { limitsOfQueue } from '../sessions/queue-limits.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
 import { AdminProblem } from './problem.ts'
@@ -178,9 +179,10 @@ export class SessionAdmin {
   }
 
   #details(session: Session): SessionDetails {
-    const { limits, throttle } = this.#broker.parts
+    const { limits, throttle, store } = this.#broker.parts
     const { connection, will, expirySeconds, clientId, window } = session
-    const { queueMessages, queueBytes, inflightMessages, subscriptionsPerSession } = limits
+    const { inflightMessages, subscriptionsPerSession } = limits
+    const { queueMessages, queueBytes } = limitsOfQueue(limits, session.persistent && store.hasDisk)
     const { messages, bytes } = throttle.rates.client
     const transport = connection?.peer.protocol ?? 'tcp'
     return {

@@ -18,6 +18,7 @@ import type { Delivery } from '../routing/delivery.ts'
 import type { SharedGroup } from '../routing/shared.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import { limitsOfQueue, type QueueLimit } from '../sessions/queue-limits.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry } from '../store/port.ts'
 import { anonymous, ownerText } from '../store/quotas.ts'
@@ -133,16 +134,32 @@ const acknowledged = {
 
 /** A message that cannot be stored for one of its recipients is refused for all. */
 function* roomChecks(broker: Broker, publisher: Session, message: Message): Generator<Check, void, void> {
-  const { limits, tree } = broker.parts
+  const { tree } = broker.parts
   const why = broker.refusalOf(message, publisher)
   if (why === undefined) return
   const { deliveries, groups } = tree.match(message.topic)
   const recipients = [...deliveries, ...groups.flatMap((group) => group.peek(message.topic) ?? [])]
-  const full = recipients.find(({ subscriber, qos }) => subscriber.rejectsOverflow(Math.min(qos, message.qos)))
+  const isPersistent = isStorable(broker, message)
+  const full = recipients.find(({ subscriber, qos }) =>
+    subscriber.rejectsOverflow(Math.min(qos, message.qos), isPersistent),
+  )
   const limit = full?.subscriber.outbox?.limitReached
   if (full === undefined || limit === undefined) return yield { check: 'room', result: 'no', found: why }
   const found = `${why}: that of ${clientIdOf(full.subscriber.clientId)}`
-  yield { check: 'room', result: 'no', found, change: `raise limits.${limit} (${limits[limit]}), or purge the queue` }
+  const change = `raise limits.${limit} (${queueLimit(broker, limit)}), or purge the queue`
+  yield { check: 'room', result: 'no', found, change }
+}
+
+/** As `Message.persistent` will be. */
+function isStorable(broker: Broker, { topic, publisher }: Message): boolean {
+  const connection = (publisher as Session | undefined)?.connection
+  return broker.parts.store.hasDisk && broker.durabilityFor(topic, connection) !== 'memory'
+}
+
+/** The value of a limit that a queue has reached. */
+function queueLimit({ parts: { limits, sessions } }: Broker, limit: QueueLimit): number {
+  if (limit === 'queueBytesTotal') return sessions.queueQuotas.totalBytes
+  return limit === 'queueDiskPercent' ? limits[limit] : limitsOfQueue(limits, false)[limit]
 }
 
 function* delayChecks({ parts }: Broker, { owner }: Session, message: Message): Generator<Check, void, void> {
@@ -309,7 +326,9 @@ function sharedCheck(
     other.online && !session.online
       ? 'which is online'
       : other.room > session.room
-        ? `which has room for ${other.room} messages; this one has room for ${session.room}`
+        ? session.room < 0
+          ? 'whose queue is shorter'
+          : `which has room for ${other.room} messages; this one has room for ${session.room}`
         : 'because members take turns'
   const found = `the next message of ${name} goes to ${clientIdOf(other.clientId)}, ${reason}`
   return { check: 'shared', result: isOnly ? 'no' : 'note', found }
@@ -333,7 +352,7 @@ function* transferChecks(
   yield* sizeChecks(session, message, qos, subscriptionIds)
   const isHeld = broker.sessions.backpressure.accepts(session, message.publisher as Session | undefined)
   const { limits } = broker.parts
-  if (qos > 0) return yield* queueChecks(limits, session, isHeld)
+  if (qos > 0) return yield* queueChecks(broker, session, qos, isStorable(broker, message), isHeld)
   const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'
   if (connection === undefined)
     yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
@@ -347,10 +366,13 @@ function unsentText({ unsentBytes }: Limits, { connection }: Session): string {
 
 /** For QoS 1 and 2. @param isHeld the publisher would be paused instead of losing the message */
 function* queueChecks(
-  limits: Broker['parts']['limits'],
+  broker: Broker,
   session: Session,
+  qos: QoS,
+  isPersistent: boolean,
   isHeld: boolean,
 ): Generator<Check, void, void> {
+  const { limits } = broker.parts
   const { connection, outbox } = session
   const isCongested = connection?.sender.congested === true
   if (outbox !== undefined && outbox.window > 0 && connection !== undefined) {
@@ -363,16 +385,17 @@ function* queueChecks(
   const waiting = outbox?.waiting ?? 0
   const isBehind =
     connection === undefined || waiting > 0 || isCongested || (outbox?.unacked ?? 0) >= (outbox?.window ?? Infinity)
-  const found = `${waiting} of ${limits.queueMessages} messages are in its queue`
+  const { queueMessages } = limitsOfQueue(limits, isPersistent && session.persistent)
+  const found = `${waiting} of ${queueMessages} messages are in its queue`
   if (!isBehind) return yield { check: 'queue', result: 'ok', found }
-  if (outbox?.full !== true || isHeld) {
+  if (outbox?.isFullFor(qos, isPersistent) !== true || isHeld) {
     const place = connection === undefined ? 'it is offline' : 'it is behind'
     return yield { check: 'queue', result: 'waits', found: `${place}; position ${waiting + 1}: ${found}` }
   }
   const limit = outbox.limitReached
-  const isShare = limit === 'queueBytesTotal' && session.owner !== anonymous
+  const isShare = (limit === 'queueBytesTotal' || limit === 'queueDiskPercent') && session.owner !== anonymous
   const share = isShare ? `, and the share of ${ownerText(session.owner)} is used up` : ''
-  const full = `its queue is full: limits.${limit} is ${limits[limit]}${share}`
+  const full = `its queue is full: limits.${limit} is ${queueLimit(broker, limit)}${share}`
   const change = `raise limits.${limit}, or purge the queue`
   yield limits.overflow === 'drop-oldest'
     ? { check: 'queue', result: 'waits', found: `${full}, and the oldest message is dropped for it`, change }

@@ -101,7 +101,11 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     },
   })
   const { entryPages } = options
-  const sessions = new Sessions({ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel })
+  const fullQueues = new FullQueues()
+  const sessions: Sessions = new Sessions({
+    ...{ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel, fullQueues },
+    memoryLimitBytes: () => memory.limitBytes,
+  })
   retained.share(sessions.quotas, limits)
   const activity = new TopicActivity(clock)
   if (options.memory) activity.fitInto(options.memory.limitBytes)
@@ -136,7 +140,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     stored,
     delayed,
     deadLetters,
-    fullQueues: new FullQueues(),
+    fullQueues,
     senders: new Senders(),
     absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }),
     tree,

@@ -31,7 +31,6 @@ export function limitsWithin(limitBytes: number, { retainedBytes }: Limits): Par
   const quarter = Math.floor(limitBytes / 4)
   return {
     transactionBytesTotal: Math.floor(limitBytes / 8),
-    queueBytesTotal: quarter,
     retainedBytes: Math.min(retainedBytes, quarter),
     delayedBytes: Math.floor(limitBytes / 8),
     deadLetterBytes: quarter,

@@ -62,12 +62,17 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
   inflightMessages: wholeNumber(1, 65_535).describe(
     'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer.',
   ),
-  queueMessages: wholeNumber(0, 1000 * million).describe('Most messages in the queue of one session.'),
+  queueMessages: wholeNumber(0, 1000 * million).describe(
+    'Most messages that wait in the queue of one session. By default 1000 may wait in memory, and those on disk are not counted.',
+  ),
   queueBytes: wholeNumber(0, tebibyte).describe(
-    'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message.',
+    'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message. By default 16 MiB may be in memory, and messages on disk are not counted.',
   ),
   queueBytesTotal: wholeNumber(0, tebibyte).describe(
-    'Largest size of the queues of all clients together, in memory and on disk. The default is a quarter of `memory.limitBytes` where that is known.',
+    'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, in which a message on disk counts 32 bytes.',
+  ),
+  queueDiskPercent: wholeNumber(1, 100).describe(
+    'How much the queues of all clients together may take of the disk space that other data leaves.',
   ),
   sessionBytes: wholeNumber(0, tebibyte).describe(
     'Most memory for all sessions with their subscriptions and wills, and for the stored offsets in streams. It is estimated. The default is half of `memory.limitBytes` where that is known.',
@@ -222,7 +227,7 @@ export const fields = {
   overflow: z
     .enum(overflows, `must be ${overflows.join(', ')}`)
     .describe(
-      'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher.',
+      'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher, on any node.',
     ),
   threads: z
     .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)

@@ -1,3 +1,4 @@
+import { automatic } from '../sessions/queue-limits.ts'
 import { joined } from '../access/rule-tree.ts'
 import type { ConfigChange, Setting } from '../api/configuration.ts'
 import { definedOnly } from '../platform/defined-only.ts'
@@ -90,6 +91,7 @@ export function valuesInUse(config: Config): object {
   return {
     ...config,
     listeners: config.listeners.map(({ url }) => url),
+    limits: Object.fromEntries(Object.entries(config.limits).filter(([, value]) => value !== automatic)),
     durabilityByTopic: undefined,
     replica: config.replica && { ...config.replica, url: undefined, password: undefined },
     admin: config.admin && { listen: hostPortText(config.admin) },

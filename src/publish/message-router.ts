@@ -325,7 +325,7 @@ export class MessageRouter {
       const copyQos = Math.min(message.qos, qos)
       // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
       if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return whyFull(store)
-      if (!subscriber.rejectsOverflow(copyQos)) return undefined
+      if (!subscriber.rejectsOverflow(copyQos, this.#stores && durability !== 'memory')) return undefined
       if (isPublished) warnings.queueFull(subscriber.clientId, message)
       return 'the queue of a subscriber is full'
     }

@@ -1,3 +1,5 @@
+import { automatic } from '../sessions/queue-limits.ts'
+
 const mebibyte = 1024 * 1024
 
 /** All limits of the broker. Refusals are counted. */
@@ -22,10 +24,13 @@ export interface Limits {
   readonly receiveMaximum: number
   /** Unacknowledged QoS 1 and 2 messages to one client, if it does not ask for fewer. */
   readonly inflightMessages: number
+  /** By default, this and the next two limit only the memory of queues. A value also counts the messages on disk. */
   readonly queueMessages: number
   readonly queueBytes: number
-  /** The queues of all clients together, in memory and on disk, counted as in `queueBytes`. */
+  /** The queues of all clients together, counted as in `queueBytes`. */
   readonly queueBytesTotal: number
+  /** How much the queues of all clients together may take of the disk space that other data leaves. */
+  readonly queueDiskPercent: number
   /** Estimated memory of all sessions with their subscriptions and wills, and of the stored offsets in streams. */
   readonly sessionBytes: number
   /** Longest session expiry that is granted; also the expiry of a 3.x session with clean session 0. */
@@ -89,9 +94,10 @@ export const defaultLimits: Limits = {
   topicAliases: 32,
   receiveMaximum: 1024,
   inflightMessages: 1024,
-  queueMessages: 1000,
-  queueBytes: 16 * mebibyte,
-  queueBytesTotal: 1024 * mebibyte,
+  queueMessages: automatic,
+  queueBytes: automatic,
+  queueBytesTotal: automatic,
+  queueDiskPercent: 90,
   sessionBytes: 4096 * mebibyte,
   sessionExpirySeconds: 7 * 24 * 3600,
   keepAliveSeconds: 600,

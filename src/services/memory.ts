@@ -91,6 +91,10 @@ export class MemoryGuard {
     return this.step >= 3
   }
 
+  get limitBytes(): number {
+    return this.#limitBytes
+  }
+
   setLimit(limitBytes: number): void {
     this.#limitBytes = limitBytes
     this.#parts.turn.maxPartialBytes = limitBytes * unfinishedShare

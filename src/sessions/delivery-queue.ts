@@ -4,6 +4,7 @@ import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import type { MessageLoss } from './ledger.ts'
 import type { DeliveryOptions, MoveMessage, OutboxContext, OutboxOwner } from './outbox-context.ts'
+import { automatic, memoryLimits, type QueueLimit } from './queue-limits.ts'
 import { Ring } from './ring.ts'
 
 const { stateBits, gone, waiting, sent, released, qos2, shared: sharedBit, bytesShift } = Entry
@@ -34,6 +35,8 @@ export abstract class DeliveryQueue extends Ring {
    * session.
    */
   #recoveredTo = 0
+  /** No entry before this number waits. */
+  #droppedTo = 0
   /** Entries before this number were not counted for their topic. */
   protected uncountedTo = 0
   /** Entries before this number may have been sent on an earlier connection, so DUP is set for them. */
@@ -166,22 +169,39 @@ export abstract class DeliveryQueue extends Ring {
     return this.unackedCount
   }
 
-  /** Whether there is no room for another waiting message. */
-  get full(): boolean {
-    const { limits } = this.context
-    return this.waitingCount >= limits.queueMessages || this.bytes >= limits.queueBytes || this.share?.isFull === true
+  /** The limit that leaves no room for another waiting message. @param isStored the message would be on disk */
+  limitFor(isStored: boolean): QueueLimit | undefined {
+    const share = this.shares?.exhausted(this, isStored)
+    return share === undefined ? this.#ownLimit(isStored) : this.shares!.limitOf(share)
   }
 
-  /** The limit that has been reached, when the queue is full. */
-  get limitReached(): 'queueMessages' | 'queueBytes' | 'queueBytesTotal' {
-    if (this.share?.isFull === true) return 'queueBytesTotal'
-    return this.bytes >= this.context.limits.queueBytes ? 'queueBytes' : 'queueMessages'
+  /** See `QueueShares.isMemoryOverrun`. */
+  get isMemoryOverrun(): boolean {
+    return this.shares?.isMemoryOverrun === true
+  }
+
+  #ownLimit(isStored: boolean): QueueLimit | undefined {
+    const { queueMessages, queueBytes } = this.context.limits
+    if (this.bytes >= queueBytes) return 'queueBytes'
+    if (this.waitingCount >= queueMessages) return 'queueMessages'
+    return isStored ? undefined : this.#memoryLimit(1)
+  }
+
+  /** The automatic limit of which the messages in memory have reached this part. */
+  #memoryLimit(part: number): QueueLimit | undefined {
+    const { queueMessages, queueBytes } = this.context.limits
+    if (queueBytes === automatic && this.bytes - this.storedBytes >= memoryLimits.queueBytes * part) return 'queueBytes'
+    const messages = Math.min(this.waitingCount, this.memoryMessages)
+    return queueMessages === automatic && messages >= memoryLimits.queueMessages * part ? 'queueMessages' : undefined
   }
 
   /** Whether the queue is at most half full, so that paused publishers can continue. */
   get halfEmpty(): boolean {
     const { limits } = this.context
-    return this.waitingCount * 2 <= limits.queueMessages && this.bytes * 2 <= limits.queueBytes
+    if (this.waitingCount * 2 > limits.queueMessages || this.bytes * 2 > limits.queueBytes) return false
+    // A short queue cannot make room in a share that others have used up.
+    const isShort = this.waitingCount * 2 < memoryLimits.queueMessages && this.bytes * 2 < memoryLimits.queueBytes
+    return isShort || (this.#memoryLimit(0.5) === undefined && this.shares?.exhausted(this, true) === undefined)
   }
 
   /** Whether the copy at `lsn` can be read. Also true when it is no longer the next message. */
@@ -253,18 +273,19 @@ export abstract class DeliveryQueue extends Ring {
     }
     this.withheld = undefined
     this.clear()
-    this.cursor = this.unackedCount = this.waitingCount = 0
+    this.cursor = this.unackedCount = this.waitingCount = this.#droppedTo = 0
   }
 
   /** Throws unless the counters agree with the entries. It visits every entry, so it is for tests and simulations. */
   checkInvariants(): void {
-    const counted = { waiting: 0, sent: 0, released: 0, bytes: 0 }
+    const counted = { waiting: 0, sent: 0, released: 0, bytes: 0, storedBytes: 0 }
     assert(this.cursor >= 0 && this.cursor <= this.length, 'the cursor is outside its queue')
     assert(this.length === 0 || this.state(0) !== gone, 'a queue begins with a completed entry')
     for (let offset = 0; offset < this.length; offset++) {
       const state = this.state(offset)
       if (state === gone) continue
       counted.bytes += this.entry(offset) >>> bytesShift
+      if (this.lsnOf(this.head + offset) !== 0) counted.storedBytes += this.entry(offset) >>> bytesShift
       if (state === released) counted.released++
       else if (state === sent && offset < this.cursor) counted.sent++
       if (state !== waiting) continue
@@ -277,6 +298,7 @@ export abstract class DeliveryQueue extends Ring {
     }
     assert(counted.waiting === this.waitingCount, 'the count of waiting messages is wrong')
     assert(counted.bytes === this.bytes, 'the count of queued bytes is wrong')
+    assert(counted.storedBytes === this.storedBytes, 'the count of stored bytes is wrong')
     // Released entries that were restored or imported count only from the next connection on.
     const { unackedCount } = this
     assert(
@@ -285,16 +307,33 @@ export abstract class DeliveryQueue extends Ring {
     )
   }
 
-  /** Drops the oldest waiting message, if the overflow policy allows that. */
-  protected makeRoom(): boolean {
+  /**
+   * Drops the oldest waiting messages for a new one, if the overflow policy allows that.
+   * @param isStored the new message will be on disk
+   */
+  protected makeRoom(bytes: number, isStored: boolean): boolean {
     if (this.context.limits.overflow !== 'drop-oldest') return false
-    for (let offset = this.cursor; offset < this.length; offset++) {
+    const { bytes: before, head } = this
+    // Dropped entries stay in the ring while a message before them is in flight.
+    let offset = Math.max(this.cursor, this.#droppedTo - head)
+    for (; offset < this.length; offset++) {
       if (this.state(offset) !== waiting) continue
-      this.#dropWaiting('queue-full', this.slot(offset), offset)
-      this.trim()
-      return true
+      const slot = this.slot(offset)
+      // A message on disk makes no room in memory.
+      if (!isStored && this.page.lsn(slot) !== 0 && !this.#countsAllMessages()) break
+      this.#dropWaiting('queue-full', slot, offset)
+      this.#droppedTo = head + offset + 1
+      if (before - this.bytes >= bytes || this.limitFor(isStored) === undefined) break
     }
-    return false
+    this.trim()
+    return this.bytes < before
+  }
+
+  /** Whether a limit is reached in which messages in memory and on disk count alike. */
+  #countsAllMessages(): boolean {
+    if (this.#ownLimit(true) !== undefined) return true
+    const share = this.shares?.exhausted(this, false)
+    return share !== undefined && this.shares!.countsSizes(share)
   }
 
   #dropWaiting(loss: MessageLoss, slot: number, offset: number): void {

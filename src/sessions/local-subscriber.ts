@@ -13,8 +13,8 @@ export interface LocalSubscriber extends Subscriber, LosingSubscriber {
   readonly outbox?: Outbox | undefined
   /** @returns true when the copy was added to the store's record, which the caller must then complete */
   deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean
-  /** Whether its queue is full and the overflow policy is to refuse the publish. */
-  rejectsOverflow(qos: number): boolean
+  /** Whether its queue is full and the overflow policy is to refuse the publish. @param isPersistent as `Message.persistent` */
+  rejectsOverflow(qos: number, isPersistent: boolean): boolean
   /** Reads the memory that `deliver` will need. The result keeps V8 from removing the reads as dead code. */
   prefetch(): number
 }

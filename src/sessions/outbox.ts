@@ -3,6 +3,7 @@ import { assert } from '../mqtt/reason.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { DeliveryQueue } from './delivery-queue.ts'
 import type { DeliveryOptions, OutboxSender } from './outbox-context.ts'
+import type { QueueLimit } from './queue-limits.ts'
 import { packetIdOf, packetIdCount } from './ring.ts'
 
 /**
@@ -43,6 +44,21 @@ export class Outbox extends DeliveryQueue {
    */
   waitsForStore = false
 
+  /** Whether there is no room for another waiting message, even if its durability allows to store it. */
+  get full(): boolean {
+    return this.limitFor(this.#canStore) !== undefined
+  }
+
+  /** The limit that has been reached, when a message finds no room. */
+  get limitReached(): QueueLimit {
+    return this.limitFor(this.#canStore) ?? this.limitFor(false) ?? 'queueMessages'
+  }
+
+  /** Whether there is no room for another waiting message. @param isPersistent as `Message.persistent` */
+  isFullFor(qos: number, isPersistent: boolean): boolean {
+    return this.limitFor(this.#isStored(qos, isPersistent)) !== undefined
+  }
+
   /**
    * Sends a message, or queues it if others are before it or the window is full. A full queue drops a message according
    * to the overflow policy, and counts the loss.
@@ -56,7 +72,7 @@ export class Outbox extends DeliveryQueue {
     options: DeliveryOptions,
     keep: boolean,
     sender: OutboxSender | undefined,
-    full = this.full,
+    full = this.isFullFor(qos, message.persistent),
   ): number {
     const result = this.sendNow(message, qos, retain, options, keep, sender)
     return result === PushResult.waits ? this.enqueue(message, qos, retain, options, keep, full) : result
@@ -71,7 +87,7 @@ export class Outbox extends DeliveryQueue {
     keep: boolean,
     sender: OutboxSender | undefined,
   ): number {
-    const stored = this.keepUntilAcked && this.#isStored(message, qos)
+    const stored = this.#isStored(qos, message.persistent)
     if (
       sender === undefined ||
       this.cursor !== this.length ||
@@ -104,14 +120,15 @@ export class Outbox extends DeliveryQueue {
     keep: boolean,
     full: boolean,
   ): number {
-    if (full && this.share?.isFull === true) this.share.quota.countRefusal(this.share.owner)
-    if (full && !this.makeRoom()) {
+    const stored = this.#isStored(qos, message.persistent)
+    const share = full ? this.shares?.exhausted(this, stored) : undefined
+    share?.quota.countRefusal(share.owner)
+    if (full && !this.makeRoom(message.bytes, stored)) {
       this.context.ledger.lose('queue-full', this.owner, message)
       return PushResult.refused
     }
     const seq = this.next
     const slot = this.append(flagsOf(qos, retain, keep) | waiting)
-    const stored = this.keepUntilAcked && this.#isStored(message, qos)
     if (stored) this.setStored(slot, message)
     else this.setInMemory(slot, message, options)
     if (message.expiresAtMs !== Infinity) this.setExpiry(slot, message.expiresAtMs)
@@ -258,8 +275,12 @@ export class Outbox extends DeliveryQueue {
    * QoS 2 messages are always stored when the session is: after a crash, a packet id that the client may know must not
    * name another message.
    */
-  #isStored(message: Message, qos: 1 | 2): boolean {
-    return message.persistent || (qos === 2 && this.owner.number !== 0)
+  #isStored(qos: number, isPersistent: boolean): boolean {
+    return this.keepUntilAcked && (isPersistent || (qos === 2 && this.owner.number !== 0))
+  }
+
+  get #canStore(): boolean {
+    return this.keepUntilAcked && this.context.store.hasDisk
   }
 
   #complete(offset: number, reason: number): void {

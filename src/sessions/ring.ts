@@ -1,8 +1,8 @@
 import type { Message } from '../mqtt/message.ts'
 import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
-import type { Quota, Share } from '../store/quotas.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
+import type { QueueQuotas, QueueShares, QueueSize } from './queue-limits.ts'
 
 const { stateBits, gone, bytesShift, maxBytes } = Entry
 const flagMask = (1 << bytesShift) - 1
@@ -23,7 +23,7 @@ export const packetIdCount = 65_535
  *
  * "offset" counts from the head (e0 has 0); "slot" is an index into the page.
  */
-export abstract class Ring implements QueueView {
+export abstract class Ring implements QueueView, QueueSize {
   // Fields that each delivery reads come first, so that they share cache lines.
   protected readonly context: OutboxContext
   protected page: QueueEntryPage = noPage
@@ -38,8 +38,11 @@ export abstract class Ring implements QueueView {
   /** Number of entries, including completed ones that are not at the head. Invariant: length <= mask + 1. */
   #length = 0
   #bytes = 0
-  /** Counts `#bytes`. Undefined: it is not the queue of a client. */
-  protected share: Share | undefined = undefined
+  #storedBytes = 0
+  #storedMessages = 0
+  #memoryMessages = 0
+  /** Undefined: it is not the queue of a client. */
+  protected shares: QueueShares | undefined = undefined
   /** Messages that are in memory only, and their options, by position in the ring. */
   #messages: (Message | undefined)[] | undefined = undefined
   #options: (DeliveryOptions | undefined)[] | undefined = undefined
@@ -90,11 +93,23 @@ export abstract class Ring implements QueueView {
     return this.#bytes
   }
 
-  /** Counts the bytes in the share of an owner from now on. @param owner undefined: in none */
-  chargeTo(quota: Quota, owner: string | undefined): void {
-    if (owner === this.share?.owner) return
-    if (this.share !== undefined) quota.release(this.share.owner, this.#bytes)
-    this.share = owner === undefined ? undefined : quota.take(owner, this.#bytes)
+  get storedBytes(): number {
+    return this.#storedBytes
+  }
+
+  get storedMessages(): number {
+    return this.#storedMessages
+  }
+
+  protected get memoryMessages(): number {
+    return this.#memoryMessages
+  }
+
+  /** Counts the messages in the shares of an owner from now on. @param owner undefined: in none */
+  chargeTo(quotas: QueueQuotas, owner: string | undefined): void {
+    if (owner === this.shares?.owner) return
+    if (this.shares !== undefined) quotas.release(this.shares, this)
+    this.shares = owner === undefined ? undefined : quotas.take(owner, this)
   }
 
   /** Message `seq`, if it is in memory. */
@@ -108,7 +123,10 @@ export abstract class Ring implements QueueView {
   /** Message `seq` is in the record that is being written, so it need not stay in memory. */
   moveToStore(seq: number): void {
     const slot = this.slot(seq - this.#head)
+    const bytes = this.entries[slot]! >>> bytesShift
+    this.#count(slot, -bytes, -1)
     this.page.setLsn(slot, this.context.store.next)
+    this.#count(slot, bytes, 1)
     this.#messages![slot - this.#base] = this.#options![slot - this.#base] = undefined
   }
 
@@ -168,16 +186,25 @@ export abstract class Ring implements QueueView {
     this.addBytes(slot, message.bytes)
   }
 
+  /** Counts the message of an entry. Its lsn, if it has one, must be set before. */
   protected addBytes(slot: number, bytes: number): void {
     const counted = bytes < maxBytes ? bytes : maxBytes
     this.entries[slot] = (this.entries[slot]! & flagMask) | (counted << bytesShift)
-    this.#count(counted)
+    if (counted !== 0) this.#count(slot, counted, 1)
   }
 
-  #count(bytes: number): void {
+  #count(slot: number, bytes: number, messages: 1 | -1): void {
+    if (this.page.lsn(slot) !== 0) return this.#add(bytes, bytes, messages)
+    this.#memoryMessages += messages
+    this.#add(bytes, 0, 0)
+  }
+
+  #add(bytes: number, storedBytes: number, storedMessages: number): void {
     this.#bytes += bytes
+    this.#storedBytes += storedBytes
+    this.#storedMessages += storedMessages
     this.context.queued.bytes += bytes
-    this.share?.add(bytes)
+    this.shares?.add(bytes, storedBytes, storedMessages)
   }
 
   /** Releases the memory and the lsn of an entry's message. */
@@ -185,7 +212,7 @@ export abstract class Ring implements QueueView {
     const entry = this.entries[slot]!
     const counted = entry >>> bytesShift
     if (counted !== 0) {
-      this.#count(-counted)
+      this.#count(slot, -counted, -1)
       this.entries[slot] = entry & flagMask
     }
     if (this.#messages) this.#messages[slot - this.#base] = this.#options![slot - this.#base] = undefined
@@ -210,8 +237,8 @@ export abstract class Ring implements QueueView {
   /** Removes all entries and returns the slots to the page. */
   protected clear(): void {
     // Not `-this.#bytes`: after one -0, V8 keeps the counters as floating-point numbers and discards the code of all deliveries.
-    this.#count(0 - this.#bytes)
-    this.#length = 0
+    this.#add(0 - this.#bytes, 0 - this.#storedBytes, 0 - this.#storedMessages)
+    this.#length = this.#memoryMessages = 0
     this.#releaseSlots()
   }
 

@@ -5,6 +5,7 @@ import type { Delivery } from '../routing/delivery.ts'
 import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
 import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './outbox-context.ts'
+import type { QueueTotals } from './queue-limits.ts'
 import type { Rights } from './rights.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { SessionDelivery } from './session-delivery.ts'
@@ -12,10 +13,9 @@ import type { Session } from './session.ts'
 import type { StoredConditions } from './stored-conditions.ts'
 import type { Tenant } from './tenant.ts'
 
-export interface SessionLimits extends OutboxLimits {
+export interface SessionLimits extends OutboxLimits, QueueTotals {
   readonly inflightMessages: number
   readonly unsentBytes: number
-  readonly queueBytesTotal: number
   readonly sessionBytes: number
   readonly deadLetterBytes: number
   readonly sharePercent: number
@@ -48,6 +48,8 @@ export interface SessionEffects {
 export interface SessionContext extends OutboxContext {
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
+  /** `dropsAll` is true while a message is routed whose origin cannot be refused, such as a will. */
+  readonly fullQueues: { readonly dropsAll: boolean }
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   now(): number

@@ -8,9 +8,12 @@ import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { type Outbox, PushResult } from './outbox.ts'
 import type { PropertyFilters } from './property-filters.ts'
+import { automatic, memoryLimits } from './queue-limits.ts'
 import type { RetainedFeeds } from './retained-feeds.ts'
 import { SessionRights } from './session-rights.ts'
 import type { Session } from './session.ts'
+
+const noRoom = -1_000_000_000
 
 /** The part of a `Session` that sends or queues messages for the client, and handles its acknowledgements. */
 export abstract class SessionDelivery extends SessionRights implements LocalSubscriber {
@@ -50,10 +53,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * with a small receive maximum gets its share. A client whose window is full ranks behind those with free window.
    */
   get room(): number {
-    const { queueMessages, inflightMessages } = this.context.limits
+    const { limits } = this.context
+    const base = limits.queueMessages === automatic ? memoryLimits.queueMessages : limits.queueMessages
     const outbox = this.outbox
-    if (outbox === undefined) return queueMessages + inflightMessages
-    return queueMessages + (outbox.unacked < outbox.window ? inflightMessages : 0) - outbox.unacked - outbox.waiting
+    if (outbox === undefined) return base + limits.inflightMessages
+    // A queue on disk that is longer than the base still takes messages, so it ranks before one that is full.
+    if (outbox.waiting >= base && base !== limits.queueMessages && outbox.full) return noRoom
+    return base + (outbox.unacked < outbox.window ? limits.inflightMessages : 0) - outbox.unacked - outbox.waiting
   }
 
   /** Drops queued messages that have expired by `nowSeconds` of the store's clock. */
@@ -65,8 +71,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   /** Whether the queue is full and the overflow policy is to refuse the publish. */
-  rejectsOverflow(qos: number): boolean {
-    return qos > 0 && this.context.limits.overflow === 'reject' && this.outbox?.full === true
+  rejectsOverflow(qos: number, isPersistent: boolean): boolean {
+    return qos > 0 && this.context.limits.overflow === 'reject' && this.outbox?.isFullFor(qos, isPersistent) === true
   }
 
   /** Queued and in-flight messages. */
@@ -127,11 +133,22 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   #enqueue(outbox: Outbox, message: Message, qos: 1 | 2, delivery: Delivery<LocalSubscriber>, retain: boolean): number {
-    const full = outbox.full && !this.#holdPublisher(message)
+    const full =
+      outbox.isFullFor(qos, message.persistent) && !this.#holdPublisher(message) && !this.#exceeds(outbox, message)
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
     return seq
+  }
+
+  /**
+   * Whether a message is queued although there is no room. With `reject`, the publisher was told that it has arrived: by another node,
+   * or before the message moved to this session.
+   */
+  #exceeds(outbox: Outbox, { persistent }: Message): boolean {
+    const { limits, fullQueues } = this.context
+    if (limits.overflow !== 'reject' || fullQueues.dropsAll) return false
+    return (persistent && outbox.keepUntilAcked) || !outbox.isMemoryOverrun
   }
 
   #drop(loss: MessageLoss, message: Message): false {

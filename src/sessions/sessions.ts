@@ -11,6 +11,7 @@ import { Backpressure } from './backpressure.ts'
 import { tenantOf } from './client-key.ts'
 import type { Ledger } from './ledger.ts'
 import type { Conditions } from './property-filters.ts'
+import { QueueQuotas } from './queue-limits.ts'
 import { Session } from './session.ts'
 import { type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
@@ -28,6 +29,9 @@ export interface SessionsOptions {
   readonly effects: SessionEffects
   /** Shared with the store, so that queue entries that it has read are not in memory twice. */
   readonly entryPages?: QueueEntryPages | undefined
+  readonly fullQueues?: SessionContext['fullQueues']
+  /** The memory limit of the process; Infinity: it is not known. */
+  readonly memoryLimitBytes?: () => number
 }
 
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
@@ -50,10 +54,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** Sessions with their subscriptions and wills, and the offsets in streams. */
   readonly sessionQuota: Quota
   /** The queues of clients. */
-  readonly queueQuota: Quota
+  readonly queueQuotas: QueueQuotas
   readsLost = false
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
+  readonly fullQueues: SessionContext['fullQueues']
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   readonly now: () => number
@@ -89,14 +94,19 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.limits = limits
     this.quotas = new Quotas(limits)
     this.sessionQuota = this.quotas.create('limits.sessionBytes', () => limits.sessionBytes)
-    this.queueQuota = this.quotas.create('limits.queueBytesTotal', () => limits.queueBytesTotal)
+    this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes ?? (() => Infinity))
     this.now = () => clock.now()
     this.seconds = Math.floor(clock.now() / 1000)
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.#wheel = wheel
     this.backpressure = new Backpressure(wheel, this.now)
+    this.fullQueues = options.fullQueues ?? { dropsAll: false }
     this.effects = effects
     this.conditions = new StoredConditions(store)
+  }
+
+  get queueQuota(): Quota {
+    return this.queueQuotas.size
   }
 
   scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void {
@@ -183,7 +193,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
       session.owner = share.owner
       session.keptBytes = bytes
     }
-    session.outbox?.chargeTo(this.queueQuota, session.owner)
+    session.outbox?.chargeTo(this.queueQuotas, session.owner)
   }
 
   pumpWhenDurable(session: SessionDelivery): void {
@@ -438,7 +448,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     if (session.keptBytes !== 0) this.subscriptions -= session.subscriptions.size
     if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
     session.keptBytes = 0
-    session.outbox?.chargeTo(this.queueQuota, undefined)
+    session.outbox?.chargeTo(this.queueQuotas, undefined)
     this.changed(session)
     this.#wheel.cancel(session)
     const expiry = this.#expiries.get(session)

@@ -3,6 +3,7 @@ import { defaultConnectionRates } from '../../src/access/connection-rates.ts'
 import { defaultLimits } from '../../src/services/limits.ts'
 import { limitsWithin } from '../../src/config/memory.ts'
 import { maxLevels } from '../../src/mqtt/topic.ts'
+import { automatic, memoryLimits } from '../../src/sessions/queue-limits.ts'
 
 const mebibyte = 2 ** 20
 
@@ -22,9 +23,10 @@ test('defaults', () => {
     // With values of 100 and 32, the throughput is only a third (docs/performance.md).
     receiveMaximum: 1024,
     inflightMessages: 1024,
-    queueMessages: 1000,
-    queueBytes: 16 * mebibyte,
-    queueBytesTotal: 1024 * mebibyte,
+    queueMessages: automatic,
+    queueBytes: automatic,
+    queueBytesTotal: automatic,
+    queueDiskPercent: 90,
     sessionExpirySeconds: 7 * 24 * 3600,
     keepAliveSeconds: 600,
     unsentBytes: mebibyte,
@@ -51,6 +53,7 @@ test('defaults', () => {
     sharePercent: 90,
     sysSeconds: 10,
   })
+  expect(memoryLimits).toEqual({ queueMessages: 1000, queueBytes: 16 * mebibyte, queueBytesTotal: 1024 * mebibyte })
   expect(maxLevels).toBe(100)
   expect(defaultConnectionRates).toEqual({
     atOnce: Infinity,
@@ -61,7 +64,6 @@ test('defaults', () => {
   })
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
     transactionBytesTotal: 64 * mebibyte,
-    queueBytesTotal: 128 * mebibyte,
     retainedBytes: 128 * mebibyte,
     delayedBytes: 64 * mebibyte,
     deadLetterBytes: 128 * mebibyte,

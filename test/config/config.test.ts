@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { defaultConnectionRates } from '../../src/access/connection-rates.ts'
 import { noTenants } from '../../src/services/tenants.ts'
 import { defaultLimits } from '../../src/services/limits.ts'
+import { automatic } from '../../src/sessions/queue-limits.ts'
 import { defaultClusterSettings } from '../../src/cluster/cluster.ts'
 import type { Config } from '../../src/config/config.ts'
 import { variableOf } from '../../src/config/overrides.ts'
@@ -28,18 +29,18 @@ test('default: listens on loopback, with the default limits', () => {
   })
 })
 
-test('memory: limited by the file, the control group or the machine; the limits of queues and retained messages follow', () => {
+test('memory: limited by the file, the control group or the machine; the limits of dead letters and retained messages follow', () => {
   const mebibyte = 2 ** 20
   const of = (more: Partial<Given>) => {
     const { memory, limits } = load(more)
-    return [memory?.limitBytes, limits.queueBytesTotal, limits.retainedBytes].map((bytes) => bytes && bytes / mebibyte)
+    return [memory?.limitBytes, limits.deadLetterBytes, limits.retainedBytes].map((bytes) => bytes && bytes / mebibyte)
   }
   expect(of({})).toEqual([undefined, 1024, 256])
   expect(of({ memory: { bytes: 1000 * mebibyte, isGroupLimit: true } })).toEqual([850, 212.5, 212.5])
   expect(of({ memory: { bytes: 24_000 * mebibyte, isGroupLimit: false } })).toEqual([12_000, 3000, 256])
   const file = 'memory: { limitBytes: 268435456 }'
   expect(of({ file, memory: { bytes: 2 ** 40, isGroupLimit: false } })).toEqual([256, 64, 64])
-  expect(of({ file: `${file}\nlimits: { queueBytesTotal: 1048576 }` })).toEqual([256, 1, 64])
+  expect(of({ file: `${file}\nlimits: { deadLetterBytes: 1048576 }` })).toEqual([256, 1, 64])
   for (const [bad, why] of [
     [
       '{ limitBytes: 1000 }',
@@ -250,10 +251,11 @@ describe('every number has a variable, and a default within its limits', () => {
     test(map, () => {
       const values = Object.entries(defaults) as [string, number][]
       expect(new Set<string>(names)).toEqual(new Set(values.map(([name]) => name)))
-      const env = Object.fromEntries(values.map(([name, value]) => [variableOf(map, name), String(value)]))
+      const given = values.filter(([, value]) => value !== automatic)
+      const env = Object.fromEntries(given.map(([name, value]) => [variableOf(map, name), String(value)]))
       const wanted = { ...load({}), [map]: defaults }
       expect(load({ env })).toEqual(wanted)
-      expect(load({ file: `${map}: ${JSON.stringify(defaults)}` })).toEqual(wanted)
+      expect(load({ file: `${map}: ${JSON.stringify(Object.fromEntries(given))}` })).toEqual(wanted)
     })
   test('the node name', () => {
     expect(variableOf('limits', 'packetBytesBeforeConnect')).toBe('GODWIT_LIMITS_PACKET_BYTES_BEFORE_CONNECT')

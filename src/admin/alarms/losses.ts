@@ -21,7 +21,7 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
   purged: undefined,
   'not-allowed': undefined,
   'queue-full':
-    'connect the client or make it faster, raise limits.queueMessages and limits.queueBytes, or delete its session ' +
+    'connect the client or make it faster, raise the limit that godwit events --type limit names, or delete its session ' +
     '(godwit sessions rm ID)',
   'too-large': 'raise the Maximum Packet Size of the client, or publish smaller messages',
   'refused-by-client': 'the client has answered with an error code: see its log',

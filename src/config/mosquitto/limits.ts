@@ -29,6 +29,9 @@ const unlimited: Partial<Limits> = {
   sharePercent: 100,
 }
 
+/** The default of `max_queued_messages`. */
+const defaultQueueMessages = 1000
+
 const aliasOptions = ['max_topic_alias', 'max_topic_alias_broker']
 
 /** The `limits` section. @throws ConfigError */
@@ -42,7 +45,7 @@ export function limitsOf(global: Section, listeners: readonly Section[]): Partia
   }
   const aliases = listeners.flatMap((own) => aliasOptions.flatMap((option) => own.get(option)?.number() ?? []))
   if (aliases.length > 0) limits.set('topicAliases', Math.min(65_535, ...aliases))
-  return { ...unlimited, ...Object.fromEntries(limits) }
+  return { queueMessages: defaultQueueMessages, ...unlimited, ...Object.fromEntries(limits) }
 }
 
 /** The `memory` section. Mosquitto limits its data, and godwit the whole process. @throws ConfigError */
